@@ -154,6 +154,10 @@ class SimIo(Io):
         """A process of its own, for ever."""
         return self.process
 
+    def can_spawn(self) -> bool:
+        """Return True: simulated tasks need no event loop."""
+        return True
+
     def caller(self) -> object:
         """The task that runs."""
         return self.current

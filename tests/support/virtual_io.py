@@ -54,6 +54,9 @@ class VirtualIo(Io):
     def home(self) -> str:
         return "here"
 
+    def can_spawn(self) -> bool:
+        return True
+
     def caller(self) -> object:
         return self._current
 

@@ -36,6 +36,8 @@ INVALID_AUTH_TOKEN = "etcdserver: invalid auth token"
 AUTH_OLD_REVISION = "etcdserver: revision of auth store is old"
 ROOT_ROLE_NOT_GRANTED = "etcdserver: root user does not have root role"
 USER_EMPTY = "etcdserver: user name is empty"
+STALE_TOKEN = (INVALID_AUTH_TOKEN, AUTH_OLD_REVISION, USER_EMPTY)
+"""The messages of the errors that a new login can resolve."""
 RESPONSE_LOST_PREFIX = "petcd: the write was applied, but its response was lost"
 NOT_SUPPORTED_FOR_LEARNER = "etcdserver: rpc not supported for learner"
 
@@ -121,8 +123,8 @@ class InvalidArgument(ClientError):
         return self.message if self.unprocessed and not self.call else super().__str__()
 
 
-class DeadlineExceeded(ClientError):
-    """The request timed out.
+class DeadlineExceeded(ClientError, TimeoutError):
+    """The request timed out. This error is also a built-in `TimeoutError`.
 
     For a write, this error means that nothing was changed. A write that timed out after it was sent
     raises `OutcomeUnknown` instead.
@@ -257,6 +259,21 @@ class BadValue(ClientError, ValueError):
 
     def __str__(self) -> str:
         return self.message
+
+
+TRANSIENT = (Unavailable, DeadlineExceeded, OutcomeUnknown)
+"""The classes of the errors after which a retry may succeed. `is_transient` is more exact."""
+_MISCONFIGURED = ("x509: ", "tls: ", "the server speaks TLS", "the server does not speak HTTP/2")
+
+
+def is_transient(error: ClientError) -> bool:
+    """Return whether a retry may succeed without a change of the configuration.
+
+    A timeout is not transient if TLS or the protocol was the reason that no connection was made.
+    """
+    return isinstance(error, TRANSIENT) and not any(
+        cause in error.message for cause in _MISCONFIGURED
+    )
 
 
 def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:

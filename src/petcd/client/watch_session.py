@@ -124,6 +124,11 @@ class WatchSession:
         """Whether there are no watches and no requests to send."""
         return not (self.by_id or self.wanted or self._asking or self._out)
 
+    @property
+    def is_settled(self) -> bool:
+        """Whether the server has responded to the create request of every watch."""
+        return self._asking is None
+
     # -- requests from the caller ------------------------------------------------------------------
 
     def create(self, request: WatchCreateRequest) -> Watch:

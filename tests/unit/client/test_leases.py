@@ -21,6 +21,7 @@ class FakeChannel:
     """A channel whose keepalive response is `answer(lease_id)`: a TTL, SILENT or a stream error."""
 
     dial_timeout_s = 2.0
+    logins = 0
 
     def __init__(self, answer) -> None:
         self.io = VirtualIo()
@@ -29,13 +30,13 @@ class FakeChannel:
         self.streams = 0
         self.left = 0
 
-    async def stream(self, path: bytes, metadata=(), until: float = 0.0) -> "FakeStream":
+    async def stream(self, path: bytes, metadata=(), until: float = 0.0, **options) -> "FakeStream":
         if until <= self.io.now():
             raise e.out_of_time("", unprocessed=True)
         self.streams += 1
         return FakeStream(self)
 
-    def leave(self, connection) -> None:
+    def leave(self, connection, cause: str = "") -> None:
         self.left += 1
 
 
@@ -194,7 +195,6 @@ def test_a_child_process_leaves_its_parents_leases_to_the_parent(monkeypatch) ->
     def fork(leases: Leases) -> None:
         """Simulate a fork, which background jobs do not survive."""
         monkeypatch.setattr(os, "getpid", lambda: -1)
-        leases._job.done = True
         channel.io._ready.clear()
         channel.io._timers.clear()
         channel.renewals.clear()
@@ -230,7 +230,7 @@ def test_a_stopped_lease_is_renewed_no_more_and_nothing_runs_then() -> None:
         await channel.io.sleep(4)
         await lease.stop()
         await channel.io.sleep(20)
-        assert lease.lost and not lost and leases._job is None
+        assert lease.lost and not lost and not any(job.is_running() for job in leases._jobs)
 
     run(channel, main)
     assert [time for time, _ in channel.renewals] == [0, 3]

@@ -20,8 +20,7 @@ As in the Go client, a request waits for a connection until its deadline, so the
 a restarting server is back before that deadline. After an endpoint fails, new requests use the next
 endpoint, while requests in flight on the failed endpoint continue. With N endpoints, the channel
 pauses for about `BACKOFF_S` after every N // 2 + 1 failed attempts of a request. It logs every
-failed attempt. The channel cannot retry a stream whose token is rejected, so it makes sure that
-each stream starts with a recently issued token.
+failed attempt. The channel does not retry streams: see `stream` for how they get a valid token.
 
 The connection pool decides how many requests share a connection. The channel does not balance load.
 Source: the behavior of etcd's client/v3.
@@ -31,14 +30,14 @@ Source: the behavior of etcd's client/v3.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.connection import Connection, Stream
 from petcd.client.aio.credentials import UNUSED_S, Credentials
 from petcd.client.aio.io import Io
-from petcd.client.aio.pool import Pool
+from petcd.client.aio.pool import WANTED_CHECK_S, Pool
 from petcd.client.dialing import DialError, DialTimeout
 from petcd.client.endpoint import Endpoint, parse_endpoint, target_authority
 from petcd.client.log import Log, silent
@@ -75,7 +74,10 @@ _USUAL = (_API_VERSION, *methods.REQUIRE_LEADER)
 """The gRPC metadata that most requests carry. Those requests share this one tuple object, so a
 connection can use a cheap `is` comparison to detect that a request has the same metadata as the
 previous request."""
-_STALE_TOKEN = (e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
+
+
+def _always() -> bool:
+    return True
 
 
 class _Failure:
@@ -147,7 +149,7 @@ class Channel:
         Set `repeatable` for read-only requests, which are always safe to retry.
         """
         until = None if timeout_s is None else self.io.now() + timeout_s
-        logins = 0 if self.credentials is None else self.credentials.logins
+        logins = self.logins
         may_begin = (logins or self.credentials is None) and (timeout_s is None or timeout_s > 0)
         connection = self._pool.take() if may_begin else None
         if connection is None or not connection.usable:
@@ -185,7 +187,7 @@ class Channel:
                 if first is not None and not attempt:
                     logins = first.logins
                     await self._failed(first, metadata, until)
-                logins = 0 if self.credentials is None else self.credentials.logins
+                logins = self.logins
                 return await self._attempt(path, request, until, self._with_token(metadata))
             except e.ClientClosed:
                 raise
@@ -243,7 +245,7 @@ class Channel:
         if serves and error.message != e.NOT_SUPPORTED_FOR_LEARNER:
             self._pool.give(connection)
         else:
-            self.leave(connection)
+            self.leave(connection, error.message)
         if not (isinstance(error, e.Unavailable) and error.unprocessed):
             raise error
         self._last_connection_error = f"transport: {error.message}"
@@ -258,27 +260,29 @@ class Channel:
         until: float | None = None,
         *,
         shares_token: bool = False,
+        wanted: Callable[[], bool] = _always,
     ) -> Stream:
         """Open a stream, waiting for a connection and a token until the deadline `until`.
 
-        The caller must `cancel` the stream when done. Raises ClientError.
+        The caller must `cancel` the stream when done. Raises ClientError. The wait for a connection
+        also ends, with DeadlineExceeded, soon after `wanted()` becomes false.
 
-        If authentication is enabled, the channel logs in again before each stream, to get a fresh
-        token. It skips that login if its token is at most `UNUSED_S` seconds old and no earlier
-        stream has used the token. A stream opened with `shares_token` does not count as such a use,
-        so later streams can skip the login too. The caller must then call `distrust_token` if the
-        server rejects the token.
+        With `shares_token`, the stream uses the current token. If the server rejects that token,
+        the caller must call `distrust_token` and open a new stream. Without `shares_token`, the
+        stream gets a new token, unless the current token is at most `UNUSED_S` seconds old and no
+        earlier stream has used it.
         """
-        await self._log_in_first(until)
-        if self._token():
-            await self._begin_with_new_token(until)
-            if not shares_token:
-                self.distrust_token()
-        connection = await self._connected(until)
+        if self._needs_login(shares_token):
+            await self._log_in_for_stream(shares_token, until, wanted)
+        if self.credentials is not None and not shares_token:
+            self.credentials.unused_until = 0.0
+        connection = await self._connected(until, wanted)
         return connection.stream(path, self._with_token(metadata))
 
-    def _token(self) -> bytes:
-        return self.credentials.token if self.credentials is not None else b""
+    @property
+    def logins(self) -> int:
+        """The number of completed logins, which identifies the current token."""
+        return 0 if self.credentials is None else self.credentials.logins
 
     def _with_token(self, metadata: Metadata) -> Metadata:
         if self.credentials is None:
@@ -292,7 +296,7 @@ class Channel:
         if isinstance(error, e.DeadlineExceeded | e.Cancelled):
             in_time = until is not None and self.io.now() < until
             return repeatable and in_time and not _is_local(error)
-        if self.credentials is not None and error.message in _STALE_TOKEN:
+        if self.credentials is not None and error.message in e.STALE_TOKEN:
             await self._renew(logins, until)
             # Retry if a login has completed since the failed attempt. This includes a login that
             # returned no token because authentication is now disabled.
@@ -321,10 +325,17 @@ class Channel:
 
     # -- connections -------------------------------------------------------------------------------
 
-    async def _connected(self, until: float | None) -> Connection:
+    async def connect(self, until: float | None, wanted: Callable[[], bool] = _always) -> None:
+        """Wait until there is a connection. Raises ClientError, as `_connected` does."""
+        self._pool.give(await self._connected(until, wanted))
+
+    async def _connected(
+        self, until: float | None, wanted: Callable[[], bool] = _always
+    ) -> Connection:
         """Return a connection for one request.
 
-        Raises DeadlineExceeded with `local=True` if the deadline `until` passes first.
+        Raises DeadlineExceeded with `local=True` if the deadline `until` passes first, or if
+        `wanted()` becomes false.
         """
         while (connection := self._pool.take()) is not None:
             if connection.usable:
@@ -332,7 +343,7 @@ class Channel:
             self.leave(connection)
         if self._closed:
             raise e.ClientClosed()
-        made = await self._pool.dial(self._dial, until)
+        made = await self._pool.dial(self._dial, until, wanted)
         if self._closed:
             if made is not None:
                 self._pool.drop(made)
@@ -341,12 +352,12 @@ class Channel:
             raise self._deadline_error()
         return made
 
-    def _is_open(self) -> bool:
-        return not self._closed
+    async def _dial(self, until: float | None, wanted: Callable[[], bool]) -> Connection:
+        def is_needed() -> bool:
+            return not self._closed and wanted()
 
-    async def _dial(self, until: float | None) -> Connection:
         pause, dial_s = REDIAL_FIRST_S, DIAL_FIRST_S
-        while not self._closed:
+        while is_needed():
             generation = self._pool.generation
             given_up = self.io.now() + dial_s
             given_up = given_up if until is None else min(until, given_up)
@@ -354,7 +365,7 @@ class Channel:
                 if self._order[0].network == "srv":
                     self._order = await self._members_of(self._order[0], given_up)
                     self.endpoints = list(self._order)
-                connection = await self.io.connect(self._order, given_up, self._is_open)
+                connection = await self.io.connect(self._order, given_up, is_needed)
             except DialTimeout as error:
                 self._last_connection_error = _dial_text(error) or self._last_connection_error
                 dial_s = min(dial_s * 2, DIAL_MAX_S)
@@ -364,9 +375,11 @@ class Channel:
             else:
                 connection.generation = generation
                 return connection
-            await self._pause(pause, until)
+            resume_at = self.io.now() + pause
+            while is_needed() and (left := resume_at - self.io.now()) > 1e-6:
+                await self._pause(min(left, WANTED_CHECK_S), until)
             pause = min(pause * REDIAL_GROWTH, REDIAL_MAX_S)
-        raise e.ClientClosed()
+        raise e.ClientClosed() if self._closed else self._deadline_error()
 
     async def _members_of(self, domain: Endpoint, until: float) -> list[Endpoint]:
         """Resolve the domain's SRV records to endpoints. Raises DialError.
@@ -400,7 +413,7 @@ class Channel:
                 self.endpoints.append(endpoint)
                 self._order = [*self._order, endpoint]
 
-    def leave(self, connection: Connection) -> None:
+    def leave(self, connection: Connection, cause: str = "the connection was closed") -> None:
         """Stop using `connection`, and fail over: make new requests try the next endpoint first.
 
         If the channel has already failed over since `connection` was opened, it only drops the
@@ -410,6 +423,10 @@ class Channel:
             self._pool.generation += 1
             self._order = _rotated_after(self._order, connection.endpoint)
         self._pool.drop(connection)
+
+    def interrupted(self, connection: Connection) -> None:
+        """Report that a signal or a cancellation interrupted a stream on `connection`."""
+        self._pool.interrupted(connection)
 
     async def _pause(self, pause: float, until: float | None) -> None:
         if until is not None and self.io.now() + pause >= until:
@@ -460,23 +477,36 @@ class Channel:
         if self.credentials is not None and not self.credentials.logins:
             await self._renew(0, until)
 
-    async def _begin_with_new_token(self, until: float | None) -> None:
+    def _needs_login(self, shares_token: bool) -> bool:
         credentials = self.credentials
-        assert credentials is not None
-        while self.io.now() > credentials.unused_until:
-            self._pool.give(await self._connected(until))
+        if credentials is None or not credentials.user or not credentials.password:
+            return False
+        if credentials.logins <= credentials.rejected:
+            return True
+        is_used = self.io.now() > credentials.unused_until
+        return not shares_token and is_used and bool(credentials.token)
+
+    async def _log_in_for_stream(
+        self, shares_token: bool, until: float | None, wanted: Callable[[], bool]
+    ) -> None:
+        logins = self.logins
+        if not logins and not shares_token:  # As in the Go client, the dial timeout applies.
+            await self._renew(0, until)
+        while self.logins == logins:
+            await self.connect(until, wanted)
             try:
-                await self._renew(credentials.logins, until)
+                await self._renew(logins, until)
             # The member is restarting, or an election is in progress.
             except (e.Unavailable, e.DeadlineExceeded):
                 await self._pause(REDIAL_FIRST_S, until)
-            else:
-                break
 
-    def distrust_token(self) -> None:
-        """Make the next stream log in again instead of reusing the current token."""
+    def distrust_token(self, logins: int) -> None:
+        """Report that the server rejected a stream's token, which `logins` identifies.
+
+        The next stream logs in again, unless that token has already been replaced.
+        """
         if self.credentials is not None:
-            self.credentials.unused_until = 0.0
+            self.credentials.rejected = max(self.credentials.rejected, logins)
 
     async def _renew(self, logins: int, until: float | None) -> None:
         """Log in again, unless another request has already done so.
@@ -486,16 +516,19 @@ class Channel:
         """
         credentials = self.credentials
         assert credentials is not None
-        if not await credentials.renewing.acquire(until):
-            raise self._deadline_error()
+        holder = object()
         try:
+            if not await credentials.renewing.acquire(until, holder):
+                raise self._deadline_error()
             if credentials.logins == logins:
                 await self._log_in_until(until)
+            # `finally` alone is not enough: a signal handler can raise at the start of `release`.
+            credentials.renewing.release(holder)
         except e.ClientError as error:
             error.unprocessed = True  # The request that needs the token was never sent.
             raise
         finally:
-            credentials.renewing.release()
+            credentials.renewing.release(holder)
 
     async def _log_in_until(self, until: float | None) -> None:
         """Log in, retrying through a restart or an election until the deadline."""

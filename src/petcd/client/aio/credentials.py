@@ -11,9 +11,8 @@ from petcd.client.aio.io import Io
 from petcd.client.errors import Unauthenticated
 
 UNUSED_S = 10.0
-"""Before the client opens a new stream, it logs in again if its auth token is more than this many
-seconds old. An older token might be invalid, because a member that has restarted rejects the tokens
-issued before its restart."""
+"""Before etcdctl opens a stream, it logs in again if its auth token is more than this many seconds
+old. etcdctl cannot retry a stream, and a member that has restarted rejects older tokens."""
 
 
 class Credentials:
@@ -23,7 +22,7 @@ class Credentials:
     `password` may be a function, which is called at each login.
     """
 
-    __slots__ = ("logins", "password", "renewing", "token", "unused_until", "user")
+    __slots__ = ("logins", "password", "rejected", "renewing", "token", "unused_until", "user")
 
     def __init__(
         self, *, user: str, password: str | Callable[[], str], io: Io | None = None
@@ -34,6 +33,8 @@ class Credentials:
         self.logins = 0
         """The number of completed logins. A request whose token was rejected checks whether this
         number has grown, to detect that another request has already refreshed the token."""
+        self.rejected = 0
+        """The value of `logins` for the newest token that a server has rejected on a stream."""
         self.unused_until = 0.0
         """The time on the `Io` clock until which a new stream may use the current token instead of
         logging in again."""

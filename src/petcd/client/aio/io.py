@@ -11,11 +11,14 @@ import asyncio
 import os
 import random
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from petcd.client.aio.connection import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, Connection, connect_any
 from petcd.client.endpoint import Endpoint
+from petcd.client.errors import ClientError
 from petcd.transport.dialing import Dialer
 from petcd.transport.name_lookups import run_in_thread
 
@@ -58,7 +61,11 @@ class Io:
     def home(self) -> object:
         """Return a value that identifies the current process and event loop. A connection can be
         used only in the process and event loop that opened it."""
-        return os.getpid(), asyncio.get_running_loop()
+        return os.getpid(), asyncio._get_running_loop()
+
+    def can_spawn(self) -> bool:
+        """Return whether `spawn` can be called here, which requires a running event loop."""
+        return asyncio._get_running_loop() is not None
 
     def caller(self) -> object:
         """Return the current task. Reentrant locks use this value to recognize their owner."""
@@ -113,6 +120,58 @@ class Io:
         task.add_done_callback(self._running.discard)
         return Job(task)
 
+    # -- cleanup -----------------------------------------------------------------------------------
+
+    @cached_property
+    def _cleanups(self) -> dict[Event, object]:
+        """For each cleanup in progress, the event that signals its end, and its `home`."""
+        return {}
+
+    async def finish(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run the cleanup `work` to its end, even if the caller is cancelled in the meantime.
+
+        A cancelled caller does not wait for the end. `work` must be idempotent, because the
+        blocking client repeats it after an interrupt. The exceptions of `work` propagate.
+        """
+        failures: list[Exception] = []
+
+        async def record_failure() -> None:
+            try:
+                await work()
+            except Exception as error:
+                failures.append(error)
+
+        await self._start_cleanup(record_failure).wait()
+        if failures:
+            raise failures.pop()
+
+    def finish_later(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Start the cleanup `work` in the background. A ClientError from `work` is ignored."""
+        if self.can_spawn():
+            self._start_cleanup(work)
+
+    def _start_cleanup(self, work: Callable[[], Awaitable[None]]) -> Event:
+        done = self.event()
+
+        async def run() -> None:
+            try:
+                await work()
+            except ClientError:
+                pass
+            finally:
+                del self._cleanups[done]
+                done.set()
+
+        self.spawn(run)
+        self._cleanups[done] = self.home()
+        return done
+
+    async def wait_for_cleanups(self, until: float | None) -> None:
+        """Wait until the work given to `finish` and `finish_later` has ended, or the deadline."""
+        while pending := [done for done, home in self._cleanups.items() if home == self.home()]:
+            if not await pending[0].wait(until):
+                return
+
 
 class Event:
     """An event like `asyncio.Event`, with two differences: `wait` takes a deadline, and the event
@@ -130,7 +189,7 @@ class Event:
         """Set the event and wake all waiters."""
         self._is_set = True
         for future in self._waiting:
-            if not future.done():
+            if not future.done() and not future.get_loop().is_closed():
                 future.set_result(True)
 
     def clear(self) -> None:
@@ -161,26 +220,48 @@ def _time_is_up(future: asyncio.Future[bool]) -> None:
 
 
 class Lock:
-    """A mutex that waits on `Event` objects created by an `Io`, instead of using asyncio directly.
+    """A first-in, first-out mutex that is free again in a forked child or a new event loop.
+
+    It waits on `Event` objects created by an `Io`, instead of using asyncio directly.
     """
 
     def __init__(self, io: Io) -> None:
         self._io = io
-        self._freed: Event | None = None
+        self._home: object = None
+        self._holder: object = None
+        self._waiting: deque[tuple[object, Event]] = deque()
 
-    async def acquire(self, until: float | None = None) -> bool:
-        """Acquire the lock. Return False if the deadline passes first."""
-        while self._freed is not None:
-            if not await self._freed.wait(until):
-                return False
-        self._freed = self._io.event()
-        return True
+    async def acquire(self, until: float | None = None, holder: object = None) -> bool:
+        """Acquire the lock. Return False if the deadline passes first.
 
-    def release(self) -> None:
-        """Release the lock."""
-        assert self._freed is not None, "released without being held"
-        freed, self._freed = self._freed, None
-        freed.set()
+        `holder` is any object that identifies this acquisition to `release`.
+        """
+        holder = object() if holder is None else holder
+        if self._home != self._io.home():
+            self._home, self._holder, self._waiting = self._io.home(), None, deque()
+        if self._holder is None:
+            self._holder = holder
+            return True
+        waiting, waiter = self._waiting, (holder, self._io.event())
+        waiting.append(waiter)
+        try:
+            await waiter[1].wait(until)
+        except BaseException:
+            self.release(holder)
+            raise
+        finally:
+            if not waiter[1].is_set():
+                waiting.remove(waiter)
+        return self._holder is holder
+
+    def release(self, holder: object = None) -> None:
+        """Release the lock if it is held. With `holder`, release it only if that holder has it."""
+        if holder is not None and holder is not self._holder:
+            return
+        self._holder = None
+        if self._waiting and self._home == self._io.home():
+            self._holder, turn = self._waiting.popleft()
+            turn.set()
 
 
 class Job:
@@ -188,16 +269,20 @@ class Job:
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
+        self._process = os.getpid()
 
     def cancel(self) -> None:
         """Cancel the task."""
         self._task.cancel()
 
     def is_running(self) -> bool:
-        """Return whether the task is still running. Tasks do not outlive their event loop."""
-        return not self._task.done()
+        """Return whether the task is still running. Tasks survive neither a fork nor the end of
+        their event loop."""
+        task = self._task
+        return not task.done() and self._process == os.getpid() and not task.get_loop().is_closed()
 
     async def join(self) -> None:
-        """Wait for the task to finish, unless called from the task itself."""
-        if self._task is not asyncio.current_task():
+        """Wait for the task to finish, unless called from the task itself or another event loop."""
+        is_here = self.is_running() and self._task.get_loop() is asyncio._get_running_loop()
+        if is_here and self._task is not asyncio.current_task():
             await asyncio.wait([self._task])

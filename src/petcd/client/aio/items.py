@@ -2,15 +2,20 @@
 
 `client["key"]` exists only in the blocking client (`petcd.client.blocking.items`). `Entered` exists
 only in the asyncio client: `tools/generate_blocking.py` replaces `Entered[T]` with `T` in the
-blocking client.
+blocking client. Only the asyncio client can await a callback, and only the blocking client needs to
+guard its `with` statements against signals.
 """
 
-from collections.abc import Coroutine, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
+from inspect import isawaitable
 from types import TracebackType
 from typing import Any, Generic, TypeVar
 
+from petcd.client.aio.io import Io
+
 V = TypeVar("V")
+F = TypeVar("F", bound=Callable[..., Any])
 M = TypeVar("M", bound=AbstractAsyncContextManager[Any])
 
 
@@ -47,3 +52,26 @@ class Entered(Generic[M]):
     ) -> None:
         assert self._made is not None
         await self._made.__aexit__(kind, error, traceback)
+
+
+def check_callback(name: str, callback: object) -> None:
+    """Raise TypeError unless the argument `name` is a regular or async function, or None."""
+    if callback is not None and not callable(callback):
+        raise TypeError(f"{name} must be a function, not {type(callback).__name__}")
+
+
+async def call_back(callback: Callable[..., object], *arguments: object) -> None:
+    """Call a regular or async function of the application, and wait until it has finished."""
+    result = callback(*arguments)
+    if isawaitable(result):
+        await result
+
+
+def guarded_exit(method: F) -> F:
+    """Return the `__aexit__` method unchanged. asyncio cancels a task only where the task awaits,
+    so an `async with` statement always calls the method."""
+    return method
+
+
+def guard_block(manager: object, io: Io, cleanup: Callable[[], Awaitable[None]]) -> None:
+    """Do nothing, for the reason given in `guarded_exit`."""

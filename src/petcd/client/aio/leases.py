@@ -15,23 +15,31 @@ expired, or when its TTL passes without a keepalive response. `lost` and `remain
 lease's deadline with the current time on every call. They are therefore correct right after a
 suspended process resumes, even before the background task has run.
 
+A lease belongs to the process that granted it: a forked child neither renews nor revokes it. The
+code that the application's thread runs here takes no lock, because a signal handler can raise an
+exception at any point.
+
 `petcd.client.blocking.leases` is generated from this file.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from math import inf
 from types import TracebackType
 from typing import Self
+from weakref import ref
 
 from petcd.client import errors as e
 from petcd.client.aio.calls import Calls
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Job
+from petcd.client.aio.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.aio.renewer import Renewer, renew_once
+from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
 from petcd.client.renewal_session import RenewalSession
 from petcd.client.requests import leases as requests
 
@@ -42,21 +50,28 @@ class AsyncLease:
     Keys attached to the lease are deleted when it expires or is revoked. Used as a context manager,
     the lease is revoked when the block exits.
 
-    Attributes:
-        id (int): The lease ID.
+    A lease belongs to the process that granted it. In a forked child, `revoke`, `stop` and leaving
+    the `with` block do nothing, and a lease that the parent renews automatically counts as lost.
     """
 
-    def __init__(
-        self,
-        leases: Leases,
-        session: RenewalSession,
-        on_lost: Callable[[AsyncLease], object] | None,
-    ) -> None:
-        self.id = session.lease_id
+    def __init__(self, leases: Leases, session: RenewalSession) -> None:
         self._leases = leases
         self._session = session
-        self._on_lost = on_lost
-        self._is_stopped = False
+        self._owner = Owner()
+        self._renewal: _Renewal | None = None
+        """The record of the automatic renewal, or None for a lease granted with `renew=False`."""
+
+    @property
+    def id(self) -> int:
+        """The lease ID."""
+        if self._renewal is not None:
+            self._renewal.in_use = self
+        return self._session.lease_id
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process is a forked child of the process that owns the lease."""
+        return self._owner.is_inherited
 
     @property
     def ttl(self) -> float:
@@ -74,7 +89,7 @@ class AsyncLease:
         The time is counted from when the last successful renewal was sent, so it never
         overestimates. This makes no request.
         """
-        if not self._session.alive:
+        if not self._session.alive or (self._renewal is not None and self.is_inherited):
             return 0.0
         return max(self._session.deadline - self._leases.now(), 0.0)
 
@@ -87,6 +102,8 @@ class AsyncLease:
         Raises:
             NotFound: The lease has expired or was revoked.
         """
+        if self._renewal is not None and self.is_inherited:
+            return
         calls, sent_at = self._leases.calls, self._leases.now()
         timeout_s = calls.timeout_s if timeout is None else timeout
         until = None if timeout_s == inf else sent_at + timeout_s
@@ -104,36 +121,102 @@ class AsyncLease:
         Args:
             timeout: Time limit in seconds. `None` uses the client's timeout.
         """
-        await self.stop()
+        if not self.is_inherited:
+            self._stop()
+            until = self._leases.calls.deadline(timeout)
+            await self._leases.io.finish(partial(self._revoke, until))
+
+    async def _revoke(self, until: float) -> None:
+        self._stop()
         with suppress(e.NotFound):
-            await self._leases.calls.send(requests.revoke(self.id), timeout)
+            await self._leases.calls.retry(requests.revoke(self._session.lease_id), until)
         self._session.alive = False
 
+    async def end(self, wait_s: float | None = None) -> None:
+        """Revoke the lease without raising an error, as leaving its `with` block does.
+
+        If the cluster is unreachable, the client keeps trying in the background until the lease
+        has expired. The revocation completes even if the caller is cancelled or interrupted.
+
+        Args:
+            wait_s: How long to wait for the cluster, in seconds. `None` uses the client's timeout.
+        """
+        if not self.is_inherited:
+            self._stop()
+            await self._leases.io.finish(partial(self._end, wait_s))
+
+    def abandon(self) -> None:
+        """Stop renewing the lease, and revoke it in the background. Returns immediately."""
+        if not self.is_inherited:
+            self._stop()
+            self._leases.io.finish_later(partial(self._end, None))
+
+    async def _end(self, wait_s: float | None) -> None:
+        self._session.alive = False
+        try:
+            await self._revoke(self._leases.calls.deadline(wait_s))
+        except e.ClientError as error:
+            LOGGER.warning("a lease is left to expire: %s", error)
+            if e.is_transient(error):
+                self._leases.io.spawn(self._revoke_until_expired)
+
+    async def _revoke_until_expired(self) -> None:
+        with suppress(e.ClientError):
+            await self._revoke(self._session.deadline)
+
     async def __aenter__(self) -> Self:
+        guard_block(self, self._leases.io, self.end)
         return self
 
+    @guarded_exit
     async def __aexit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        with suppress(e.ClientError):  # If the revocation fails, the lease expires after its TTL.
-            await self.revoke()
+        await self.end()
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.id}, remaining={self.remaining():.1f})"
 
     async def stop(self) -> None:
         """Stop renewing the lease, so that it expires after its TTL. `on_lost` is not called."""
-        self._is_stopped = True
-        await self._leases.forget(self)
+        self._stop()
 
-    async def tell(self) -> None:
-        """Call the `on_lost` callback, unless renewal was stopped on purpose with `stop`. For
-        internal use."""
-        if self._on_lost is not None and not self._is_stopped:
-            self._on_lost(self)
+    def _stop(self) -> None:
+        if self._renewal is not None and not self.is_inherited:
+            self._renewal.is_stopped = True
+            self._leases.forget(self._renewal)
+
+
+class _Renewal:
+    """The record of a lease that is renewed automatically.
+
+    Until the application reads the lease's ID, no key can be attached to the lease. If the lease
+    object is garbage collected before then, and has no `on_lost` callback, renewal stops. This
+    happens when an interrupt or a cancellation keeps the new lease from reaching its owner.
+    """
+
+    __slots__ = ("in_use", "is_stopped", "lease", "on_lost", "session")
+
+    def __init__(
+        self,
+        lease: AsyncLease,
+        session: RenewalSession,
+        on_lost: Callable[[AsyncLease], object] | None,
+    ) -> None:
+        self.lease = ref(lease)
+        self.in_use = None if on_lost is None else lease
+        """A strong reference, which keeps the lease renewed even if the application drops it."""
+        self.session = session
+        self.on_lost = on_lost
+        self.is_stopped = False
+
+    async def report_loss(self) -> None:
+        """Call the `on_lost` callback, unless renewal was stopped on purpose."""
+        if self.on_lost is not None and not self.is_stopped:
+            await call_back(self.on_lost, self.in_use)
 
 
 class Leases:
@@ -141,37 +224,42 @@ class Leases:
 
     def __init__(self, channel: Channel, timeout_s: float = inf) -> None:
         self.calls = Calls(channel, timeout_s)
-        self._io = channel.io
-        self._process = os.getpid()
-        self._renewer = Renewer(channel, persistent=True)
-        self._leases: dict[int, AsyncLease] = {}
-        self._changing = channel.io.lock()
-        """A lock that is held while `_leases` changes. It also covers starting the renewal task for
-        the first lease, and ending that task after the last lease is gone."""
-        self._job: Job | None = None
+        self.io = channel.io
+        self._start_empty()
         self.expiry_leases: dict[int, tuple[int, float]] = {}
         """Shared leases that recipes, such as queues, attach to keys so that the keys are deleted
         after a maximum age. The dict maps a maximum age in seconds to `(lease ID, deadline)`. New
         keys with that maximum age reuse the lease until the deadline."""
 
+    def _start_empty(self) -> None:
+        self._renewer = Renewer(self.calls.channel, persistent=True)
+        self._leases: dict[int, _Renewal] = {}
+        self._jobs: set[Job] = set()
+        self._renewing = self.io.lock()
+        """Held by the one background job that renews. Any other job ends immediately."""
+        self._renewing_at: object = None
+        """The process and event loop of the job that renews, or None if there is no such job."""
+        self._owner = Owner()
+
     def now(self) -> float:
         """Return the current time on the clock that is used for lease deadlines."""
-        return self._io.now()
+        return self.io.now()
 
     async def grant(
         self,
-        ttl: int,
+        ttl: float,
         on_lost: Callable[[AsyncLease], object] | None = None,
         renew: bool = True,
         timeout: float | None = None,
     ) -> AsyncLease:
         """Grant a lease, and keep it alive if `renew` is set. Raises ClientError."""
+        check_callback("on_lost", on_lost)
         asked_at = self.now()
         lease_id, granted = await self.calls.send(requests.grant(ttl), timeout)
         ttl_s = float(granted)
         if renew:
             return await self.keep(lease_id, ttl_s, on_lost, asked_at)
-        return AsyncLease(self, RenewalSession(lease_id=lease_id, now=asked_at, ttl_s=ttl_s), None)
+        return AsyncLease(self, RenewalSession(lease_id=lease_id, now=asked_at, ttl_s=ttl_s))
 
     async def keep(
         self,
@@ -182,71 +270,91 @@ class Leases:
     ) -> AsyncLease:
         """Keep alive a lease that was granted for `ttl` seconds.
 
-        `asked_at` is when the grant request was sent; the default is now. `on_lost` is called once,
-        soon after the lease is lost: on the event loop in the asyncio client, and in a separate
-        thread in the blocking client.
+        `asked_at` is when the grant request was sent. Without it, the lease is renewed at once.
+        `on_lost` is called once, soon after the lease is lost: in a new task in the asyncio client,
+        and in a new thread in the blocking client.
         """
-        await self._changing.acquire()
+        self._reset_after_fork()
+        session = RenewalSession(lease_id=lease_id, now=self.now(), ttl_s=ttl)
+        if asked_at is not None:
+            session.renewed(ttl, asked_at)
+        lease = AsyncLease(self, session)
+        renewal = lease._renewal = _Renewal(lease, session, on_lost)
+        if asked_at is None:  # The caller knows the ID, so keys may already be attached.
+            renewal.in_use = lease
         try:
-            self._reset_after_fork()
-            lease = AsyncLease(self, self._renewer.add(lease_id, ttl, asked_at), on_lost)
-            self._leases[lease_id] = lease
-            if self._job is None or not self._job.is_running():
-                self._job = self._io.spawn(self._renew)
-        finally:
-            self._changing.release()
+            self._leases[lease_id] = renewal
+            self._renewer.sessions[lease_id] = session
+            self._renewer.wake()
+            if self._renewing_at != self.io.home():
+                self._jobs = {job for job in self._jobs.copy() if job.is_running()}
+                self._jobs.add(self.io.spawn(self._renew))
+        except BaseException:
+            lease.abandon()
+            raise
         return lease
 
-    async def forget(self, lease: AsyncLease) -> None:
+    def forget(self, renewal: _Renewal) -> None:
         """Stop renewing a lease."""
-        await self._changing.acquire()
-        try:
-            if self._leases.get(lease.id) is lease:
-                self._remove(lease)
-        finally:
-            self._changing.release()
+        lease_id = renewal.session.lease_id
+        if self._leases.get(lease_id) is renewal:
+            self._renewer.sessions.pop(lease_id, None)
+            self._leases.pop(lease_id, None)
         self._renewer.wake()
 
     def _reset_after_fork(self) -> None:
         """In a forked child, forget the inherited leases: the parent process renews them."""
-        if self._process != os.getpid():
-            self._process, self._leases, self._job = os.getpid(), {}, None
-            self._renewer = Renewer(self.calls.channel, persistent=True)
-
-    def _remove(self, lease: AsyncLease) -> None:
-        del self._leases[lease.id]
-        del self._renewer.sessions[lease.id]
+        if self._owner.is_inherited:
+            self._start_empty()
 
     async def close(self) -> None:
         """Stop renewing all leases, and wait for the background job to finish."""
         self._reset_after_fork()
-        for lease in list(self._leases.values()):
-            await lease.stop()
+        for renewal in self._leases.copy().values():
+            renewal.is_stopped = True
+            self.forget(renewal)
         self._renewer.interrupt()
-        job = self._job
-        if job is not None:
+        for job in self._jobs.copy():
             await job.join()
 
     # -- in the background -------------------------------------------------------------------------
 
     async def _renew(self) -> None:
-        try:
-            while await self._drop_lost():
-                await self._renewer.step()
-        except e.ClientClosed:
-            self._leases.clear()
-            await self._drop_lost()
+        """Renew until no lease is left, unless another job is already doing so.
 
-    async def _drop_lost(self) -> bool:
+        `keep` adds its lease before it reads `_renewing_at`, and this job looks for leases again
+        after it has cleared `_renewing_at`. Either way, a new lease always gets a job.
+        """
+        owner, renewer, renewing = self._owner, self._renewer, self._renewing
+        while self._leases and await renewing.acquire(self.now()):
+            try:
+                self._renewing_at = self.io.home()
+                # gevent's greenlets survive a fork, so this job must notice the fork itself.
+                while not owner.is_inherited and self._drop_lost():
+                    await renewer.step()
+            except e.ClientClosed:
+                self._leases.clear()
+            finally:
+                renewer.close()
+                if not owner.is_inherited:
+                    self._renewing_at = None
+                renewing.release()
+            if owner.is_inherited:
+                return
+
+    def _drop_lost(self) -> bool:
         """Remove the lost leases and schedule their callbacks. Return whether any leases remain."""
-        await self._changing.acquire()
-        try:
-            for lease in [each for each in self._leases.values() if each.lost]:
-                self._remove(lease)
-                self._io.spawn(lease.tell)
-            if not self._leases:
-                self._renewer.close()
-                self._job = None
-            return bool(self._leases)
-        finally:
-            self._changing.release()
+        now = self.now()
+        for renewal in self._leases.copy().values():
+            session = renewal.session
+            if renewal.is_stopped or renewal.lease() is None:
+                self.forget(renewal)
+            elif not session.alive or now >= session.deadline:
+                cause = self._renewer.fault or "no renewal was confirmed within its TTL"
+                why = cause if session.alive else "it has expired or was revoked"
+                LOGGER.warning("lease %d is lost: %s", session.lease_id, why)
+                session.alive = False
+                self.forget(renewal)
+                if renewal.on_lost is not None:
+                    self.io.spawn(renewal.report_loss)
+        return bool(self._leases)

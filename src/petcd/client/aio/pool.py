@@ -11,9 +11,11 @@ from collections.abc import Awaitable, Callable
 from petcd.client.aio.connection import Connection
 from petcd.client.aio.io import Event, Io, Job
 
-Dial = Callable[[float | None], Awaitable[Connection]]
-"""The type of a function that opens a connection. Its argument is the deadline, or None for no
-deadline."""
+Dial = Callable[[float | None, Callable[[], bool]], Awaitable[Connection]]
+"""Opens a connection before a deadline (None for no deadline). The second argument is a function
+that returns False once the connection is no longer wanted."""
+WANTED_CHECK_S = 0.1
+"""How often a request that waits for a connection checks whether the connection is still wanted."""
 
 
 class Pool:
@@ -55,14 +57,17 @@ class Pool:
         connection.leave()
         self._open = [each for each in self._open if not each.engine.closed]
 
-    async def dial(self, make: Dial, until: float | None) -> Connection | None:
+    async def dial(
+        self, make: Dial, until: float | None, wanted: Callable[[], bool]
+    ) -> Connection | None:
         """Open a connection with `make`, or wait for the attempt that another request has already
-        started. Return the connection, or None if the deadline `until` passes first."""
+        started. Return the connection, or None if the deadline `until` passes first or
+        `wanted()` becomes false."""
         dialing = self._dialling
         if dialing is None or dialing.is_given_up:
             dialing = self._dialling = _Dialling(self._io, self._done)
             dialing.start(make)
-        return await dialing.wait(until)
+        return await dialing.wait(until, wanted)
 
     def _done(self, dialing: _Dialling, connection: Connection | None) -> None:
         if dialing is self._dialling:
@@ -105,7 +110,7 @@ class _Dialling:
 
         async def run() -> None:
             try:
-                self._made = await make(None)
+                self._made = await make(None, lambda: True)
             except Exception as error:
                 self._error = error
             finally:
@@ -114,11 +119,13 @@ class _Dialling:
 
         self._job = self._io.spawn(run)
 
-    async def wait(self, until: float | None) -> Connection | None:
+    async def wait(self, until: float | None, wanted: Callable[[], bool]) -> Connection | None:
         """Wait for the connection. Return None on timeout, or if the attempt was cancelled."""
         self._waiting += 1
         try:
-            await self._ended.wait(until)
+            last = float("inf") if until is None else until
+            while wanted() and not self._ended.is_set() and self._io.now() < last:
+                await self._ended.wait(min(last, self._io.now() + WANTED_CHECK_S))
         finally:
             self._waiting -= 1
             if not self._waiting and not self._ended.is_set():

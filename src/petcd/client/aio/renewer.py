@@ -51,6 +51,10 @@ class Renewer:
         """The process and event loop that own the stream."""
         self._woken = channel.io.event()
         self._pause_s = RETRY_FIRST_S
+        self._logins = 0
+        """The channel's number of logins when the stream was opened, which identifies its token."""
+        self.fault: e.ClientError | None = None
+        """The error of the last failed attempt to renew, or None if a response has come since."""
 
     def add(self, lease_id: int, ttl_s: float, asked_at: float | None = None) -> RenewalSession:
         """Start renewing a lease.
@@ -71,8 +75,9 @@ class Renewer:
     def interrupt(self) -> None:
         """Make `step` return, even if it is waiting for a response."""
         self.wake()
-        if self._stream is not None:
-            self._stream.interrupt()
+        stream = self._stream
+        if stream is not None and self._home == self.channel.io.home():
+            stream.interrupt()
 
     def close(self) -> None:
         """Close the stream."""
@@ -107,7 +112,7 @@ class Renewer:
         except e.ClientError as error:
             if error.message == e.NO_LEADER and not self._persistent:
                 raise
-            await self._broken(lost)
+            await self._broken(error, lost)
             return []
 
     async def _opened(self, until: float) -> Stream:
@@ -116,8 +121,13 @@ class Renewer:
         if self._stream is None or self._home != home:
             self._stream, self._home = None, home
             self._stream = await self.channel.stream(
-                methods.LEASE_KEEP_ALIVE, methods.REQUIRE_LEADER, until
+                methods.LEASE_KEEP_ALIVE,
+                methods.REQUIRE_LEADER,
+                until,
+                shares_token=self._persistent,
+                wanted=lambda: bool(self.sessions),
             )
+            self._logins = self.channel.logins
         return self._stream
 
     async def _responses(
@@ -144,7 +154,7 @@ class Renewer:
         return responses
 
     def _received(self, message: bytes) -> LeaseKeepAliveResponse:
-        self._pause_s = RETRY_FIRST_S
+        self._pause_s, self.fault = RETRY_FIRST_S, None
         try:
             response = LeaseKeepAliveResponse.decode(message)
         except DecodeError as error:
@@ -154,19 +164,24 @@ class Renewer:
             session.received(response)
         return response
 
-    async def _broken(self, lost: float) -> None:
-        """Handle a broken stream: fail over, back off, and schedule the unanswered renewals to be
-        sent again.
+    async def _broken(self, error: e.ClientError, lost: float) -> None:
+        """Handle a broken stream: replace the token or fail over, back off, and schedule the
+        unanswered renewals to be sent again.
 
         `lost` is the earliest time at which one of the leases counts as lost. The backoff never
         extends past that time.
         """
         io = self.channel.io
-        if self._stream is not None:
-            left = self._stream.connection
+        self.fault = error
+        if self._stream is not None and error.message in e.STALE_TOKEN:
+            self.channel.distrust_token(self._logins)
             self.close()
-            self.channel.leave(left)
-        await io.sleep(min(self._pause_s, lost - io.now()))
+        elif self._stream is not None and self._home == io.home():
+            stream, self._stream = self._stream, None
+            self.channel.leave(stream.connection, error.message)
+            stream.cancel()
+        if self.sessions:
+            await io.sleep(min(self._pause_s, lost - io.now()))
         self._pause_s = min(self._pause_s * RETRY_GROWTH, RETRY_MAX_S)
         for session in self.sessions.copy().values():
             session.unanswered(io.now())
@@ -198,20 +213,32 @@ async def renew_once(
 ) -> LeaseKeepAliveResponse:
     """Renew a lease once. Raises NotFound if the lease does not exist, or another ClientError.
 
-    With `persistent`, retry after a broken connection until the deadline `until` (None: forever).
+    With `persistent`, retry after a broken connection or a rejected token until the deadline
+    `until` (None: forever).
     """
     request = LeaseKeepAliveRequest(ID=lease_id).encode()
     while True:
-        stream = await channel.stream(methods.LEASE_KEEP_ALIVE, until=until)
-        stream.send(request, last=True)
+        stream = await channel.stream(
+            methods.LEASE_KEEP_ALIVE, until=until, shares_token=persistent
+        )
+        logins = channel.logins
         try:
+            stream.send(request, last=True)
             message = await stream.receive(None if until is None else until - channel.io.now())
-        except (e.Unavailable, e.Internal):
-            channel.leave(stream.connection)
+        except e.ClientError as error:
+            if logins and error.message in e.STALE_TOKEN:
+                channel.distrust_token(logins)
+            elif isinstance(error, e.Unavailable | e.Internal):
+                channel.leave(stream.connection, error.message)
+            else:
+                raise
             if not persistent:
                 raise
             await channel.io.sleep(RETRY_FIRST_S)
             continue
+        except BaseException:
+            channel.interrupted(stream.connection)
+            raise
         finally:
             stream.cancel()
         response = LeaseKeepAliveResponse.decode(message or b"")

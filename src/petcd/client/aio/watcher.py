@@ -10,8 +10,9 @@ for update in await watcher.wait(): ...
 | --- | --- | --- |
 | The stream fails with Unavailable or Internal | Resume on the next endpoint | Likewise |
 | The member has no leader | All watches end | Resume on the next endpoint |
-| The token has expired | The new watch ends | Retry on a new stream |
+| The token has expired | The new watch ends | Log in, and retry on a new stream |
 | The stream is silent | Keep waiting | Request progress; fail over if no response comes |
+| The server cancels the stream | All watches end | Resume on the next endpoint |
 | The stream fails with another error | All watches end | Likewise |
 
 `petcd.client.blocking.watcher` is generated from this file.
@@ -39,16 +40,18 @@ PROGRESS_TIMEOUT_S = 15.0
 """How long a `Watcher` waits for the response to the progress request that it sends on a silent
 stream. Applies only with `persistent=True`."""
 OPEN_S = 5.0
-"""The time limit for one attempt to open a stream, if the `Watcher` was created with
-`persistent=True`. Without this limit, `wait` would block while the cluster is unreachable, and
-would not notice a call to `interrupt`."""
+"""If a `Watcher` with `persistent=True` has never had a stream, and the TLS or protocol settings
+still prevent a connection after this many seconds, `wait` raises that error."""
+OPEN_MIN_S = 0.25
+"""The least time that `wait` allows for opening a stream, even beyond its deadline. Without this
+minimum, an application that polls with a short timeout could never reconnect."""
+INFINITE_S = float("inf")
 
-_AUTH_ERRORS = (e.PERMISSION_DENIED, e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
+_AUTH_ERRORS = (e.PERMISSION_DENIED, *e.STALE_TOKEN)
 
 
 class Watcher:
-    """Runs watches over one gRPC stream. Only one task or thread at a time may call `wait`.
-    """
+    """Runs watches over one gRPC stream. Only one task or thread at a time may call `wait`."""
 
     def __init__(self, channel: Channel, *, persistent: bool = False) -> None:
         self.channel = channel
@@ -57,6 +60,9 @@ class Watcher:
         self._stream: Stream | None = None
         self._home: object = None
         """The process and event loop that own the stream."""
+        self._logins = 0
+        """The channel's number of logins when the stream was opened, which identifies its token."""
+        self._has_connected = False
         self._backoff_s = BACKOFF_FIRST_S
         self.fault: e.ClientError | None = None
         """The error that permanently ended the last stream."""
@@ -79,42 +85,52 @@ class Watcher:
         """Queue a progress request. Each watch receives the response as an update."""
         self.session.request_progress()
 
-    async def wait(self) -> list[WatchUpdate]:
-        """Wait for updates. Return an empty list if `interrupt` was called.
+    async def wait(self, until: float = INFINITE_S) -> list[WatchUpdate]:
+        """Wait for updates. Return an empty list at the deadline or if `interrupt` was called.
 
         With `persistent=True`, also return an empty list if a message arrives that produces no
         update for any watch.
         """
+        io = self.channel.io
         updates: list[WatchUpdate] = []
-        heard = False
-        while not updates and not heard and not self._interrupted:
-            stream = await self.opened()
-            if stream is None or self._interrupted:
-                continue
-            if await stream.ready(self._silence_timeout_s()):
-                updates = await self.received(stream)
-                heard = self._persistent
-            else:
-                self._probe_after_silence(stream)
+        is_done = False
+        while not updates and not is_done and not self._interrupted:
+            stream = await self.opened(until)
+            if stream is not None and not self._interrupted:
+                due = min(self._silence_due(), until)
+                if await stream.ready(None if due == INFINITE_S else max(due - io.now(), 0.0)):
+                    updates = await self.received(stream)
+                    is_done = self._persistent
+                elif io.now() >= self._silence_due():
+                    self._probe_after_silence(stream)
+            is_done = is_done or io.now() >= until
         self._interrupted = False
         return updates
+
+    def _own_stream(self) -> Stream | None:
+        """Return the open stream, unless it belongs to another process or event loop."""
+        stream = self._stream
+        return stream if stream is not None and self._home == self.channel.io.home() else None
 
     def interrupt(self) -> None:
         """Make the current or next `wait` return. Other tasks or threads may call this method."""
         self._interrupted = True
-        if self._stream is not None:
-            self._stream.interrupt()
+        if (stream := self._own_stream()) is not None:
+            stream.interrupt()
 
     def send(self) -> None:
         """Send the session's queued requests, if a stream is open."""
-        if self._stream is not None:
+        if (stream := self._own_stream()) is not None:
             for message in self.session.take():
-                self._stream.send(message)
+                stream.send(message)
 
-    def close(self) -> None:
-        """Close the stream."""
-        stream, self._stream = self._stream, None
-        if stream is not None and self._home == self.channel.io.home():
+    def close(self, *, is_damaged: bool = False) -> None:
+        """Close the stream. `is_damaged` says that a signal interrupted the use of the stream, so
+        that its connection must not be reused."""
+        stream, self._stream = self._own_stream(), None
+        if stream is not None:
+            if is_damaged:
+                self.channel.interrupted(stream.connection)
             stream.cancel()
 
     @property
@@ -124,19 +140,14 @@ class Watcher:
 
     # -- the stream --------------------------------------------------------------------------------
 
-    async def opened(self) -> Stream | None:
+    async def opened(self, until: float = INFINITE_S) -> Stream | None:
         """Open the stream if necessary and send the queued requests. Return None on timeout."""
-        home = self.channel.io.home()
-        # A stream inherited through a fork belongs to the parent.
-        if self._stream is None or self._home != home:
-            self._stream, self._home = None, home
-            until = self.channel.io.now() + OPEN_S if self._persistent else None
-            try:
-                self._stream = await self.channel.stream(
-                    methods.WATCH, methods.REQUIRE_LEADER, until, shares_token=self._persistent
-                )
-            except e.DeadlineExceeded:
+        if self._own_stream() is None:
+            self._stream, self._home = None, self.channel.io.home()
+            self._stream = await self._open(until)
+            if self._stream is None:
                 return None
+            self._logins, self._has_connected = self.channel.logins, True
             self.session.opened()
             self.fault = None
             self._heard_at = self.channel.io.now()
@@ -144,18 +155,45 @@ class Watcher:
         self.send()
         return self._stream
 
+    async def _open(self, until: float) -> Stream | None:
+        io = self.channel.io
+        until = max(until, io.now() + OPEN_MIN_S)
+        if self._persistent and not self._has_connected:
+            until = min(until, io.now() + OPEN_S)
+        try:
+            return await self.channel.stream(
+                methods.WATCH,
+                methods.REQUIRE_LEADER,
+                None if until == INFINITE_S else until,
+                shares_token=self._persistent,
+                wanted=lambda: not self._interrupted,
+            )
+        except e.DeadlineExceeded as error:
+            if self._persistent and not self._has_connected and not e.is_transient(error):
+                raise
+        except e.ClientError as error:
+            # The password function may work again, for example once its file has been replaced.
+            is_local = isinstance(error, e.Unauthenticated) and error.__cause__ is not None
+            may_pass = _is_stop(error) or (is_local and self._has_connected)
+            if not (self._persistent and may_pass):
+                raise
+            await io.sleep(BACKOFF_MAX_S)
+        return None
+
     async def received(self, stream: Stream) -> list[WatchUpdate]:
         """Process the messages that have arrived, and return their updates."""
         updates: list[WatchUpdate] = []
         try:
-            while (message := stream.take()) is not None:
+            while stream is self._stream and (message := stream.take()) is not None:
                 updates += self._updates(stream, message)
             # Return the updates before checking whether the stream has closed. Handling a closed
             # stream includes a backoff sleep, and the updates would be lost if the task were
             # cancelled during that sleep.
             if updates:
                 return updates
-            if stream is self._stream and stream.ended():
+            if stream is not self._stream:  # The server rejected the stream's token.
+                await self._back_off()
+            elif stream.ended():
                 raise e.Unavailable("the server ended the watch stream")
         except DecodeError as error:
             stream.cancel()
@@ -166,7 +204,6 @@ class Watcher:
         return updates
 
     def _updates(self, stream: Stream, message: bytes) -> list[WatchUpdate]:
-        self._backoff_s = BACKOFF_FIRST_S
         self._heard_at = self.channel.io.now()
         if self._asked_at is not None:
             self._asked_at, self._supports_progress = None, True
@@ -174,54 +211,71 @@ class Watcher:
         for update in self.session.received(message):
             if self._has_old_token(update):
                 self.session.resume(update.watch)
-                self.channel.distrust_token()
-                stream.cancel()
-                self._stream = None
+                self.close()
             else:
                 updates.append(update)
+        if stream is self._stream and self.session.is_settled:
+            self._backoff_s = BACKOFF_FIRST_S
         return updates
 
     def _has_old_token(self, update: WatchUpdate) -> bool:
-        """Return whether a new watch may have been rejected only because of an expired token.
+        """Return whether a new watch may have been rejected only because of an expired token, and
+        if so, make the next stream use a new token.
 
         A stream keeps the auth token that it was opened with, and the server checks that token
-        again each time a watch is created on the stream.
+        again each time a watch is created on the stream. Early etcd 3.5 releases report an expired
+        token as a denied permission, so a denial counts only if it is repeated after a new login.
         """
-        if not (self._persistent and self.channel.credentials and update.message in _AUTH_ERRORS):
+        watch = update.watch
+        if not (self._persistent and self._logins and watch.id is None):
             return False
-        return update.watch.id is None and update.watch.refusals == 1
+        if update.message in e.STALE_TOKEN:
+            watch.refusals = 0
+            self.channel.distrust_token(self._logins)
+            return True
+        if update.message == e.PERMISSION_DENIED and watch.refusals == 1:
+            self.channel.distrust_token(self.channel.logins)
+            return True
+        return False
 
     async def _broken(self, stream: Stream, error: e.ClientError) -> list[WatchUpdate]:
-        self._stream = None
+        is_own, self._stream = self._own_stream() is stream, None
+        if not is_own:
+            return []
+        if error.message in _AUTH_ERRORS:
+            self.channel.distrust_token(self._logins)
+        elif self._is_recoverable(error) and not self._interrupted:
+            self.channel.leave(stream.connection, error.message)
         stream.cancel()
         if self._interrupted:
             return []
-        if error.message in _AUTH_ERRORS:
-            self.channel.distrust_token()
         if not self._is_recoverable(error):
             self.fault = error
             return self.session.failed(str(error))
-        self.channel.leave(stream.connection)
-        await self.channel.io.sleep(self._backoff_s)
-        self._backoff_s = min(self._backoff_s * BACKOFF_GROWTH, BACKOFF_MAX_S)
+        await self._back_off()
         return []
 
+    async def _back_off(self) -> None:
+        await self.channel.io.sleep(self._backoff_s)
+        self._backoff_s = min(self._backoff_s * BACKOFF_GROWTH, BACKOFF_MAX_S)
+
     def _is_recoverable(self, error: e.ClientError) -> bool:
-        if self._persistent and error.message in (e.NO_LEADER, *_AUTH_ERRORS[1:]):
-            return True
-        return isinstance(error, e.Unavailable | e.Internal) and error.message != e.NO_LEADER
+        if error.message in e.STALE_TOKEN:
+            return self._persistent and self._logins > 0
+        if error.message == e.NO_LEADER or _is_stop(error):
+            return self._persistent
+        if error.message == e.NOT_SUPPORTED_FOR_LEARNER and len(self.channel.endpoints) > 1:
+            return self._persistent or isinstance(error, e.Unavailable)
+        return isinstance(error, e.Unavailable | e.Internal)
 
     # -- silence -----------------------------------------------------------------------------------
 
-    def _silence_timeout_s(self) -> float | None:
+    def _silence_due(self) -> float:
         if not self._persistent:
-            return None
-        due = (
-            self._heard_at + SILENCE_S
-            if self._asked_at is None
-            else self._asked_at + PROGRESS_TIMEOUT_S
-        )
-        return max(due - self.channel.io.now(), 0.0)
+            return INFINITE_S
+        if self._asked_at is None:
+            return self._heard_at + SILENCE_S
+        return self._asked_at + PROGRESS_TIMEOUT_S
 
     def _probe_after_silence(self, stream: Stream) -> None:
         if self._interrupted:
@@ -231,8 +285,13 @@ class Watcher:
             self._asked_at = now
             self.request_progress()
         elif self._supports_progress:
+            self.channel.leave(stream.connection, "the watch stream does not respond")
             stream.cancel()
-            self.channel.leave(stream.connection)
             self._stream = None
         else:
             self._heard_at, self._asked_at = now, None
+
+
+def _is_stop(error: e.ClientError) -> bool:
+    """Return whether `error` is how a stopping member or proxy ends a call."""
+    return isinstance(error, e.Cancelled) or error.message == "context canceled"

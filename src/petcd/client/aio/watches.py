@@ -18,6 +18,10 @@ connection. If more than `KEPT_EVENTS_MAX` events of a watch are waiting to be c
 stops the server from sending more. Once the application catches up, the watch resumes after the
 last event received.
 
+A watch that a forked child inherits continues there on a new connection. A blocking watch whose
+read was interrupted, by a signal handler or by a fork in another thread, starts again after the
+last event that it had completely processed.
+
 `petcd.client.blocking.watches` is generated from this file.
 """
 
@@ -25,6 +29,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from math import inf
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
@@ -32,7 +37,8 @@ from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Event as Signal
-from petcd.client.aio.watcher import Watcher
+from petcd.client.aio.items import guard_block, guarded_exit
+from petcd.client.aio.watcher import BACKOFF_MAX_S, OPEN_MIN_S, OPEN_S, Watcher
 from petcd.client.watch_session import Watch as WatchState
 from petcd.client.watch_session import WatchUpdate
 from petcd.wire.kv import Event, KeyValue, RangeRequest, RangeResponse
@@ -47,6 +53,7 @@ client pauses the watch until the application catches up."""
 PAGE_KEYS = 1000
 """Keys per page when a watch reads all its keys again because the history that it needs was
 compacted."""
+PAGE_MAX_S = 300.0
 
 
 class Watches:
@@ -96,6 +103,19 @@ class Feed:
         self._feeds = feeds
         self._reader: Watch[Any] | None = None
         self._waiting: dict[Watch[Any], Signal] = {}
+        self._home: object = None
+
+    def _forget_inherited_readers(self) -> None:
+        """Forget the tasks and threads that were waiting in another process or event loop."""
+        home = self.channel.io.home()
+        if home != self._home:
+            self._home, self._reader, self._waiting = home, None, {}
+
+    def discard(self) -> None:
+        """Forget the stream and its watches, whose state an interrupted read has left unknown."""
+        self.watcher.close(is_damaged=True)
+        self.watcher, self.watches = Watcher(self.channel, persistent=True), {}
+        self._reader = None
 
     def begin(self, watch: Watch[Any], request: WatchCreateRequest) -> WatchState:
         """Request a new watch from the server."""
@@ -105,29 +125,40 @@ class Feed:
         self.watcher.send()
         return state
 
-    async def read_for(self, watch: Watch[Any]) -> None:
-        """Wait until `watch` has an update. Raises ClientError.
+    async def read_for(self, watch: Watch[Any], until: float) -> None:
+        """Wait until `watch` has an update or the deadline has passed. Raises ClientError.
 
         While waiting, read the shared stream on behalf of all its watches. If another task or
         thread is already reading the stream, sleep until that reader wakes this one.
         """
+        self._forget_inherited_readers()
         try:
             while not watch.has_update():
                 if self._reader is None:
-                    self._reader = watch
-                    try:
-                        self._dispatch(await self.watcher.wait())
-                    finally:
-                        self._reader = None
+                    await self._read(watch, until)
                 else:
-                    await self._wait(watch)
+                    await self._wait(watch, until)
+                if self.channel.io.now() >= until:
+                    return
         finally:
             self._hand_over()
 
-    async def _wait(self, watch: Watch[Any]) -> None:
+    async def _read(self, watch: Watch[Any], until: float) -> None:
+        try:
+            self._reader = watch
+            if not watch.has_update():  # Another thread may just have cancelled the watch.
+                self._dispatch(await self.watcher.wait(until))
+        except BaseException:
+            if not self.channel.io.shares_connections:
+                self.watcher.close(is_damaged=True)
+            raise
+        finally:
+            self._reader = None
+
+    async def _wait(self, watch: Watch[Any], until: float) -> None:
         signal = self._waiting[watch] = self.channel.io.event()
         try:
-            await signal.wait()
+            await signal.wait(None if until == inf else until)
         finally:
             self._waiting.pop(watch, None)
 
@@ -168,6 +199,7 @@ class Feed:
 
     def drop(self, watch: Watch[Any], state: WatchState) -> None:
         """Remove a watch. Another task or thread may be reading from the stream at this moment."""
+        self._forget_inherited_readers()
         is_open = self.watches.pop(state, None) is not None
         if is_open and self.watches:
             self.watcher.session.cancel(state)
@@ -216,6 +248,16 @@ class Watch(Generic[T]):
         self._is_paused = False
         self._is_entering = False
         self._is_cancelled = False
+        self._is_dropped = False
+        self._reading_from: int | None = None
+        """While the watch reads from its feed, the first undelivered revision (0 if unknown). If
+        the value is still set before the next read, the previous read was interrupted."""
+        self._listing: _Listing | None = None
+
+    @property
+    def cancelled(self) -> bool:
+        """Whether the watch has been cancelled, its `with` block left or its client closed."""
+        return self._is_cancelled
 
     @property
     def revision(self) -> int:
@@ -231,20 +273,15 @@ class Watch(Generic[T]):
 
     async def __aenter__(self) -> Self:
         """Wait until the server has created the watch, so that every later change is delivered."""
-        self._is_entering = True
+        guard_block(self, self._feed.channel.io, self._cancel)
         try:
-            await self._wait_for_update()
-            if self._end is not None and not self._events:
-                await self._ended(self._end)
-        except BaseException as error:
+            await self.start()
+        except BaseException:
             self.cancel()
-            if isinstance(error, e.ClientError):
-                error.during(self.what)
             raise
-        finally:
-            self._is_entering = False
         return self
 
+    @guarded_exit
     async def __aexit__(
         self,
         kind: type[BaseException] | None,
@@ -253,39 +290,111 @@ class Watch(Generic[T]):
     ) -> None:
         self.cancel()
 
+    async def _cancel(self) -> None:
+        self.cancel()
+
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> T:
-        while not self._is_cancelled:
-            if self._ready:
-                return self._ready.popleft()
-            try:
-                await self._refill()
-            except e.ClientError as error:
-                if self._is_cancelled:  # Closing the client also cancels its watches.
-                    break
+        if not await self._wait_for_event(inf):
+            raise StopAsyncIteration
+        return self._ready.popleft()
+
+    async def start(self, timeout: float | None = None) -> bool:
+        """Wait until the server has created the watch, as entering its `with` block does.
+
+        Args:
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if the watch has started, `False` if it was cancelled or the timeout expired.
+
+        Raises:
+            Compacted: The history that the watch needs has been compacted.
+            PermissionDenied: The user cannot read the keys.
+        """
+        if not self._ready:
+            await self._advance(self._until(timeout), for_creation=True)
+        return not self._is_cancelled and (bool(self._ready) or self._has_started())
+
+    async def next(self, timeout: float | None = None) -> T | None:
+        """Wait for the next event. A timeout does not cancel the watch, and loses no event.
+
+        Args:
+            timeout: Seconds to wait. 0 returns an event only if it has already arrived, and `None`
+                waits forever.
+
+        Returns:
+            The event, or `None` if the timeout expired or the watch is cancelled.
+
+        Raises:
+            Compacted: The history that the watch needs has been compacted.
+            PermissionDenied: The user cannot read the keys.
+
+        Example:
+            ```python
+            async with client.watch("config/color") as watch:
+                event = await watch.next(timeout=0.1)
+                print("no change" if event is None else event.value)
+            ```
+        """
+        return self._ready.popleft() if await self._wait_for_event(self._until(timeout)) else None
+
+    def _until(self, timeout: float | None) -> float:
+        return inf if timeout is None else self._feed.channel.io.now() + timeout
+
+    def _has_started(self) -> bool:
+        return bool(self._events) or (self._state is not None and self._state.id is not None)
+
+    async def _wait_for_event(self, until: float) -> bool:
+        """Return True once `_ready` has an event, or False after a timeout or a cancellation."""
+        while not self._ready and not self._is_cancelled:
+            if not self._has_started() and not self.revision:
+                await self._advance(until, for_creation=True)
+            if not self._ready:
+                await self._advance(until, for_creation=False)
+            if self._feed.channel.io.now() >= until:
+                break
+        return bool(self._ready) and not self._is_cancelled
+
+    async def _advance(self, until: float, *, for_creation: bool) -> None:
+        """Read from the feed until there is an update, and process the update."""
+        if self._reading_from is not None and not self._feed.channel.io.shares_connections:
+            self._feed.discard()
+            self._request.start_revision = self._reading_from
+            self._state, self._events, self._end, self._is_paused = None, [], None, False
+        revision = self.revision
+        self._reading_from = revision + 1 if revision else self._request.start_revision
+        try:
+            self._is_entering = for_creation
+            await self._wait_for_update(until)
+            if self._events and not for_creation:
+                self._convert()
+            elif self._end is not None and not self._events and not self._is_cancelled:
+                await self._ended(self._end, until)
+        except e.ClientError as error:
+            if not self._is_cancelled:  # Closing the client also cancels its watches.
+                self._reading_from = None
                 error.during(self.what)
                 raise
-        raise StopAsyncIteration
+        self._reading_from = None
 
-    async def _refill(self) -> None:
-        await self._wait_for_update()
-        events, self._events = self._events, []
-        self._before = [_before(event) for event in events]
-        self._ready.extend(self._read(events))
+    def _convert(self) -> None:
+        events = self._events
+        ready, before = deque(self._read(events)), [_before(event) for event in events]
         if self._is_paused and self._state is not None:
             self._is_paused = False
             self._feed.resume(self._state)
-        if self._end is not None and not self._ready:
-            await self._ended(self._end)
+        self._events, self._before, self._ready, self._reading_from = [], before, ready, None
 
     def cancel(self) -> None:
         """Cancel the watch and stop its iterator. Other tasks or threads may call this method."""
-        if not self._is_cancelled:
-            self._is_cancelled = True
-            if self._state is not None:
-                self._feed.drop(self, self._state)
+        self._is_cancelled = True
+        state = self._state
+        if state is not None and not self._is_dropped:
+            self._feed.drop(self, state)
+            self._is_dropped = True
 
     # -- called by the feed ------------------------------------------------------------------------
 
@@ -310,12 +419,14 @@ class Watch(Generic[T]):
 
     # -- starting and ending -----------------------------------------------------------------------
 
-    async def _wait_for_update(self) -> None:
+    async def _wait_for_update(self, until: float) -> None:
         if self._state is None and not self._is_cancelled:
-            self._state = self._feed.begin(self, self._request)
-        await self._feed.read_for(self)
+            self._state, self._is_dropped = self._feed.begin(self, self._request), False
+            if self._is_cancelled:  # Another thread cancelled the watch during `begin`.
+                self.cancel()
+        await self._feed.read_for(self, until)
 
-    async def _ended(self, end: WatchUpdate) -> None:
+    async def _ended(self, end: WatchUpdate, until: float) -> None:
         """Handle `end`, the update with which the server cancelled the watch.
 
         If the cause was a compaction and the watch has a `reset` function, read all watched keys
@@ -327,38 +438,65 @@ class Watch(Generic[T]):
             compacted = e.Compacted(e.COMPACTED)
             compacted.revision = end.compact_revision
             raise compacted
-        pairs, revision = await self._relist()
-        if self._is_cancelled:  # Cancelled while reading the keys: do not start a new watch.
+        listing = self._listing = self._listing or _Listing(self._feed.channel, self._request)
+        if not await listing.read(until, lambda: not self._is_cancelled) or self._is_cancelled:
             return
-        self._before = [self.revision] * (1 + len(pairs))
-        self._ready.append(self._reset(revision))
+        ready = deque([self._reset(listing.revision)])
         if FilterType.NOPUT not in self._request.filters:
-            self._ready.extend(self._read([Event(kv=pair) for pair in pairs]))
-        self._request.start_revision = revision + 1
-        self._end = None
-        self._state = self._feed.begin(self, self._request)
+            ready.extend(self._read([Event(kv=pair) for pair in listing.pairs]))
+        before = [self.revision] * len(ready)
+        self._request.start_revision = listing.revision + 1
+        self._end = self._listing = None
+        self._state, self._is_dropped = self._feed.begin(self, self._request), False
+        self._before, self._ready, self._reading_from = before, ready, None
 
-    async def _relist(self) -> tuple[list[KeyValue], int]:
-        """Read all watched keys. Return them with the revision at which they were read."""
-        pairs: list[KeyValue] = []
-        page = RangeRequest(
-            key=self._request.key, range_end=self._request.range_end, limit=PAGE_KEYS
-        )
-        while True:
+
+class _Listing:
+    """Reads all watched keys at one revision. After a timeout, `read` continues where it was."""
+
+    def __init__(self, channel: Channel, watched: WatchCreateRequest) -> None:
+        self.pairs: list[KeyValue] = []
+        self.revision = 0
+        self._channel = channel
+        self._watched = watched
+        self._page_s = OPEN_S
+        """The time limit for a page, which doubles after each timeout."""
+
+    async def read(self, until: float, wanted: Callable[[], bool]) -> bool:
+        """Read the remaining pages. Return False at the deadline, or once `wanted()` is false."""
+        io = self._channel.io
+        while wanted():
             try:
-                body = await self._feed.channel.unary(
-                    methods.RANGE, page.encode(), None, methods.REQUIRE_LEADER, repeatable=True
-                )
+                if await self._read_page(max(until, io.now() + OPEN_MIN_S), wanted):
+                    return True
             except e.Compacted:  # A compaction removed the revision being listed: start over.
-                pairs, page.key, page.revision = [], self._request.key, 0
-                continue
-            response = RangeResponse.decode(body)
-            pairs += response.kvs
-            if not page.revision and response.header is not None:
-                page.revision = response.header.revision
-            if not response.more or not response.kvs:
-                return pairs, page.revision
-            page.key = response.kvs[-1].key + b"\0"
+                self.pairs, self.revision = [], 0
+            except e.DeadlineExceeded:
+                self._page_s = min(2 * self._page_s, PAGE_MAX_S)
+            except (e.Unavailable, e.Cancelled):
+                await io.sleep(BACKOFF_MAX_S)
+            if io.now() >= until:
+                break
+        return False
+
+    async def _read_page(self, until: float, wanted: Callable[[], bool]) -> bool:
+        """Read the next page, and return whether it was the last."""
+        await self._channel.connect(None if until == inf else until, wanted)
+        page = RangeRequest(
+            key=self.pairs[-1].key + b"\0" if self.pairs else self._watched.key,
+            range_end=self._watched.range_end,
+            limit=PAGE_KEYS,
+            revision=self.revision,
+        )
+        timeout_s = min(self._page_s, until - self._channel.io.now())
+        body = await self._channel.unary(
+            methods.RANGE, page.encode(), timeout_s, methods.REQUIRE_LEADER, repeatable=True
+        )
+        response = RangeResponse.decode(body)
+        if not self.revision and response.header is not None:
+            self.revision = response.header.revision
+        self.pairs += response.kvs
+        return not response.more or not response.kvs
 
 
 def _before(event: Event) -> int:
@@ -369,6 +507,6 @@ def _error_of(reason: str) -> e.ClientError:
     """Convert the server's cancel reason to an exception."""
     if reason == e.PERMISSION_DENIED:
         return e.PermissionDenied(reason)
-    if reason in (e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY):
+    if reason in e.STALE_TOKEN:
         return e.Unauthenticated(reason)
     return e.Cancelled(reason or "the server ended the watch")

@@ -19,6 +19,8 @@ from petcd.wire.codec import DecodeError
 T = TypeVar("T")
 _LOST = (e.Unavailable, e.DeadlineExceeded, e.Cancelled, e.Internal)
 """Errors after which the client cannot know whether the server applied a request that was sent."""
+RETRY_PAUSE_S = 0.1
+"""The pause before `Calls.retry` sends a request again."""
 
 
 class Calls:
@@ -52,6 +54,36 @@ class Calls:
             raise annotated from error
         except DecodeError as error:
             raise self.annotated(e.Internal(f"malformed response: {error}"), call) from None
+
+    def deadline(self, timeout: float | None) -> float:
+        """Return the time on the `Io` clock at which an operation of several requests must end.
+
+        `timeout` is in seconds. `None` uses the default, and `math.inf` means no deadline.
+        """
+        return self.channel.io.now() + (self.timeout_s if timeout is None else timeout)
+
+    def send_until(self, call: Call[T], until: float) -> T:
+        """Send one request of an operation that must end at `until`. Raises ClientError."""
+        return self.send(call, until - self.channel.io.now())
+
+    def retry(self, call: Call[T], until: float) -> T:
+        """Send an idempotent request, and repeat it after transient errors until the deadline.
+
+        Raises any other ClientError at once. At the deadline, raises OutcomeUnknown if any attempt
+        may have been applied, and otherwise the last error.
+        """
+        io = self.channel.io
+        unknown: e.OutcomeUnknown | None = None
+        while True:
+            try:
+                return self.send_until(call, until)
+            except e.TRANSIENT as error:
+                unknown = error if isinstance(error, e.OutcomeUnknown) else unknown
+                if not e.is_transient(error) or io.now() + RETRY_PAUSE_S >= until:
+                    if unknown is None or unknown is error:
+                        raise
+                    raise unknown from error
+            io.sleep(RETRY_PAUSE_S)
 
     def annotated(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
         """Return `error` with the operation and the endpoint added, so that its message tells the

@@ -157,8 +157,18 @@ class Client(Items[V], Recipes[V]):
         """Close all watches and connections, and stop renewing leases.
 
         Requests in flight fail, and later requests raise `ClientClosed`. Leases are not revoked:
-        each expires after its TTL.
+        each expires after its TTL. If a cancelled or interrupted call is still releasing a lock or
+        a lease, the client first waits for that release, for at most its timeout.
         """
+        io = self._calls.channel.io
+        try:
+            self._watches.close()
+            io.wait_for_cleanups(io.now() + min(self._calls.timeout_s, TIMEOUT_S))
+        finally:
+            if io.can_spawn():  # A forked child may leave its parent's block without an event loop.
+                io.finish(self._close)
+
+    def _close(self) -> None:
         self._watches.close()
         self._calls.channel.close()
         self._leases.close()
@@ -599,7 +609,7 @@ class Client(Items[V], Recipes[V]):
 
     def lease(
         self,
-        ttl: int,
+        ttl: float,
         *,
         on_lost: Callable[[Lease], object] | None = None,
         renew: bool = True,
@@ -612,11 +622,12 @@ class Client(Items[V], Recipes[V]):
         when the block exits.
 
         Args:
-            ttl: Time to live in seconds, at least 1. The server may grant a longer TTL.
-            on_lost: A regular (not async) function that is called once, with the lease as its
-                argument, if the lease is lost. A lease is lost if no renewal succeeds for `ttl`
-                seconds, or if another client revokes it. The lease's keys may already be deleted
-                when the function runs. It is not called if `renew` is false.
+            ttl: Time to live in seconds, rounded up to a whole number. The server may grant a
+                longer TTL.
+            on_lost: A function that is called once, with the lease as its argument, if the lease is
+                lost. A lease is lost if no renewal succeeds for `ttl` seconds, or if another client
+                revokes it. The lease's keys may already be deleted when the function runs. It is
+                not called if `renew` is false. The asyncio client also accepts an async function.
             renew: Renew the lease automatically. If false, the lease expires after `ttl` seconds
                 unless you call its `renew()` method.
             timeout: Time limit in seconds. `None` uses the client's timeout.
@@ -625,7 +636,7 @@ class Client(Items[V], Recipes[V]):
             The lease. Its `lost` property and `remaining()` method report its state at any time.
 
         Raises:
-            InvalidArgument: `ttl` is less than 1.
+            InvalidArgument: `ttl` is not greater than 0.
             OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
 
         Example:

@@ -369,11 +369,12 @@ def _why_http1(answer: bytes) -> str:
 class Stream:
     """One streaming call."""
 
-    __slots__ = ("call", "connection")
+    __slots__ = ("_is_cancelled", "call", "connection")
 
     def __init__(self, connection: Connection, call: ClientCall) -> None:
         self.connection = connection
         self.call = call
+        self._is_cancelled = False
 
     def send(self, message: bytes, last: bool = False) -> None:
         """Queue a message, which is written when the connection is next polled."""
@@ -384,10 +385,10 @@ class Stream:
         clock = self.connection.clock
         until = None if timeout_s is None else clock() + timeout_s
         while not self.call.messages and self.call.status is None:
-            if until is not None and clock() >= until:
-                return False
             self.connection.poll_once(until)
-        return True
+            if until is not None and clock() >= until:
+                break
+        return bool(self.call.messages) or self.call.status is not None
 
     def receive(self, timeout_s: float | None = None) -> bytes | None:
         """Return the next message, or None if the stream ended successfully.
@@ -415,12 +416,16 @@ class Stream:
 
     def interrupt(self) -> None:
         """Abort the connection, to wake a thread that waits for this stream. Thread-safe."""
-        self.connection.abort()
+        if not self._is_cancelled:  # Otherwise another request may be using the connection.
+            self.connection.abort()
 
     def cancel(self) -> None:
         """Cancel the stream and release its connection. Also safe after the stream has ended.
 
         No further messages arrive.
         """
-        self.call.cancel()
-        self.connection.freed()
+        if not self._is_cancelled:
+            self._is_cancelled = True
+            if self.connection.sock.fileno() >= 0:
+                self.call.cancel()
+                self.connection.freed()

@@ -4,6 +4,10 @@ This module is the blocking counterpart of `client/aio/io.py`, and defines the s
 names. The functions that create locks and threads are looked up each time they are used, so that
 gevent's monkey patching takes effect. `threading` is imported only when a background thread is
 needed, because the import would slow down every start of `etcdctl`.
+
+A signal handler can raise an exception in the main thread between any two operations. `Lock` and
+`Event` therefore change their state in single dictionary or set operations, and never hold an
+internal lock that such an exception or a fork could leave locked.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ from collections.abc import Callable, Sequence
 from petcd.client.blocking.connection import Connection, hello
 from petcd.client.dialing import Clock, DialError, DialTimeout, connect_any
 from petcd.client.endpoint import Endpoint
-from petcd.client.errors import CONTEXT_DEADLINE
+from petcd.client.errors import CONTEXT_DEADLINE, ClientError
 from petcd.client.methods import USER_AGENT
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
@@ -48,6 +52,7 @@ class Io:
         self._keepalive_timeout_s = keepalive_timeout_s
         self.now = clock
         """Returns the monotonic time in seconds."""
+        self._cleanups: set[Job] = set()
 
     shares_connections = False
     """Whether concurrent requests share one connection."""
@@ -60,6 +65,10 @@ class Io:
     def home(self) -> object:
         """Return the process ID. A connection is usable only in the process that opened it."""
         return os.getpid()
+
+    def can_spawn(self) -> bool:
+        """Return True: unlike an asyncio task, a thread can be started from anywhere."""
+        return True
 
     def caller(self) -> object:
         """Identify the current thread, as the owner of a reentrant lock."""
@@ -120,33 +129,93 @@ class Io:
 
     def spawn(self, work: Callable[[], None]) -> Job:
         """Run `work` in a daemon thread."""
-        from threading import Thread
+        job = Job(self, work)
+        job.start()
+        return job
 
-        thread = Thread(target=work, name="petcd client", daemon=True)
-        thread.start()
-        return Job(thread)
+    # -- cleanup -----------------------------------------------------------------------------------
+
+    def finish(self, work: Callable[[], None]) -> None:
+        """Run the cleanup `work` to its end, even if a signal handler raises in the meantime.
+
+        After such an exception, `work` runs again in a thread, so it must be idempotent. The
+        exceptions of `work` propagate.
+        """
+        try:
+            work()
+        except ClientError:
+            raise
+        except BaseException:
+            self.finish_later(work)
+            raise
+
+    def finish_later(self, work: Callable[[], None]) -> None:
+        """Start the cleanup `work` in the background. A ClientError from `work` is ignored."""
+
+        def run() -> None:
+            try:
+                work()
+            except ClientError:
+                pass
+            finally:
+                self._cleanups.discard(job)
+
+        job = Job(self, run)
+        self._cleanups.add(job)
+        job.start()
+
+    def wait_for_cleanups(self, until: float | None) -> None:
+        """Wait until the work given to `finish` and `finish_later` has ended, or the deadline."""
+        for job in self._cleanups.copy():
+            job.join(until)
 
 
 class Lock:
-    """A mutex that resets itself in a forked child."""
+    """A mutex that is free again in a forked child."""
 
     def __init__(self, io: Io) -> None:
         self._io = io
-        self._lock = _thread.allocate_lock()
-        self._process = os.getpid()
+        self._holders: dict[int, object] = {}
+        """The holder by process ID. A child ignores the entry of its parent."""
+        self._waiting: dict[Event, int] = {}
+        """The process ID of each waiter, in the order of arrival."""
 
-    def acquire(self, until: float | None = None) -> bool:
-        """Acquire the lock. Return False if the deadline passes first."""
-        # The thread that held the lock at the fork does not exist in the child.
-        if self._process != os.getpid():
-            self._process, self._lock = os.getpid(), _thread.allocate_lock()
-        if until is None:
-            return self._lock.acquire()
-        return self._lock.acquire(True, max(until - self._io.now(), 0.0))
+    def acquire(self, until: float | None = None, holder: object = None) -> bool:
+        """Acquire the lock. Return False if the deadline passes first.
 
-    def release(self) -> None:
-        """Release the lock."""
-        self._lock.release()
+        `holder` is any object that identifies this acquisition to `release`.
+        """
+        holder, process = object() if holder is None else holder, os.getpid()
+        turn = Event(self._io)
+        try:
+            while self._holders.setdefault(process, holder) is not holder:
+                if turn not in self._waiting:
+                    self._waiting[turn] = process  # Try again, in case of a release just now.
+                elif turn.wait(until):
+                    turn.clear()
+                else:
+                    return False
+            return True
+        except BaseException:
+            self.release(holder)
+            raise
+        finally:
+            self._waiting.pop(turn, None)
+            self._wake_next(process)
+
+    def release(self, holder: object = None) -> None:
+        """Release the lock if it is held. With `holder`, release it only if that holder has it."""
+        process = os.getpid()
+        if holder is None or self._holders.get(process) is holder:
+            self._holders.pop(process, None)
+        self._wake_next(process)
+
+    def _wake_next(self, process: int) -> None:
+        if self._waiting and process not in self._holders:
+            for turn, its_process in self._waiting.copy().items():
+                if its_process == process:
+                    turn.set()
+                    return
 
 
 class Event:
@@ -155,10 +224,8 @@ class Event:
     def __init__(self, io: Io) -> None:
         self._io = io
         self._is_set = False
-        self._changing = _thread.allocate_lock()
-        self._gate = _thread.allocate_lock()
-        """Locked while the event is clear. Each waiter acquires it and immediately releases it."""
-        self._gate.acquire()
+        self._gates: set[_thread.LockType] = set()
+        """One locked lock for each waiter, which `set` releases."""
 
     def is_set(self) -> bool:
         """Return whether the event is set."""
@@ -166,40 +233,70 @@ class Event:
 
     def set(self) -> None:
         """Set the event and wake all waiters."""
-        with self._changing:
-            if not self._is_set:
-                self._is_set = True
-                self._gate.release()
+        self._is_set = True
+        for gate in self._gates.copy():
+            try:
+                gate.release()
+            except RuntimeError:
+                pass  # An earlier call has already woken this waiter.
 
     def clear(self) -> None:
         """Clear the event, so that `wait` blocks again."""
-        with self._changing:
-            if self._is_set:
-                self._gate.acquire()
-                self._is_set = False
+        self._is_set = False
 
     def wait(self, until: float | None = None) -> bool:
         """Wait until the event is set. Return False if the deadline passes first."""
         left = _thread.TIMEOUT_MAX if until is None else max(until - self._io.now(), 0.0)
-        if not self._gate.acquire(True, left):
-            return False
-        self._gate.release()
-        return True
+        gate = _thread.allocate_lock()
+        gate.acquire()
+        try:
+            self._gates.add(gate)
+            return self._is_set or gate.acquire(True, min(left, _thread.TIMEOUT_MAX))
+        finally:
+            self._gates.discard(gate)
 
 
 class Job:
     """A handle on a background thread."""
 
-    def __init__(self, thread: Thread) -> None:
-        self._thread = thread
+    def __init__(self, io: Io, work: Callable[[], None]) -> None:
+        from threading import Thread
+
+        self._work: Callable[[], None] | None = work
+        self._thread: Thread = Thread(target=self._run, name="petcd client", daemon=True)
+        self._ended = Event(io)
+        self._process = os.getpid()
+        self._is_greenlet = _thread.start_new_thread.__module__.startswith("gevent")
+
+    def start(self) -> None:
+        """Start the thread."""
+        # If a signal handler raises inside `Thread.start`, the new thread can block forever on a
+        # lock of `threading`. Signal handlers run only in the main thread, so a short-lived thread
+        # makes the call.
+        _thread.start_new_thread(self._start_thread, ())
+
+    def _start_thread(self) -> None:
+        try:
+            self._thread.start()
+        except RuntimeError:  # The process is exiting, or has too many threads.
+            self._run()
+
+    def _run(self) -> None:
+        work, self._work = self._work, None
+        assert work is not None
+        try:
+            work()
+        finally:
+            self._ended.set()
 
     def is_running(self) -> bool:
-        """Return whether the thread is still running. Threads do not survive a fork."""
-        return self._thread.is_alive()
+        """Return whether the thread is still running. Threads do not survive a fork, but the
+        greenlets that gevent substitutes for them do."""
+        return not self._ended.is_set() and (self._is_greenlet or self._process == os.getpid())
 
-    def join(self) -> None:
-        """Wait for the thread to finish, unless called from the thread itself."""
-        from threading import current_thread
-
-        if self._thread is not current_thread():
+    def join(self, until: float | None = None) -> None:
+        """Wait for the thread to finish or for the deadline, unless called from that thread."""
+        if self._process != os.getpid() or self._thread.ident == _thread.get_ident():
+            return
+        if self._ended.wait(until) and self._thread.is_alive():
             self._thread.join()

@@ -1,11 +1,22 @@
-"""Dictionary-style access to keys for the blocking client: `client["key"]`."""
+"""Syntax that only the blocking client has: `client["key"]`, and signal-safe `with` statements.
+
+`petcd.client.aio.items` defines the same names for the asyncio client.
+"""
 
 from __future__ import annotations
 
-from typing import Generic, Protocol, TypeVar, cast
+import _thread
+import os
+from collections.abc import Callable
+from functools import partial
+from inspect import iscoroutine, iscoroutinefunction
+from typing import Any, Generic, Protocol, TypeVar, cast
+from weakref import ref
 
+from petcd.client.blocking.io import Io
 from petcd.client.results import DeleteResult, KeyValue, PutResult
 
+F = TypeVar("F", bound=Callable[..., Any])
 V = TypeVar("V")
 Text = str | bytes
 
@@ -74,3 +85,81 @@ class Items(Generic[V]):
 
     __iter__ = None
     """Disabled, to prevent reading the whole store by accident. Use `scan(prefix="")` instead."""
+
+
+_CANNOT_AWAIT = "petcd.Client cannot await it; pass a regular function, or use petcd.AsyncClient"
+
+
+def check_callback(name: str, callback: object) -> None:
+    """Raise TypeError unless the argument `name` is a regular function or None."""
+    if callback is not None and not callable(callback):
+        raise TypeError(f"{name} must be a function, not {type(callback).__name__}")
+    if iscoroutinefunction(callback):
+        raise TypeError(f"{name} is an async function, and {_CANNOT_AWAIT}")
+
+
+def call_back(callback: Callable[..., object], *arguments: object) -> None:
+    """Call a function of the application. Raises TypeError if it returns a coroutine."""
+    result = callback(*arguments)
+    if iscoroutine(result):
+        result.close()
+        raise TypeError(f"the callback {callback!r} returned a coroutine, and {_CANNOT_AWAIT}")
+
+
+# A signal handler can raise at the first instruction of `__exit__`, where no `try` can catch the
+# exception. However, a `with` statement looks up `__exit__` before it calls `__enter__`, and holds
+# the only reference to the result until the statement ends. A weak reference to that result thus
+# reports the end of the statement, however the statement ends.
+
+_latest_exit = _thread._local()
+"""`call` is a weak reference to the `__exit__` that the current thread looked up last."""
+_guards: dict[object, ref[Any]] = {}
+"""The weak references of the `with` statements whose `__exit__` has not yet returned."""
+
+
+class _GuardedExit:
+    """A descriptor that returns a new callable on each lookup of `__exit__`."""
+
+    def __init__(self, method: Callable[..., Any]) -> None:
+        self._method = method
+
+    def __get__(self, manager: object, owner: type | None = None) -> Callable[..., Any]:
+        if manager is None:
+            return self._method
+        call = partial(self._exit, manager, object())
+        _latest_exit.call = ref(call)
+        return call
+
+    def _exit(self, manager: object, statement: object, *exception: object) -> Any:
+        result = self._method(manager, *exception)
+        _guards.pop(statement, None)
+        return result
+
+
+def guarded_exit(method: F) -> F:
+    """Decorate `__exit__`, so that `__enter__` can use `guard_block`."""
+    return cast("F", _GuardedExit(method))
+
+
+def guard_block(manager: object, io: Io, cleanup: Callable[[], None]) -> None:
+    """Run `cleanup` in a thread if the `with` statement that is now entering `manager` ends without
+    a normal return from `__exit__`. Call this first in `__enter__`.
+
+    Does nothing if `__enter__` was called directly, as `contextlib.ExitStack` does.
+    """
+    latest = _latest_exit.__dict__.pop("call", None)
+    call = None if latest is None else latest()
+    if call is None or call.args[0] is not manager:
+        return
+    statement, process = call.args[1], os.getpid()
+
+    def ended(_: object) -> None:
+        _guards.pop(statement, None)
+        if process == os.getpid():
+            try:
+                io.finish_later(cleanup)
+            except (RuntimeError, ImportError):
+                pass  # The interpreter is exiting, which ends all renewals.
+
+    _guards[statement] = ref(call, ended)
+    del call  # A traceback keeps the local variables of this frame alive.

@@ -15,8 +15,11 @@ from collections.abc import Callable
 from petcd.client.blocking.connection import Connection
 from petcd.client.blocking.io import Io
 
-Dial = Callable[[float | None], Connection]
-"""Opens a connection before a deadline (None for no deadline)."""
+Dial = Callable[[float | None, Callable[[], bool]], Connection]
+"""Opens a connection before a deadline (None for no deadline). The second argument is a function
+that returns False once the connection is no longer wanted."""
+WANTED_CHECK_S = 0.1
+"""How often a request that waits for a connection checks whether the connection is still wanted."""
 
 
 class Pool:
@@ -38,12 +41,15 @@ class Pool:
         """Take an idle connection, which may be broken. Return None if there is none."""
         if self._process != os.getpid():
             self._forget()
-        try:
-            connection = self._free.pop()
-        except IndexError:
-            return None
-        connection.thread = _thread.get_ident()
-        return connection
+        while True:
+            try:
+                connection = self._free.pop()
+            except IndexError:
+                return None
+            if connection.generation == self.generation:
+                connection.thread = _thread.get_ident()
+                return connection
+            self.drop(connection)
 
     def _forget(self) -> None:
         """In a forked child, close the inherited sockets without sending anything on them."""
@@ -54,7 +60,9 @@ class Pool:
 
     def give(self, connection: Connection) -> None:
         """Return a connection to the pool after a request."""
-        if connection not in self._open:  # Inherited from the parent process through a fork.
+        if self._process != os.getpid():
+            self._forget()
+        if connection not in self._open:  # Already dropped, or inherited through a fork.
             connection.sock.close()
         elif connection.generation == self.generation and not connection.closed:
             self._free.append(connection)
@@ -63,16 +71,22 @@ class Pool:
 
     def interrupted(self, connection: Connection) -> None:
         """Drop the connection of an interrupted request, because its protocol state is unknown."""
-        self.drop(connection)
+        connection.sock.close()
+        self._open.discard(connection)
 
     def drop(self, connection: Connection) -> None:
         """Close a connection and remove it from the pool."""
+        if self._process != os.getpid():
+            self._forget()
+        if connection in self._open:
+            connection.close()
         self._open.discard(connection)
-        connection.close()
 
-    def dial(self, make: Dial, until: float | None) -> Connection | None:
+    def dial(
+        self, make: Dial, until: float | None, wanted: Callable[[], bool]
+    ) -> Connection | None:
         """Open a new connection with `make`, whose exceptions propagate."""
-        connection = make(until)
+        connection = make(until, wanted)
         connection.thread = _thread.get_ident()
         connection.on_free = self.give
         self._open.add(connection)
@@ -85,8 +99,7 @@ class Pool:
         thread's request fail. That thread then closes the connection.
         """
         self.generation += 1
-        while (free := self.take()) is not None:
-            self.drop(free)
+        self.take()  # Drops the idle connections, because they belong to an earlier generation.
         for connection in self._open.copy():
             if connection.thread == _thread.get_ident():
                 self.drop(connection)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from math import ceil, inf
 from typing import Any
 
 from petcd.client import methods
@@ -22,11 +23,17 @@ from petcd.wire.lease import (
 )
 
 
-def grant(ttl: int, lease_id: int = 0) -> Call[tuple[int, int]]:
+def whole_seconds(ttl: float) -> int:
+    """Round a TTL up to whole seconds, which is all that etcd supports. Raises InvalidArgument."""
+    if not 0 < ttl < inf:
+        raise invalid(f"ttl={ttl}: must be a finite number of seconds greater than 0")
+    return ceil(ttl)
+
+
+def grant(ttl: float, lease_id: int = 0) -> Call[tuple[int, int]]:
     """Grant a lease. The result is its ID and granted TTL; with `lease_id` 0 the server picks the
     ID."""
-    if ttl < 1:
-        raise invalid(f"ttl={ttl}: must be at least 1 second")
+    ttl = whole_seconds(ttl)
     request = LeaseGrantRequest(TTL=ttl, ID=lease_id).encode()
     return Call(methods.LEASE_GRANT, request, _granted, what=f"grant lease of {ttl} s")
 
