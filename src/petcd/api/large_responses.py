@@ -31,8 +31,8 @@ from petcd.memory_budget import BUDGET_BYTES_MIN, MIB, MemoryBudget, Overloaded
 from petcd.scheduling.scheduler import Done, Scheduler, Steps, Wakeup
 
 SMALL_BYTES: Final = 64 << 10
-# Building a response takes CPU time only, so more turns would add no throughput. They would fill the
-# account with partial responses, instead of complete responses that clients can read in parallel.
+# Building a response takes CPU time only, so more turns would add no throughput. They would fill
+# the account with partial responses, not with complete responses that clients can read in parallel.
 BUILDING_MAX: Final = 4
 # The most reads that wait for a turn. Each holds only its request.
 WAITING_MAX: Final = 20_000
