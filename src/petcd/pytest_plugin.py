@@ -5,6 +5,7 @@
 | `petcd_server` | An empty single-member `petcd.Server`, for use with any etcd client |
 | `petcd_cluster` | An empty three-member `petcd.Server` |
 | `petcd_client` | A `petcd.Client` connected to the test's server or cluster |
+| `petcd_async_client` | A `petcd.AsyncClient`, for tests that pytest-asyncio or anyio runs |
 
 The marker `@pytest.mark.petcd(tls=True, users={"root": "secret"})` passes options to
 `petcd.Server`. `pytest --petcd-server=/path/to/etcd` runs the tests against an etcd binary instead.
@@ -18,16 +19,19 @@ lazily. PYTEST_DONT_REWRITE
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
 if TYPE_CHECKING:
+    from petcd.client.aio.client import AsyncClient
     from petcd.client.blocking.client import Client
     from petcd.embedded.server import Server
 
 _MARK = "petcd(**options): options of petcd.Server for the server of this test"
+_LOOP_SCOPES = ("function", "class", "module", "package", "session")
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -49,8 +53,10 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the `petcd` marker."""
+    """Register the `petcd` marker, and the fixtures that depend on pytest-asyncio."""
     config.addinivalue_line("markers", _MARK)
+    if config.pluginmanager.hasplugin("asyncio"):
+        config.pluginmanager.register(_asyncio_fixtures(), "petcd-asyncio")
 
 
 class _Servers:
@@ -149,6 +155,80 @@ def petcd_client(request: pytest.FixtureRequest) -> Iterator[Client[str]]:
     The client connects to `petcd_cluster` if the test uses that fixture, and otherwise to
     `petcd_server`. If the server has users, the client logs in as `root`.
     """
-    name = "petcd_cluster" if "petcd_cluster" in request.fixturenames else "petcd_server"
-    with request.getfixturevalue(name).client() as client:
+    with _server_of(request).client() as client:
         yield client
+
+
+def _server_of(request: pytest.FixtureRequest) -> Server:
+    name = "petcd_cluster" if "petcd_cluster" in request.fixturenames else "petcd_server"
+    return cast("Server", request.getfixturevalue(name))
+
+
+@pytest.fixture
+def petcd_async_client(request: pytest.FixtureRequest) -> AsyncClient[str]:
+    """Provide a `petcd.AsyncClient` that is closed after the test, on the test's event loop.
+
+    The test must be run by pytest-asyncio, or by anyio's pytest plugin with the asyncio backend.
+    The client connects and logs in like `petcd_client`.
+
+    Example:
+        ```python
+        @pytest.mark.asyncio
+        async def test_a_greeting_is_kept(petcd_async_client):
+            await petcd_async_client.put("greeting", "hello")
+        ```
+    """
+    from petcd.client.aio.client import AsyncClient
+    from petcd.client.settings import Tls
+
+    server = _server_of(request)
+    user, password = server._options.root
+    tls = Tls(ca=server.ca) if server.ca else None
+    client = AsyncClient(server.endpoints, user=user, password=password, tls=tls)
+    request.getfixturevalue(_closing_fixture(request)).append(client)
+    return client
+
+
+def _closing_fixture(request: pytest.FixtureRequest) -> str:
+    """Return the name of the fixture whose teardown runs on the event loop of this test."""
+    if "anyio_backend" in request.fixturenames:
+        return "_petcd_closed_by_anyio"
+    marker = request.node.get_closest_marker("asyncio")
+    if marker is None or not request.config.pluginmanager.hasplugin("asyncio"):
+        pytest.fail(
+            "petcd_async_client needs an event loop: install pytest-asyncio and mark the test with "
+            "@pytest.mark.asyncio, or install anyio and mark the test with @pytest.mark.anyio",
+            pytrace=False,
+        )
+    scope = marker.kwargs.get("loop_scope")
+    return f"_petcd_closed_on_{scope or request.config.getini('asyncio_default_test_loop_scope')}"
+
+
+async def _closed_at_teardown() -> AsyncIterator[list[AsyncClient[str]]]:
+    clients: list[AsyncClient[str]] = []
+    yield clients
+    for client in clients:
+        await client.close()
+
+
+@pytest.fixture
+async def _petcd_closed_by_anyio() -> AsyncIterator[list[AsyncClient[str]]]:
+    async for clients in _closed_at_teardown():
+        yield clients
+
+
+def _asyncio_fixtures() -> object:
+    """Return a plugin with one closing fixture for each event loop scope of pytest-asyncio."""
+    import pytest_asyncio
+
+    def closing_fixture(loop_scope: Any) -> object:
+        @pytest_asyncio.fixture(loop_scope=loop_scope, name=f"_petcd_closed_on_{loop_scope}")
+        async def closing() -> AsyncIterator[list[AsyncClient[str]]]:
+            async for clients in _closed_at_teardown():
+                yield clients
+
+        return closing
+
+    plugin = ModuleType("petcd_asyncio_fixtures")
+    vars(plugin).update({scope: closing_fixture(scope) for scope in _LOOP_SCOPES})
+    return plugin

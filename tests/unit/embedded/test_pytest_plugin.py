@@ -55,11 +55,50 @@ class TestOptions:
         assert petcd_server.ca and petcd_client.users.enabled()
 """
 
+ASYNC = """
+import asyncio, gc
+import petcd, pytest
+
+used = []
+
+async def use(client):
+    lease = await client.lease(60)  # starts a background task on this loop
+    await client.put("a", "1", lease=lease)
+    used.append(client)
+
+@pytest.mark.asyncio
+@pytest.mark.petcd(tls=True, users={"root": "secret"})
+async def test_pytest_asyncio(petcd_async_client):
+    await use(petcd_async_client)
+
+@pytest.mark.asyncio(loop_scope="module")
+async def test_a_loop_that_tests_share(petcd_async_client, petcd_cluster):
+    await use(petcd_async_client)
+    assert len(petcd_async_client.endpoints) == 3
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_anyio(petcd_async_client, anyio_backend):
+    await use(petcd_async_client)
+
+def test_a_test_without_a_loop_is_told_what_to_do(request):
+    with pytest.raises(pytest.fail.Exception, match="mark the test"):
+        request.getfixturevalue("petcd_async_client")
+
+def test_every_client_is_closed():
+    assert used
+    while used:
+        with pytest.raises(petcd.errors.ClientClosed):
+            asyncio.run(used.pop().get("a"))
+    gc.collect()  # reports a socket that is still open
+"""
+
 
 def run_pytest(folder: Path, *arguments: str) -> str:
     """Run pytest with warnings as errors, check that it passes, and return its output."""
     environment = {k: v for k, v in os.environ.items() if not k.startswith("PYTEST")}
     command = [sys.executable, "-m", "pytest", "-W", "error", "-p", "no:cacheprovider", *arguments]
+    command += ["-W", 'ignore:The configuration option "asyncio_default_fixture_loop_scope"']
     ended = subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, check=False
     )
@@ -82,6 +121,19 @@ def folder(tmp_path: Path) -> Path:
 def test_the_programs_of_the_page_run_beside_each_other(folder: Path) -> None:
     (folder / "test_shared.py").write_text(SHARED)
     assert "passed" in run_pytest(folder, "-n", "2", "--dist", "loadfile")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "passed"),
+    [
+        ((), 5),
+        (("--asyncio-mode=auto", "-k", "not anyio"), 4),
+        (("-p", "no:asyncio", "-o", "markers=asyncio", "-m", "not asyncio"), 3),
+    ],
+)
+def test_the_async_client_is_closed_on_the_loop_of_its_test(tmp_path, arguments, passed) -> None:
+    (tmp_path / "test_async.py").write_text(ASYNC)
+    assert f"{passed} passed" in run_pytest(tmp_path, *arguments)
 
 
 def test_the_plugin_costs_nothing_where_it_is_not_used(tmp_path: Path) -> None:
