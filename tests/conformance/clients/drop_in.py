@@ -5,6 +5,6 @@ import sys
 
 import petcd.compat.etcd3
 
-sys.modules["etcd3"] = petcd.compat.etcd3
+petcd.compat.etcd3.install()
 del sys.argv[0]
 runpy.run_path(sys.argv[0], run_name="__main__")

@@ -1,5 +1,7 @@
 """The drop-in's behavior in unusual cluster states."""
 
+import os
+
 import pytest
 from fake_servers import serving
 
@@ -38,3 +40,27 @@ def test_a_lock_is_waited_for_though_the_history_of_its_holder_is_compacted():
             client.compact(client.get("a")[1].mod_revision)
             assert not client.lock("name").acquire(timeout=0.05)
         assert client.lock("name").acquire(timeout=5)
+
+
+def test_a_with_statement_raises_instead_of_running_without_the_lock(monkeypatch):
+    monkeypatch.setattr(etcd3.locks, "TIMEOUT_S", 0.05)
+    with petcd.Server() as server, etcd3.client(port=server.port) as client:
+        with client.lock("name") as holder:
+            with pytest.raises(etcd3.exceptions.LockTimedOut, match="'name'"), client.lock("name"):
+                pytest.fail("the block runs without the lock")
+            assert holder.is_acquired()
+        assert not holder.is_acquired()
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_a_child_that_leaves_the_with_block_does_not_release_the_lock():
+    with petcd.Server() as server, etcd3.client(port=server.port) as client:
+        with client.lock("name") as lock:
+            if (child := os.fork()) == 0:
+                try:
+                    lock.__exit__(None, None, None)
+                finally:
+                    os._exit(0)
+            os.waitpid(child, 0)
+            assert lock.is_acquired()
+        assert not lock.is_acquired()

@@ -12,9 +12,12 @@ Example:
 Names, parameters, results, exceptions and lock keys match python-etcd3, so applications that use
 either library can share a cluster. Unlike in python-etcd3, watches, locks and tokens survive lost
 connections, `get_range` honors `limit` and `revision`, and neither grpcio nor protobuf is required.
+
+For libraries that import `etcd3` themselves, call `install` first.
 """
 
-from petcd.compat.etcd3 import etcdrpc
+from petcd.compat.etcd3 import etcdrpc, utils
+from petcd.compat.etcd3.aliases import install
 from petcd.compat.etcd3.client import Etcd3Client, client
 from petcd.compat.etcd3.exceptions import Etcd3Exception
 from petcd.compat.etcd3.leases import Lease
@@ -33,4 +36,6 @@ __all__ = [
     "Transactions",
     "client",
     "etcdrpc",
+    "install",
+    "utils",
 ]

@@ -29,7 +29,8 @@ from petcd.compat.etcd3.transactions import (
     Txn,
     to_bytes,
 )
-from petcd.compat.etcd3.watching import Callback, Watcher, WatchTimeout
+from petcd.compat.etcd3.utils import response_to_event_iterator
+from petcd.compat.etcd3.watch import Callback, Watcher, WatchTimeout
 from petcd.wire import cluster, kv, maintenance
 from petcd.wire import lease as leases
 from petcd.wire.header import ResponseHeader
@@ -517,7 +518,7 @@ class Etcd3Client:
             ```
         """
         responses, cancel = self.watch_response(key, **kwargs)
-        return (event for response in responses for event in response.events), cancel
+        return response_to_event_iterator(responses), cancel
 
     def watch_prefix_response(
         self, key_prefix: Text, **kwargs: Any

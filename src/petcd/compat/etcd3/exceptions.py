@@ -15,6 +15,10 @@ class WatchTimedOut(Etcd3Exception):
     """A watch was not created, or received no event, within its timeout."""
 
 
+class LockTimedOut(Etcd3Exception, TimeoutError):
+    """A `with` statement did not acquire its lock in time. python-etcd3 has no such exception."""
+
+
 class InternalServerError(Etcd3Exception):
     """The client or the server violated the protocol, or had an internal error."""
 

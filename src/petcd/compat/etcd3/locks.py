@@ -5,6 +5,7 @@ A lock held through either library therefore also blocks users of the other libr
 
 from __future__ import annotations
 
+import os
 import time
 import uuid
 from collections.abc import Sequence
@@ -12,11 +13,14 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 from petcd.compat.etcd3.events import Event
-from petcd.compat.etcd3.exceptions import WatchTimedOut
+from petcd.compat.etcd3.exceptions import LockTimedOut, WatchTimedOut
 from petcd.compat.etcd3.leases import Lease
 from petcd.compat.etcd3.transactions import BaseCompare, Operation, Text, Transactions
 from petcd.wire.lease import LeaseKeepAliveResponse
 from petcd.wire.watch import FilterType
+
+TIMEOUT_S = 10
+"""How long `acquire` waits by default, and how long a `with` statement waits."""
 
 
 class LockClient(Protocol):
@@ -41,9 +45,9 @@ class LockClient(Protocol):
 class Lock:
     """A distributed lock that expires after `ttl` seconds unless it is refreshed.
 
-    Create it with `Etcd3Client.lock`. As in python-etcd3, a `with` block waits up to 10 seconds for
-    the lock and then runs its body even if the lock was not acquired. To run code only while you
-    hold the lock, call `acquire` and check its result.
+    Create it with `Etcd3Client.lock`. A `with` statement waits up to 10 seconds for the lock and
+    then raises `LockTimedOut`, whereas python-etcd3 would run the block without the lock. A forked
+    child that leaves its parent's `with` block does not release the lock.
 
     Args:
         name: The lock's name. Its key is `/locks/` followed by the name.
@@ -70,8 +74,9 @@ class Lock:
         self.key = self.lock_prefix + name
         self.lease: Lease | None = None
         self.uuid = uuid.uuid1().bytes
+        self._entered_in_process = 0
 
-    def acquire(self, timeout: float | None = 10) -> bool:
+    def acquire(self, timeout: float | None = TIMEOUT_S) -> bool:
         """Wait until the lock is acquired.
 
         Args:
@@ -156,7 +161,12 @@ class Lock:
         return holder == self.uuid
 
     def __enter__(self) -> Self:
-        self.acquire()
+        if not self.acquire(TIMEOUT_S):
+            raise LockTimedOut(
+                f"lock {self.name!r} was not acquired within {TIMEOUT_S} s, because another client "
+                "holds it; call acquire(timeout=...) to wait longer"
+            )
+        self._entered_in_process = os.getpid()
         return self
 
     def __exit__(
@@ -165,4 +175,5 @@ class Lock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self.release()
+        if self._entered_in_process == os.getpid():
+            self.release()

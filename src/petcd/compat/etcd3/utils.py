@@ -1,0 +1,22 @@
+"""The conversion functions of python-etcd3's `utils` module, which applications import by name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from petcd.client.ranges import prefix_end
+from petcd.client.requests.kv import lease_id as lease_to_id
+from petcd.compat.etcd3.events import Event, WatchResponse
+from petcd.compat.etcd3.transactions import to_bytes
+
+__all__ = ["increment_last_byte", "lease_to_id", "response_to_event_iterator", "to_bytes"]
+
+
+def increment_last_byte(byte_string: bytes) -> bytes:
+    """Return the `range_end` that selects all keys with the prefix `byte_string`."""
+    return prefix_end(byte_string)
+
+
+def response_to_event_iterator(response_iterator: Iterable[WatchResponse]) -> Iterator[Event]:
+    """Iterate over the events of all watch responses, in order."""
+    return (event for response in response_iterator for event in response.events)
