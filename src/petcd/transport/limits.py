@@ -78,8 +78,9 @@ connection."""
 
 # -- abuse -----------------------------------------------------------------------------------------
 RAPID_RESET_AGE_S: Final = 1.0
-"""If a client resets a stream within this many seconds of opening it, the server counts a "rapid
-reset". Rapid resets are rate-limited to prevent the attack CVE-2023-44487."""
+"""If a client resets a stream within this many seconds of opening it, and before the server has
+responded, the server counts a "rapid reset". Rapid resets are rate-limited to prevent the attack
+CVE-2023-44487."""
 RAPID_RESETS_BURST: Final = 1000
 """The allowed burst of rapid resets. A Go client resets all its calls together when their context
 is cancelled. nghttp2 also allows 1000."""

@@ -16,6 +16,8 @@ SERVER_STREAM: Final = 1
 CLIENT_STREAM: Final = 2
 BIDI: Final = 3
 
+_SHOWN_PATH_BYTES_MAX: Final = 1024  # an error message repeats only this much of an unknown path
+
 
 # For the metrics, calls are counted separately for each value of the `client-api-version` metadata.
 # Clients can send any value, so each method keeps separate counters for only a limited number of
@@ -126,10 +128,10 @@ class Router:
 
     def rejection(self, path: bytes) -> tuple[int, str]:
         """Return the status code and grpc-go's error text for an unknown method path."""
-        text = path.decode("utf-8", "replace").removeprefix("/")
-        service, slash, name = text.rpartition("/")
+        shown = path[:_SHOWN_PATH_BYTES_MAX].decode("utf-8", "replace")
+        service, slash, name = shown.removeprefix("/").rpartition("/")
         if not slash:
-            return UNIMPLEMENTED, f'malformed method name: "{path.decode("utf-8", "replace")}"'
+            return UNIMPLEMENTED, f'malformed method name: "{shown}"'
         if service in self._services:
             return UNIMPLEMENTED, f"unknown method {name} for service {service}"
         return UNIMPLEMENTED, f"unknown service {service}"

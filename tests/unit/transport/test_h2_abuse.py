@@ -237,6 +237,22 @@ def test_rapid_resets_end_the_connection(service: Service) -> None:
     assert number // 2 == RAPID_RESETS_BURST
 
 
+@pytest.mark.parametrize("waits_for_response", [False, True])
+def test_a_reset_counts_only_if_the_client_cannot_have_seen_a_response(
+    service: Service, waits_for_response: bool
+) -> None:
+    block = BLOCK.replace(b"\x10/test.Echo/Later", b"\x0f/test.Echo/Bidi")
+    assert block != BLOCK
+    for number in range(1, 4 * RAPID_RESETS_BURST, 2):
+        request = headers(number, block=block) + f.frame(f.DATA, 0, sid(number), bytes(5))
+        service.engine.receive(request, service.now)
+        if waits_for_response:
+            service.engine.take_output()
+        service.engine.receive(f.rst_stream(sid(number), 8), service.now)
+        service.engine.take_output()
+    assert service.engine.closed != waits_for_response
+
+
 def test_calls_that_are_given_up_after_a_while_are_no_rapid_resets(service: Service) -> None:
     for number in range(1, 20_001, 2):
         service.engine.receive(headers(number), service.now)

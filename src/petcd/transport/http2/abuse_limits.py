@@ -18,8 +18,8 @@ from petcd.transport.limits import (
 class AbuseLimits:
     """Tracks the resets and pings of one connection.
 
-    A token bucket limits resets of newly opened streams (CVE-2023-44487). Resets of older streams,
-    for example after a deadline, are not counted.
+    A token bucket limits resets of newly opened streams that got no response (CVE-2023-44487).
+    Resets of older streams, for example after a deadline, are not counted.
 
     Pings follow grpc-go's rule: a ping counts as a violation (a "strike") if it comes sooner than
     the allowed interval after the previous ping and the server has sent no response data in
@@ -35,7 +35,7 @@ class AbuseLimits:
         self._strikes = 0
 
     def reset(self, started: float, now: float) -> None:
-        """Record the reset of a stream that was opened at the time `started`."""
+        """Record the reset of an unserved stream that was opened at the time `started`."""
         if now - started > RAPID_RESET_AGE_S:
             return
         tokens = self._tokens + (now - self._tokens_at) * RAPID_RESETS_PER_S

@@ -129,6 +129,10 @@ class Call(ResponseStream):
         """Whether the call has finished or was cancelled."""
         return self.state == DONE or self.cancelled
 
+    @property
+    def has_responded(self) -> bool:
+        return self.headers_sent
+
     def metadata(self) -> dict[bytes, bytes]:
         """Return the request metadata, with lower-case names and `-bin` values decoded. For a
         repeated name, the first value is used."""
@@ -142,9 +146,29 @@ class Call(ResponseStream):
 
     def reply_parts(self, parts: list[bytes]) -> None:
         """Respond with status OK and one message given in parts, without joining the parts."""
+        self.begin_message(sum(map(len, parts)))
+        for part in parts:
+            self.send_part(part)
+        self.finish()
+
+    def begin_message(self, size: int) -> None:
+        """Start a response message of `size` bytes. Send its bytes with `send_part`.
+
+        If the call ends before the message is complete, the stream is reset.
+        """
         if self.state != DONE:
-            self.engine.send_parts(self, parts)
-            self.finish()
+            self.engine.begin_message(self, size)
+
+    def send_part(self, part: bytes) -> None:
+        """Send the next part of the message that `begin_message` started. To bound memory, wait
+        for `on_drain` while `queued_bytes` is large."""
+        if self.state != DONE:
+            self.engine.send_part(self, part)
+
+    def abort(self) -> None:
+        """Discard the unsent response and reset the stream. If the handler has not finished the
+        call, the call is marked as `cancelled`, and `on_cancel` is called."""
+        self.engine.abort_response(self)
 
     def fail(self, code: int, message: str) -> None:
         """End the call with an error status."""

@@ -367,24 +367,26 @@ class Http2Connection(Http2Output):
         """Send flow-control credit for the data that a stream has consumed. For a message longer
         than the stream's window, also request credit from the connection's shared reserve."""
         receiver = stream.receiver
-        if receiver is None or stream.half_closed or stream.read_paused or stream.state == DONE:
+        if receiver is None or stream.half_closed or stream.state == DONE:
             return
         missing = receiver.needed - len(receiver.buffer)
-        if receiver.reserved and missing <= 0:
+        if receiver.reserved and not 0 < missing <= receiver.window:
+            # The message that borrowed the credit is complete. A stream that kept the credit while
+            # it waited for more could wait for itself.
             self.release(receiver)
-        if stream.queued_bytes > STREAM_OUTPUT_HIGH_BYTES:
-            return  # `on_drained` calls this method again once the output has shrunk
-        if missing > receiver.window:
-            if missing <= self.stream_window:
-                self._credit(stream, receiver, self.stream_window - receiver.window)
-            elif not receiver.waiting:
+        if stream.read_paused or stream.queued_bytes > STREAM_OUTPUT_HIGH_BYTES:
+            return  # `resume_reading` or `on_drained` calls this method again
+        if missing > max(receiver.window, self.stream_window):
+            if not receiver.waiting:
                 receiver.waiting = True
                 self.reserve_waiting.append(stream)
                 self._grant_reserve()
-        elif receiver.window < self.stream_window // 2:
+        elif receiver.window < max(missing, self.stream_window // 2):
+            receiver.waiting = False  # the rest of the message now fits into a normal window
             self._credit(stream, receiver, self.stream_window - receiver.window)
 
     def _credit(self, stream: Stream, receiver: Receiver, credit: int) -> None:
+        assert credit > 0, (credit, receiver.window, receiver.needed)
         receiver.window += credit
         self.out.append(f.window_update(stream.sid, credit))
         if self.idle:
@@ -400,13 +402,18 @@ class Http2Connection(Http2Output):
                 continue
             credit = receiver.needed - len(receiver.buffer) - receiver.window
             credit = min(credit, WINDOW_MAX - receiver.window)
-            if self.reserve_used and self.reserve_used + credit > RESERVE_BYTES:
+            if credit > 0 and self.reserve_used and not self.may_lend(credit):
                 return
             waiting.popleft()
             receiver.waiting = False
-            receiver.reserved += credit
-            self.reserve_used += credit
-            self._credit(stream, receiver, credit)
+            if credit > 0:  # otherwise the stream's window has come to cover the message
+                receiver.reserved += credit
+                self.reserve_used += credit
+                self._credit(stream, receiver, credit)
+
+    def may_lend(self, credit: int) -> bool:
+        """Whether the reserve can lend `credit` more bytes while other messages hold credit."""
+        return self.reserve_used + credit <= RESERVE_BYTES
 
     def release(self, receiver: Receiver) -> None:
         """Give back any flow-control credit that this stream borrowed from the connection's shared

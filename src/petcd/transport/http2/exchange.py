@@ -63,6 +63,10 @@ class Http2Exchange(Stream):
         """The connection's share of the scheduler, or None if the connection has no scheduler."""
         return self.engine.share
 
+    @property
+    def has_responded(self) -> bool:
+        return self.response_started
+
     def feed(self, payload: bytes) -> None:
         self.body += payload
         length, limits = len(self.body), self.engine.limits
@@ -172,12 +176,7 @@ class Http2Exchange(Stream):
 
     def cut(self) -> None:
         """Abort a started response by resetting the stream."""
-        if not self.closed:  # not `engine.reset`, which counts toward the client's reset limit
-            engine = self.engine
-            engine.out.append(f.rst_stream(self.sid, f.INTERNAL_ERROR))
-            if engine.idle:
-                engine.wake()
-            engine.abort(self, f.INTERNAL_ERROR)
+        self.engine.abort_response(self)
 
 
 class Exchanges:

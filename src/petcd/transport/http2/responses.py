@@ -166,28 +166,46 @@ class Http2Responses(Http2Connection):
             gathered += size + 5
         self.send_data(sender, b"".join(parts))
 
-    def send_parts(self, call: ResponseStream, parts: list[bytes]) -> None:
-        """Send one message in parts, because joining a large message would delay other calls."""
-        if not call.headers_sent:
-            call.headers_sent = True
-            self.out.append(
-                f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.response_blocks.head())
-            )
-        call.method.msg_sent += 1
-        size = sum(map(len, parts))
-        self.message_bytes_sent += size
+    def begin_message(self, call: ResponseStream, size: int) -> None:
+        """Start a response message of `size` bytes, which `send_part` then sends."""
         sender = self.sender_of(call)
+        assert not sender.message_left, f"{sender.message_left} bytes of a message are missing"
+        self.begin(call, [])
+        call.method.msg_sent += 1
+        self.message_bytes_sent += size
+        sender.message_left = size
         self.send_data(sender, b"\0" + size.to_bytes(4, "big"))
-        for part in parts:
-            self.send_data(sender, part)
+
+    def send_part(self, call: ResponseStream, part: bytes) -> None:
+        """Send the next part of the message that `begin_message` started."""
+        sender = self.sender_of(call)
+        assert len(part) <= sender.message_left, (len(part), sender.message_left)
+        sender.message_left -= len(part)
+        self.send_data(sender, part)
+
+    def abort_response(self, stream: Stream) -> None:
+        """Discard a stream's unsent output and reset the stream, unless the stream has closed.
+        Unlike `reset`, this does not count toward the client's limit of resets."""
+        if stream.sid in self.streams:
+            self.out.append(f.rst_stream(stream.sid, f.INTERNAL_ERROR))
+            if self.idle:
+                self.wake()
+            self.abort(stream, f.INTERNAL_ERROR)
 
     def finish(self, call: ResponseStream, code: int, message: str) -> None:
-        """End a call with its status, sent as trailers or as a Trailers-Only response."""
+        """End a call with its status, sent as trailers or as a Trailers-Only response.
+
+        In the middle of a message, the client could not read a status, so the stream is reset.
+        """
+        sender = self.sender_of(call)
+        if sender.message_left:
+            self.abort_response(call)
+            return
         self.count(call, code)
         call.state = DONE
         call.code = code
         call.text = message
-        self.close_sender(self.sender_of(call))
+        self.close_sender(sender)
 
     def count(self, call: ResponseStream, code: int) -> None:
         """Record a finished call in its method's metrics."""

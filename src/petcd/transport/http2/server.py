@@ -91,6 +91,7 @@ class Http2ServerEngine(Http2Dispatcher):
         "router",
         "stop_reason",
         "timeouts",
+        "written_sid",
     )
 
     def __init__(
@@ -110,6 +111,9 @@ class Http2ServerEngine(Http2Dispatcher):
         self.stop_reason = ""
         self.deadlines = Deadlines()
         self.abuse = AbuseLimits()
+        self.written_sid = f.CONNECTION
+        """The newest stream at the last `take_output`. The client cannot have seen a response on a
+        later stream."""
         self.timeouts = ClientTimeouts(limits)
         settings = [
             (f.SETTINGS_HEADER_TABLE_SIZE, ANNOUNCED_TABLE_BYTES),
@@ -296,6 +300,7 @@ class Http2ServerEngine(Http2Dispatcher):
         if self.held:
             self.on_queue_shrunk()
         self.exchanges.begin_iteration()
+        self.written_sid = self.last_sid
         data = super().take_output()
         if not data and self.exchanges.wants_iteration():
             self.wake()
@@ -309,7 +314,8 @@ class Http2ServerEngine(Http2Dispatcher):
             # Resets of open streams have their own rate limit, so do not also count this RST_STREAM
             # toward the limit on control frames (`IDLE_FRAMES_MAX`).
             self.idle_frames -= 1
-            self.abuse.reset(stream.started, self.now)
+            if not stream.has_responded or sid > self.written_sid:
+                self.abuse.reset(stream.started, self.now)
             self.abort(stream, code)
 
     def on_goaway(self, last_sid: bytes, code: int, reason: bytes) -> None:

@@ -41,13 +41,15 @@ class Sender:
     `window` is the credit received in WINDOW_UPDATE frames minus the bytes sent, so the stream's
     send window is the peer's initial window plus `window`. `queued_bytes` is the total size of
     `chunks`. If `closing` is set, the stream's final frames follow the last chunk. `is_streaming`
-    is copied from the stream.
+    is copied from the stream. `message_left` is the number of bytes that the handler has yet to
+    send of a gRPC message that it sends in parts.
     """
 
     __slots__ = (
         "chunks",
         "closing",
         "is_streaming",
+        "message_left",
         "on_drain",
         "queued_bytes",
         "ready",
@@ -63,6 +65,7 @@ class Sender:
         self.window = 0
         self.chunks: deque[memoryview] = deque()
         self.queued_bytes = 0
+        self.message_left = 0
         self.closing = False
         self.ready = False
         self.on_drain: Callable[[], None] | None = None
@@ -119,6 +122,11 @@ class Stream:
         """Whether the response is open-ended, like a watch. The handler of such a response limits
         its own output by checking `queued_bytes`, and that queued output must not delay other
         calls."""
+        return False
+
+    @property
+    def has_responded(self) -> bool:
+        """Whether the server has started its response."""
         return False
 
     def feed(self, payload: bytes) -> None:
