@@ -28,7 +28,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "memory_budget": (),
     "wire": (),
     "raft": (),
-    "transport": ("scheduling",),
+    "transport": ("scheduling", "memory_budget"),
     "mvcc": ("wire", "buckets", "slices"),
     "lease": ("wire", "buckets"),
     "auth": ("wire", "buckets"),

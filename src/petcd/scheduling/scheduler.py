@@ -177,8 +177,10 @@ class Job(Work):
 
     __slots__ = ("_is_queued", "_step")
 
-    def __init__(self, share: Share, name: str, step: Callable[[], bool]) -> None:
-        super().__init__(share, name, None)
+    def __init__(
+        self, share: Share, name: str, step: Callable[[], bool], caller: object = None
+    ) -> None:
+        super().__init__(share, name, caller)
         self._step = step
         self._is_queued = False
 
@@ -233,6 +235,10 @@ class Share:
     def has_work(self) -> bool:
         """Whether a step is ready to run."""
         return self._io_is_ready or self._has_abandoned or bool(self._ready)
+
+    def is_step_over(self) -> bool:
+        """Whether the scheduler's running step has used its time."""
+        return self.lane.scheduler.is_step_over()
 
     def push(self, work: Work) -> None:
         """Queue work whose next step is ready to run."""
@@ -319,7 +325,7 @@ class Scheduler:
         self._lanes = [Lane(self, budget_s) for budget_s in BUDGETS_S]
         self._common = [Share(lane) for lane in self._lanes]  # for work without a connection
         self._is_awake = False
-        self._is_in_step = False
+        self.is_in_step = False
         self._step_started_s = 0.0
         self._background_credit_s = 0.0
 
@@ -363,7 +369,7 @@ class Scheduler:
         own: Share | None = getattr(caller, "share", None) if priority == CLIENT else None
         share = self._common[priority] if own is None else own
         task = Task(share, name, caller if cancellable else None, steps, done, context)
-        if self._is_in_step:  # the enclosing step is measured and charged
+        if self.is_in_step:  # the enclosing step is measured and charged
             has_more = (priority != URGENT and self.is_step_over()) or task.step()
         elif self.admits(share):
             self.begin_step()
@@ -385,7 +391,7 @@ class Scheduler:
     def is_step_over(self) -> bool:
         """Whether the running step has used its time. A step that handles items of unknown cost can
         check this after each item. Outside a step, the result is False."""
-        return self._is_in_step and self.stopwatch_s() - self._step_started_s > STEP_S
+        return self.is_in_step and self.stopwatch_s() - self._step_started_s > STEP_S
 
     # -- inline steps, for code that needs no task -------------------------------------------------
 
@@ -393,14 +399,19 @@ class Scheduler:
         """Whether `share` may run a step now, between `begin_step` and `end_inline_step`. While
         other work is queued, only a share that has used less than its fair part may do so."""
         lane = share.lane
-        if self._is_in_step or lane.inline_s >= lane.budget_s:
+        if self.is_in_step or lane.inline_s >= lane.budget_s:
             return False
         return not lane.heap or (share.used_s <= lane.virtual_s and not share.is_queued)
 
+    def admits_output(self, share: Share) -> bool:
+        """Like `admits`, for writing responses. Output has twice the budget, so that the input of
+        an iteration cannot use up the time for the responses."""
+        return not self.is_in_step and share.lane.inline_s < 2 * share.lane.budget_s
+
     def begin_step(self) -> None:
         """Start measuring a step."""
-        assert not self._is_in_step
-        self._is_in_step = True
+        assert not self.is_in_step
+        self.is_in_step = True
         self._step_started_s = self.stopwatch_s()
 
     def end_inline_step(self, share: Share, name: str, caller: object) -> None:
@@ -412,7 +423,7 @@ class Scheduler:
 
     def _end_step(self, share: Share, name: str, caller: object) -> float:
         took_s = self.stopwatch_s() - self._step_started_s
-        self._is_in_step = False
+        self.is_in_step = False
         share.lane.charge(share, took_s)
         if took_s > LONG_STEP_S:
             self.on_long_step(name, caller, took_s)

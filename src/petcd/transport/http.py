@@ -13,9 +13,11 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
+from petcd.scheduling.scheduler import Share
 from petcd.transport.limits import HTTP_OUTPUT_PER_ITERATION, HTTP_REQUESTS_PER_ITERATION
 
 Header = tuple[bytes, bytes]
+_NAME_CHARACTERS_MAX: Final = 200
 _HIGH: Final = re.compile(rb"[\x80-\xff]")
 
 
@@ -25,6 +27,11 @@ def target_text(raw: bytes) -> str:
     if not raw.isascii():
         raw = _HIGH.sub(lambda found: b"%%%02X" % found[0][0], raw)
     return raw.decode("ascii")
+
+
+def request_name(method: str, target: str) -> str:
+    """Describe a request for the log. The query is omitted, because it may contain a value."""
+    return f"{method} {target.partition('?')[0]}"[:_NAME_CHARACTERS_MAX]
 
 
 class HttpRequest:
@@ -111,13 +118,17 @@ class RequestBudget:
         self._waits = False
         self._asked = False
 
-    def may_serve(self, unsent_bytes: int) -> bool:
+    def may_serve(self, unsent_bytes: int, share: Share | None) -> bool:
         """Whether one more request may be served in this event-loop iteration.
 
         Both the number of requests served and `unsent_bytes` of pending output must be below their
-        limits.
+        limits. After the first request, the running step of `share` must also have time left.
         """
-        if self.served < HTTP_REQUESTS_PER_ITERATION and unsent_bytes < HTTP_OUTPUT_PER_ITERATION:
+        if (
+            self.served < HTTP_REQUESTS_PER_ITERATION
+            and unsent_bytes < HTTP_OUTPUT_PER_ITERATION
+            and not (self.served and share is not None and share.is_step_over())
+        ):
             return True
         self._waits = True
         return False

@@ -44,6 +44,27 @@ KEPT_BYTES_MAX: Final = 128 << 20
 messages and bodies, and complete requests that are delayed because too much output is unsent. The
 stream that exceeds the limit is rejected. grpc-go has no such limit."""
 
+SMALL_REQUEST_BYTES: Final = (16 << 10) + 5
+"""The transport never rejects a request of this size for lack of memory, so that deletes, lease
+renewals and health checks remain possible. The size includes gRPC's message prefix."""
+
+# -- input in steps --------------------------------------------------------------------------------
+INPUT_QUEUE_BYTES: Final = 64 << 10
+"""Reading from a socket pauses while this many received bytes wait for the connection's turn."""
+INPUT_PIECE_BYTES: Final = 256 << 10
+"""The most bytes that are passed to an HTTP/2 engine or a peer's connection at once. An HTTP/2
+engine stops by itself between two frames or messages when the step's time is over."""
+HTTP1_PIECE_BYTES: Final = 8 << 10
+"""The most bytes that are passed to a client's HTTP/1.1 engine at once. The size bounds the number
+of body chunks or WebSocket frames per step."""
+TLS_PIECE_BYTES: Final = 32 << 10
+"""The most bytes that are decrypted at once. The size bounds the number of TLS records per step."""
+URGENT_INPUT_BYTES_MAX: Final = 2 << 10
+"""Only a socket read up to this size is examined for lease renewals and health checks."""
+STREAMS_PER_STEP: Final = 256
+"""How many streams of a connection are ended in one step, at a deadline or when the connection
+closes. Also, how many connections are checked for timeouts in one step."""
+
 # -- header blocks ---------------------------------------------------------------------------------
 HEADER_BLOCK_BYTES_MAX: Final = 64 << 10
 """The largest encoded header block, including its CONTINUATION frames (CVE-2024-27316 and related

@@ -4,6 +4,7 @@ A `Listener` creates a `ServerConnection` for each accepted socket. Output produ
 handled is written at the end of that `data_received` call. Other output, such as watch events or
 the responses to writes that Raft committed together, is written by `flush`, with one write per
 connection. The listener schedules `flush` with `call_soon`, and callers may also run it directly.
+Input and output that exceed the budget of a loop iteration wait: see `scheduled_connection`.
 
 One timer serves all call deadlines. A second timer checks every connection once a second for
 keepalive and slow-client timeouts. The HTTP engines make all protocol decisions.
@@ -16,8 +17,10 @@ import socket
 from collections.abc import Callable
 from typing import Any, cast
 
-from petcd.scheduling.scheduler import CLIENT, Scheduler
+from petcd.memory_budget import MemoryBudget
+from petcd.scheduling.scheduler import CLIENT, Job, Scheduler
 from petcd.transport.http import HttpHandler
+from petcd.transport.limits import STREAMS_PER_STEP
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
 from petcd.transport.server_connection import ConnectionGroup, Offer, ServerConnection
@@ -58,10 +61,16 @@ class Listener(ConnectionGroup):
         *,
         scheduler: Scheduler | None = None,
         priority: int = CLIENT,
+        memory: MemoryBudget | None = None,
     ) -> None:
         """Each connection gets a share of `scheduler` with the given `priority`. If `scheduler` is
-        None, the listener creates a scheduler of its own."""
-        super().__init__(router, http_handler, limits or TransportLimits(), scheduler, priority)
+        None, the listener creates a scheduler of its own. If `memory` is given, the connections'
+        buffers count toward that budget."""
+        limits = limits or TransportLimits()
+        super().__init__(router, http_handler, limits, scheduler, priority, memory)
+        self._unswept: list[ServerConnection] = []
+        share = self.scheduler.common_share(priority)
+        self._sweeping = Job(share, "connection timeouts", self._sweep_step)
         self._sweeper: asyncio.TimerHandle | None = None
         self._servers: list[asyncio.Server] = []
 
@@ -159,7 +168,7 @@ class Listener(ConnectionGroup):
         """Undo `hold`, and process the input that arrived meanwhile."""
         self.held = False
         for connection in list(self.connections):
-            connection.resume()
+            connection.settle()
 
     async def close(self) -> None:
         """Stop listening and abort every connection."""
@@ -183,5 +192,15 @@ class Listener(ConnectionGroup):
         now = self.loop.time()
         self.handshakes.end_slow(now)
         self.report_rejections()
-        for connection in list(self.connections):
-            connection.sweep(now)
+        if not self._unswept:
+            self._unswept = list(self.connections)
+        if self._sweep_step():
+            self._sweeping.start()
+
+    def _sweep_step(self) -> bool:
+        now, batch = self.loop.time(), self._unswept[-STREAMS_PER_STEP:]
+        del self._unswept[-STREAMS_PER_STEP:]
+        for connection in batch:
+            if connection in self.connections:
+                connection.sweep(now)
+        return bool(self._unswept)

@@ -16,6 +16,15 @@ SERVER_STREAM: Final = 1
 CLIENT_STREAM: Final = 2
 BIDI: Final = 3
 
+# Lease renewals and health checks, which run before other client work.
+URGENT_PATHS: Final = (b"/etcdserverpb.Lease/LeaseKeepAlive", b"/grpc.health.v1.Health/Check")
+URGENT_REQUEST_LINES: Final = (
+    b"GET /health",
+    b"GET /livez",
+    b"GET /readyz",
+    b"POST /v3/lease/keepalive",
+)
+
 _SHOWN_PATH_BYTES_MAX: Final = 1024  # an error message repeats only this much of an unknown path
 
 
@@ -52,6 +61,7 @@ class Method:
     __slots__ = (
         "handled",
         "handler",
+        "is_urgent",
         "kind",
         "max_message_bytes",
         "msg_received",
@@ -77,6 +87,7 @@ class Method:
         self.service = service
         self.name = name
         self.kind = kind
+        self.is_urgent = path in URGENT_PATHS
         self.handler: Callable[..., Any] = handler
         self.max_message_bytes = max_message_bytes
         self.observe_s: Callable[[float, int], None] | None = None

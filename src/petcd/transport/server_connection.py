@@ -2,7 +2,7 @@
 
 ```
   data_received -> HTTP/2 or HTTP/1.1?  (by ALPN under TLS, else by the first bytes)
-                -> engine.receive -> flush -> transport.write
+                -> engine.receive -> flush -> transport.write    (in `scheduled_connection`)
 ```
 
 This module also detects whether the client is still reading, and decides how a connection ends:
@@ -16,14 +16,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-import struct
 import sys
 import time
 from collections.abc import Callable
 from email.utils import formatdate
 from typing import NamedTuple, cast
 
-from petcd.scheduling.scheduler import CLIENT, Scheduler
+from petcd.memory_budget import MemoryBudget
+from petcd.scheduling.scheduler import CLIENT, STEP_S, Scheduler
+from petcd.transport.buffer_budget import BufferBudget
 from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder, SinkOpener
 from petcd.transport.http1.head import HttpError
 from petcd.transport.http1.server import Http1ServerEngine
@@ -31,6 +32,7 @@ from petcd.transport.http2.frame_format import INADEQUATE_SECURITY, PREFACE, Htt
 from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
+from petcd.transport.scheduled_connection import ScheduledConnection
 from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.handshakes import Handshakes
 from petcd.transport.tls.source_addresses import SourceAddresses
@@ -66,8 +68,6 @@ _NO_TLS = "the client speaks TLS (https://), this port does not (http://)"
 _DETECTION_BYTES = 3
 """How many bytes identify the protocol. The HTTP/2 preface starts with `PRI`, and no supported
 HTTP/1.1 request does."""
-_NO_LINGER = struct.pack("ii", 1, 0)
-"""With this SO_LINGER value, closing a socket resets the connection."""
 _ACKNOWLEDGED = slice(120, 128)
 """The position of the field `tcpi_bytes_acked` in Linux's `struct tcp_info`."""
 
@@ -84,26 +84,19 @@ class Offer(NamedTuple):
     http_handler: HttpHandler | None
 
 
-class ServerConnection(asyncio.Protocol):
+class ServerConnection(ScheduledConnection):
     """Serves one accepted socket. `engine` is the HTTP/1.1 or HTTP/2 implementation that handles
     the socket's input. It is None until the client's protocol has been detected."""
 
     def __init__(self, listener: ConnectionGroup, offer: Offer | None = None) -> None:
         """If `offer` is None, the socket serves the listener's gRPC methods and HTTP handler."""
+        super().__init__(listener.scheduler, listener.priority, listener.buffers)
         self.listener = listener
         self.offer: Offer | ConnectionGroup = listener if offer is None else offer
         self.time = listener.loop.time
-        self.share = listener.scheduler.new_share(listener.priority)
-        self.transport: asyncio.Transport | None = None
-        self.engine: Http2ServerEngine | Http1ServerEngine | None = None
-        self.peer = ""
         self.first = b""
-        self.held_input = b""
-        """Input that arrived during `Listener.hold`."""
         self.since = 0.0
-        self.paused = False
-        self.closing = self.draining = False
-        self.reading = True
+        self.draining = False
         self.taken = 0
         """The value of `_delivered_bytes` at the last timeout check (`sweep`). That value grows
         whenever the client receives data, so comparing the two shows whether the client is still
@@ -134,11 +127,22 @@ class ServerConnection(asyncio.Protocol):
                 self.drain(listener.stop_reason)
 
     def data_received(self, data: bytes) -> None:
-        if self.listener.held:
-            self.held_input += data
-            if self.transport is not None:
-                self.transport.pause_reading()
+        if not self.take_input(data):
             return
+        listener = self.listener
+        if listener.after_receive is not None:
+            listener.receiving = self
+            listener.after_receive()
+            listener.receiving = None
+        self.flush()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.listener.forget(self)
+        super().connection_lost(exc)
+
+    # -- hooks of the base class -----------------------------------------------------------------
+
+    def consume(self, data: bytes) -> None:
         engine = self.engine
         if engine is None:
             data = self.first + data
@@ -148,41 +152,14 @@ class ServerConnection(asyncio.Protocol):
                 return
             self.first = b""
         engine.receive(data, self.time())
-        listener = self.listener
-        if listener.stop_reason:
-            self.drain(listener.stop_reason)
-        if listener.after_receive is not None:
-            listener.receiving = self
-            listener.after_receive()
-            listener.receiving = None
-        self.flush()
+        if self.listener.stop_reason:
+            self.drain(self.listener.stop_reason)
 
-    def pause_writing(self) -> None:
-        self.paused = True
-        if self.engine is not None:
-            self.engine.pause_writing()
+    def is_held(self) -> bool:
+        return self.listener.held
 
-    def resume_writing(self) -> None:
-        self.paused = False
-        if self.engine is not None:
-            self.engine.resume_writing()
-            self.flush()
-
-    def eof_received(self) -> bool:
-        engine, transport = self.engine, self.transport
-        assert transport is not None
-        if not isinstance(engine, Http1ServerEngine) or transport.get_extra_info("ssl_object"):
-            return False  # half-closed TLS connections are not supported
-        if engine.half_close():
-            return True
-        if not self.closing:
-            self._close(engine.take_output(), lingers=False)
-        return False
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self.listener.forget(self)
-        if self.engine is not None:
-            self.engine.connection_lost()
+    def on_closing(self) -> None:
+        self.since = self.time()
 
     # -- protocols -------------------------------------------------------------------------------
 
@@ -204,7 +181,7 @@ class ServerConnection(asyncio.Protocol):
         engine.common_name = self._common_name()
         engine.on_output = self._output
         engine.on_failure = listener.failed
-        engine.share = self.share
+        engine.share, engine.buffers = self.share, self.buffers
         engine.open_sink = listener.open_sink
         return engine
 
@@ -218,7 +195,7 @@ class ServerConnection(asyncio.Protocol):
         engine.on_deadline = self._deadline
         engine.on_failure = listener.failed
         engine.http_date = listener.date
-        engine.share = self.share
+        engine.share, engine.buffers = self.share, self.buffers
         engine.clock = self.time
         return engine
 
@@ -234,62 +211,7 @@ class ServerConnection(asyncio.Protocol):
     def _deadline(self, at: float) -> None:
         self.listener.note_deadline(self, at)
 
-    # -- output and time -------------------------------------------------------------------------
-
-    def flush(self) -> None:
-        """Write the engine's output until the socket is full."""
-        engine, transport = self.engine, self.transport
-        if engine is None or transport is None or self.closing:
-            return
-        while not self.paused:
-            data = engine.take_output()
-            if not data:
-                break
-            transport.write(data)
-        if isinstance(engine, Http1ServerEngine) and engine.needs_reset:
-            self._reset()
-        elif engine.closed:
-            self._close(engine.take_output(), engine.lingers)
-        elif not engine.wants_input or not self.reading:
-            self._adjust_reading(engine.wants_input)
-
-    def _close(self, last: bytes, lingers: bool) -> None:
-        assert self.transport is not None
-        self.closing = True
-        self.since = self.time()
-        if last:
-            self.transport.write(last)
-        if lingers and self.transport.can_write_eof():
-            self.transport.write_eof()
-        else:
-            self.transport.close()
-
-    def _reset(self) -> None:
-        """Reset the connection, so that the client cannot mistake a truncated response for a
-        complete response."""
-        assert self.transport is not None
-        self.closing = True
-        sock = self.transport.get_extra_info("socket")
-        if sock is not None:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
-        self.transport.abort()
-
-    def _adjust_reading(self, wanted: bool) -> None:
-        assert self.transport is not None
-        if wanted and not self.reading:
-            self.reading = True
-            self.transport.resume_reading()
-        elif self.reading and not wanted:
-            self.reading = False
-            self.transport.pause_reading()
-
-    def resume(self) -> None:
-        """Process the input that arrived during `Listener.hold`."""
-        held, self.held_input = self.held_input, b""
-        if held and self.transport is not None and not self.transport.is_closing():
-            if self.reading:
-                self.transport.resume_reading()
-            self.data_received(held)
+    # -- timeouts and shutdown -------------------------------------------------------------------
 
     def sweep(self, now: float) -> None:
         """Enforce timeouts. The listener calls this once a second."""
@@ -307,13 +229,15 @@ class ServerConnection(asyncio.Protocol):
                 transport.abort()
             elif waited > _LINGER_S:
                 transport.close()
+        elif self.can_process:
+            return  # the client is not slow: its input waits for the server
         elif engine is None:
             if waited > self.listener.limits.preface_timeout_s:
                 transport.abort()
         else:
             engine.tick(now)
             if engine.closed:
-                self.flush()
+                self.write_output()
 
     def reject(self, why: str) -> None:
         """Reject the connection with HTTP 403 or an HTTP/2 GOAWAY, and close it."""
@@ -323,7 +247,7 @@ class ServerConnection(asyncio.Protocol):
             self.engine.fail(Http2Error(INADEQUATE_SECURITY, why))
         else:
             self.engine.reject(HttpError(403, why))
-        self.flush()
+        self.write_output()
 
     def drain(self, reason: str) -> None:
         """Start a graceful shutdown of this connection, for `Listener.stop`. Does nothing until the
@@ -331,6 +255,8 @@ class ServerConnection(asyncio.Protocol):
         engine = self.engine
         if engine is None or self.draining:
             return
+        if isinstance(engine, Http1ServerEngine) and self.can_process:
+            return  # `consume` calls this method again after it has read the request
         self.draining = True
         if isinstance(engine, Http2ServerEngine):
             engine.drain(reason)
@@ -342,7 +268,7 @@ class ServerConnection(asyncio.Protocol):
         """End the remaining gRPC calls when the grace period of a stop is over."""
         if isinstance(self.engine, Http2ServerEngine):
             self.engine.end_open_calls()
-            self.flush()
+            self.write_output()
 
 
 class ConnectionGroup:
@@ -356,6 +282,7 @@ class ConnectionGroup:
         limits: TransportLimits,
         scheduler: Scheduler | None = None,
         priority: int = CLIENT,
+        memory: MemoryBudget | None = None,
     ) -> None:
         self.router = router
         self.http_handler = http_handler
@@ -363,6 +290,7 @@ class ConnectionGroup:
         self.loop = asyncio.get_running_loop()
         self.scheduler = scheduler or Scheduler(self.loop, time.perf_counter)
         self.priority = priority
+        self.buffers = None if memory is None else BufferBudget(memory)
         self.on_failure: Callable[[str, Exception], None] = self._log
         self.after_receive: Callable[[], None] | None = None
         self.open_sink: SinkOpener | None = None
@@ -410,7 +338,7 @@ class ConnectionGroup:
         return isinstance(engine, Http2ServerEngine) and engine.has_unbatched_response()
 
     def flush(self) -> None:
-        """Write the pending output of all connections now."""
+        """Write the pending output of all connections, as far as this iteration's budget allows."""
         if self.receiving is not None:
             receiving, self.receiving = self.receiving, None
             receiving.flush()
@@ -491,13 +419,21 @@ class ConnectionGroup:
         self._timer = None
         cutoff = self.loop.time() - DEADLINE_GRACE_S
         timed, self._timed = self._timed, set()
-        for connection in timed:
+        stopwatch_s = self.scheduler.stopwatch_s
+        until_s = stopwatch_s() + STEP_S
+        while timed:
+            connection = timed.pop()
             engine = connection.engine
             assert isinstance(engine, Http2ServerEngine)
             following = engine.expire(cutoff)
             if following is not None:
                 self._timed.add(connection)
                 self._set_timer(following + DEADLINE_GRACE_S + _TIMER_SLACK_S)
+            if timed and stopwatch_s() > until_s:
+                timed |= self._timed
+                self._timed = timed
+                self._set_timer(self.loop.time())
+                return
 
     def report_rejections(self) -> None:
         """Report the connections dropped at the connection limit to `on_refused`, and the

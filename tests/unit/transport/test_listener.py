@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from petcd.scheduling.scheduler import Scheduler
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.http2 import frame_format as f
@@ -52,7 +53,7 @@ class Loop:
         self.timers.append(timer)
         return timer
 
-    def call_later(self, delay: float, callback: Callable[[], None]) -> Timer:
+    def call_later(self, delay: float, callback: Callable[[], Any]) -> Timer:
         return self.call_at(self.now + delay, callback)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
@@ -148,7 +149,8 @@ class Shop:
         self.listener.loop = self.loop  # type: ignore[assignment]
 
     async def _make(self, router: Router, limits: TransportLimits | None) -> Listener:
-        return Listener(router, lambda q, r: self.http.append((q, r)), limits)
+        scheduler = Scheduler(self.loop, self.loop.time)
+        return Listener(router, lambda q, r: self.http.append((q, r)), limits, scheduler=scheduler)
 
     def _raise(self, call: Call, body: bytes) -> None:
         raise RuntimeError("broken")
@@ -404,6 +406,7 @@ def test_who_sends_requests_far_ahead_is_not_read(shop: Shop) -> None:
     while shop.http:
         shop.http.pop()[1].send(204, [], b"")
         shop.listener.flush()
+        shop.loop.advance(0)
         if protocol.transport.reading:
             break
     assert protocol.transport.reading

@@ -532,7 +532,7 @@ def test_what_comes_before_a_handshake_has_its_turn_does_not_fill_the_memory(pla
         assert end.reads
         server.data_received(bytes(100_000))
         assert not end.reads
-        await asyncio.sleep(0)  # its turn
+        await asyncio.sleep(0.001)  # a later timer than the scheduler's
         assert end.reads
         listener.report_rejections()
         assert lines == ["10.0.0.1:5"]

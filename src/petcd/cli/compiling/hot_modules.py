@@ -29,7 +29,10 @@ HOT: dict[str, tuple[str, ...]] = {
         "wal", "wal_reader", "wal_record", "overlay", "pending_writes", "lmdb_backend", "memory",
     ),
     "scheduling": ("scheduler",),
-    "transport": ("hpack", "huffman", "router", "http", "listener", "server_connection"),
+    "transport": (
+        "hpack", "huffman", "router", "http", "listener", "server_connection",
+        "scheduled_connection", "buffer_budget",
+    ),
     "transport/http1": ("server", "responder", "head", "body"),
     "transport/http2": (
         "frame_format", "connection", "server", "responses", "client", "exchange", "stream",

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from petcd.scheduling.scheduler import Share
-from petcd.transport.http import Header
+from petcd.transport.http import Header, request_name
 
 REASONS: Final = {
     100: b"Continue",
@@ -118,7 +118,9 @@ class Http1Output:
         "minor",
         "needs_reset",
         "on_output",
+        "peer",
         "share",
+        "target",
     )
 
     def __init__(self, http_date: Callable[[], bytes]) -> None:
@@ -129,7 +131,7 @@ class Http1Output:
         self.closed = False
         self.http_date = http_date
         self.last_headers = LastHeaders()
-        self.method = ""
+        self.method = self.target = self.peer = ""
         self.minor = 1
         self.on_output: Callable[[], None] = lambda: None
         self.share: Share | None = None
@@ -142,6 +144,11 @@ class Http1Output:
     def queued_bytes(self) -> int:
         """The number of output bytes not yet written to the socket."""
         return self._out_bytes
+
+    @property
+    def request_name(self) -> str:
+        """The method and path of the current or last request, for the log."""
+        return request_name(self.method, self.target) if self.method else ""
 
     def put(self, data: bytes) -> None:
         """Queue bytes of the current response."""
@@ -199,6 +206,16 @@ class Http1Responder:
         """Whether the response has no fixed end, like a watch or a wait for a lock. If the client
         half-closes the connection, the server assumes that the client has left and does not keep
         such a response open."""
+
+    @property
+    def peer(self) -> str:
+        """The client's address, `host:port`."""
+        return self._engine.peer
+
+    @property
+    def request_name(self) -> str:
+        """The request's method and path, for the log."""
+        return self._engine.request_name
 
     @property
     def share(self) -> Share | None:

@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from petcd.transport.buffer_budget import BufferBudget
 from petcd.transport.http import BodySink, HttpHandler, HttpRequest, RequestBudget, SinkOpener
 from petcd.transport.http1.body import BodyReader
 from petcd.transport.http1.head import (
@@ -65,6 +66,7 @@ class Http1ServerEngine(Http1Output):
         "_body",
         "_body_bytes_max",
         "_budget",
+        "_charged_bytes",
         "_drain_due",
         "_ended_at",
         "_handler",
@@ -81,6 +83,7 @@ class Http1ServerEngine(Http1Output):
         "_switched",
         "_takes_more",
         "_working",
+        "buffers",
         "common_name",
         "draining",
         "limits",
@@ -88,7 +91,6 @@ class Http1ServerEngine(Http1Output):
         "now",
         "on_failure",
         "open_sink",
-        "peer",
         "wants_input",
         "write_paused",
     )
@@ -107,6 +109,8 @@ class Http1ServerEngine(Http1Output):
         self.common_name = ""
         self.on_failure: Callable[[str, Exception], None] = lambda what, error: None
         self.open_sink: SinkOpener | None = None
+        self.buffers: BufferBudget | None = None
+        self._charged_bytes = 0
         self.now = 0.0
         self.lingers = False
         """Whether the client may still be sending when the server closes the connection. If so, the
@@ -199,13 +203,25 @@ class Http1ServerEngine(Http1Output):
         if sink is not None:
             return self._feed_sink(body, sink)
         if not body.done:
+            self._charge(len(body.body))
             return False
+        self._charge(0)
         self._serve(bytes(body.body))
         return True
 
+    def _charge(self, body_bytes: int) -> None:
+        """Count the incomplete body toward the memory budget. Raises HttpError if the body has
+        grown and does not fit."""
+        if self.buffers is not None:
+            change, self._charged_bytes = body_bytes - self._charged_bytes, body_bytes
+            self.buffers.add_input(change)
+            why = self.buffers.rejection(body_bytes) if change > 0 else ""
+            if why:
+                raise HttpError(429, why)
+
     def _take_head(self) -> bool:
         rest = self._rest
-        if not rest or not self._budget.may_serve(self._out_bytes):
+        if not rest or not self._budget.may_serve(self._out_bytes, self.share):
             return False
         if rest[:2] == b"\r\n":  # RFC 9112, 2.2: some clients send an extra empty line
             rest = self._rest = rest[2:]
@@ -270,7 +286,7 @@ class Http1ServerEngine(Http1Output):
     def _open(self, line: RequestLine, section: HeaderSection) -> bool:
         """Offer the request to `open_sink`, and return whether it took the request."""
         assert self.open_sink is not None
-        self.method = line.method
+        self.method, self.target = line.method, line.target
         self.minor = line.minor
         # `open_sink` may reject the request by responding immediately. The request body would then
         # remain unread, so assume for now that the connection must close after the response.
@@ -340,7 +356,7 @@ class Http1ServerEngine(Http1Output):
         assert line is not None and section is not None
         self._budget.served += 1
         self._body = None
-        self.method = line.method
+        self.method, self.target = line.method, line.target
         self.minor = line.minor
         self.close_after = self._closes_after()
         responder = self._responder = Http1Responder(self)
@@ -365,14 +381,15 @@ class Http1ServerEngine(Http1Output):
             self._sink = None
             responder.abandon()
         status = b"%d %s" % (error.status, REASONS[error.status])
-        text = status + b": " + error.why.encode() if error.status in (400, 403) else status
+        text = status + b": " + error.why.encode() if error.status in (400, 403, 429) else status
         self.put(
             status_line(error.status)
             + b"Content-Type: text/plain; charset=utf-8\r\nConnection: close\r\n"
             + b"Content-Length: %d\r\n\r\n" % len(text)
             + text
         )
-        self._rest = b""
+        self._rest, self._body = b"", None
+        self._charge(0)
         self.closed = True
         self.lingers = True
 
@@ -526,7 +543,8 @@ class Http1ServerEngine(Http1Output):
         self.closed = True
         self._out.clear()
         self._out_bytes = 0
-        self._sink = None
+        self._sink = self._body = None
+        self._charge(0)
         responder = self._responder
         self._responder = None
         if responder is not None:

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from petcd.scheduling.scheduler import Share
 from petcd.transport import grpc_status as status
+from petcd.transport.buffer_budget import BufferBudget
 from petcd.transport.hpack import Field
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2.compression import CannotInflate, inflate
@@ -125,6 +126,11 @@ class Call(ResponseStream):
         return self.engine.share
 
     @property
+    def request_name(self) -> str:
+        """The method's path, for the log."""
+        return self.method.path.decode()
+
+    @property
     def has_ended(self) -> bool:
         """Whether the call has finished or was cancelled."""
         return self.state == DONE or self.cancelled
@@ -227,6 +233,9 @@ class Call(ResponseStream):
             self.end(rejection[0], rejection[1])
         return rejection is None
 
+    def is_step_over(self) -> bool:
+        return self.engine.is_step_over()
+
     def take_compressed(self, message: bytes) -> None:
         try:
             inflated = inflate(message, self._message_bytes_max())
@@ -242,6 +251,7 @@ class Call(ResponseStream):
             return
         self.method.msg_received += 1
         self.engine.message_bytes_received += len(message)
+        self.engine.last_head = self.head
         if self.on_message is not None:
             self.engine.guard(self, self.on_message, message)
 
@@ -255,7 +265,8 @@ class Call(ResponseStream):
         """Return a unary call's request message, and drop the call's reference to the message. Call
         this only once."""
         message, self.message = self.message, None
-        assert message is not None
+        assert message is not None and self.receiver is not None
+        self.engine.recount(self, self.receiver)
         return message
 
     def ended(self) -> None:
@@ -303,10 +314,12 @@ class Http2Dispatcher(Http2Responses):
     runs the handler of each call, and delays new calls while too much output is unsent."""
 
     __slots__ = (
+        "buffers",
         "common_name",
         "held",
         "http_date",
         "http_handler",
+        "last_head",
         "limits",
         "message_bytes_received",
         "on_failure",
@@ -327,6 +340,12 @@ class Http2Dispatcher(Http2Responses):
         self.on_failure: Callable[[str, Exception], None] = no_log
         self.peer = peer
         self.share: Share | None = None
+        self.buffers: BufferBudget | None = None
+        self.last_head: RequestHeaders | None = None  # of the request that was processed last
+
+    def is_step_over(self) -> bool:
+        """Whether the connection must stop processing requests, and continue in a later step."""
+        return self.share is not None and self.share.is_step_over()
 
     def caller_left(self) -> None:
         """Tell the scheduler that a request was cancelled."""
@@ -338,10 +357,11 @@ class Http2Dispatcher(Http2Responses):
         unsent, queue the call in `held` instead."""
         call.state = OPEN
         call.half_closed = True
-        if self.queued_bytes and self.is_full():
+        method = call.method
+        if self.queued_bytes and not method.is_urgent and self.is_full():
             self._hold(call, body)
             return
-        method = call.method
+        self.last_head = call.head
         method.msg_received += 1
         self.message_bytes_received += len(body)
         try:
@@ -350,14 +370,17 @@ class Http2Dispatcher(Http2Responses):
             self._failed(call, error)
 
     def is_full(self) -> bool:
-        """Whether the connection's unsent output exceeds `limits.output_bytes_max`, so that new
-        unary calls must wait.
+        """Whether the connection's unsent output exceeds `limits.output_bytes_max` or the memory
+        budget, so that new unary calls must wait.
 
         Streaming responses such as watches do not count. A client may wait for a put's response
         before it reads more watch events, so delaying the put because of unread events would
         deadlock.
         """
-        return self.queued_bytes - self.streaming_bytes > self.limits.output_bytes_max
+        unsent_bytes = self.queued_bytes - self.streaming_bytes
+        if unsent_bytes > self.limits.output_bytes_max:
+            return True
+        return self.buffers is not None and self.buffers.delays_requests(unsent_bytes)
 
     def _hold(self, call: Call, body: bytes) -> None:
         call.message = body
@@ -370,10 +393,9 @@ class Http2Dispatcher(Http2Responses):
         held = self.held
         while held and not self.is_full():
             call = held.popitem(last=False)[1]
-            body, receiver = call.take_message(), call.receiver
-            assert receiver is not None
-            self.recount(call, receiver)
-            self.dispatch(call, body)
+            self.dispatch(call, call.take_message())
+            if self.is_step_over():
+                return
 
     def guard(self, call: Call, callback: Callable[..., Any], *args: object) -> None:
         """Run one of a handler's callbacks. If the callback raises an exception, report it to

@@ -60,6 +60,8 @@ class Http2Connection(Http2Output):
         "decoder",
         "error",
         "idle_since",
+        "interrupted",
+        "interrupted_flags",
         "kept_bytes",
         "last_sid",
         "now",
@@ -90,6 +92,8 @@ class Http2Connection(Http2Output):
         self.idle_since = 0.0  # when the current count of control frames (`idle_frames`) began
         # receiving
         self.stream_window = STREAM_WINDOW
+        self.interrupted: Stream | None = None  # has unprocessed messages of the last DATA frame
+        self.interrupted_flags = 0
         self.received = 0
         self.kept_bytes = 0
         self.reserve_used = 0
@@ -131,6 +135,9 @@ class Http2Connection(Http2Output):
     def on_overfull(self, stream: Stream) -> None:
         """Called when this stream's input makes the connection's buffered bytes exceed
         `KEPT_BYTES_MAX`."""
+
+    def on_kept(self, stream: Stream, kept: int, change: int) -> None:
+        """Called when a stream's buffered input has changed by `change` bytes to `kept` bytes."""
 
     def on_drained(self, stream: Stream) -> None:
         self.replenish(stream)
@@ -341,6 +348,21 @@ class Http2Connection(Http2Output):
             return
         if payload and stream.state != DONE:
             stream.feed(payload)
+        self._end_data(stream, receiver, flags)
+
+    def resume_data(self, stream: Stream) -> None:
+        """Continue with the messages of the `interrupted` stream. No frame may be handled first."""
+        receiver = stream.receiver
+        assert receiver is not None
+        self.interrupted, receiver.is_interrupted = None, False
+        if stream.state != DONE:
+            stream.feed(b"")
+        self._end_data(stream, receiver, self.interrupted_flags)
+
+    def _end_data(self, stream: Stream, receiver: Receiver, flags: int) -> None:
+        if receiver.is_interrupted:
+            self.interrupted, self.interrupted_flags = stream, flags
+            return
         if flags & f.FLAG_END_STREAM:
             stream.half_closed = True
             self.release(receiver)
@@ -348,18 +370,21 @@ class Http2Connection(Http2Output):
                 stream.ended()
         elif stream.state != DONE:
             self.replenish(stream)
-        if stream.state == DONE:  # the rest of the request is not needed
-            receiver.buffer.clear()
-            stream.drop_request()
         self.recount(stream, receiver)
 
     def recount(self, stream: Stream, receiver: Receiver) -> None:
         """Update the connection's total of buffered input (`kept_bytes`) with this stream's current
         share. Call `on_overfull` if the stream has buffered input and the total exceeds
         `KEPT_BYTES_MAX`."""
+        if stream.state == DONE:  # the rest of the request is not needed
+            receiver.buffer.clear()
+            stream.drop_request()
         kept = len(receiver.buffer) + stream.kept_bytes()
-        self.kept_bytes += kept - receiver.kept
+        change = kept - receiver.kept
+        self.kept_bytes += change
         receiver.kept = kept
+        if change:
+            self.on_kept(stream, kept, change)
         if kept and self.kept_bytes > KEPT_BYTES_MAX:
             self.on_overfull(stream)
 
@@ -369,6 +394,8 @@ class Http2Connection(Http2Output):
         receiver = stream.receiver
         if receiver is None or stream.half_closed or stream.state == DONE:
             return
+        if receiver.is_interrupted:
+            return  # `resume_data` calls this method again
         missing = receiver.needed - len(receiver.buffer)
         if receiver.reserved and not 0 < missing <= receiver.window:
             # The message that borrowed the credit is complete. A stream that kept the credit while
@@ -488,8 +515,7 @@ class Http2Connection(Http2Output):
             sender.closing = False
         receiver = stream.receiver
         if receiver is not None:
-            self.kept_bytes -= receiver.kept
-            receiver.kept = 0
+            self.recount(stream, receiver)
             self.release(receiver)
 
 

@@ -12,6 +12,7 @@ from heapq import heappop, heappush
 from petcd.transport.http2.call import Call
 from petcd.transport.http2.frame_format import CONNECTION
 from petcd.transport.http2.stream import DONE, Stream
+from petcd.transport.limits import STREAMS_PER_STEP
 
 
 class Deadlines:
@@ -30,7 +31,8 @@ class Deadlines:
         self.armed = False
 
     def expire(self, streams: dict[bytes, Stream], now: float) -> tuple[list[Call], float | None]:
-        """Return the open calls whose deadline has passed, and the next deadline or None."""
+        """Return up to `STREAMS_PER_STEP` open calls whose deadline has passed, and the next
+        deadline or None."""
         self.armed = False
         heap = self._heap
         seen = self._seen
@@ -48,4 +50,6 @@ class Deadlines:
             stream_or_none = streams.get(heappop(heap)[1])
             if isinstance(stream_or_none, Call) and stream_or_none.state != DONE:
                 late.append(stream_or_none)
+                if len(late) == STREAMS_PER_STEP:
+                    break
         return late, heap[0][0] if heap else None

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from petcd.scheduling.scheduler import Share
 from petcd.transport.hpack import encode_block
-from petcd.transport.http import Header, HttpRequest, RequestBudget, target_text
+from petcd.transport.http import Header, HttpRequest, RequestBudget, request_name, target_text
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.call import Http2Dispatcher
 from petcd.transport.http2.stream import DONE, OPEN, Stream
@@ -22,6 +22,14 @@ if TYPE_CHECKING:
     from petcd.transport.http2.request_headers import RequestHeaders
 
 _DROPPED: Final = frozenset((b"connection", b"keep-alive", b"transfer-encoding", b"upgrade"))
+
+
+def head_name(head: RequestHeaders) -> str:
+    """Return a request's gRPC method, or its HTTP method and path, for the log."""
+    if head.method is not None:
+        return head.method.path.decode()
+    method = (head.first(b":method") or b"").decode("ascii", "replace")
+    return request_name(method, target_text(head.first(b":path") or b""))
 
 
 class Http2Exchange(Stream):
@@ -57,6 +65,16 @@ class Http2Exchange(Stream):
     def target(self) -> str:
         """The request target, still percent-encoded."""
         return target_text(self.head.first(b":path") or b"")
+
+    @property
+    def peer(self) -> str:
+        """The client's address, `host:port`."""
+        return self.engine.peer
+
+    @property
+    def request_name(self) -> str:
+        """The request's method and path, for the log."""
+        return head_name(self.head)
 
     @property
     def share(self) -> Share | None:
@@ -235,12 +253,13 @@ class Exchanges:
         unsent = engine.queued_bytes
         if not engine.is_full():
             unsent += engine.iteration_bytes - self._left_bytes
-        return self._budget.may_serve(unsent)
+        return self._budget.may_serve(unsent, engine.share)
 
     def _serve(self, exchange: Http2Exchange) -> None:
         engine = self._engine
         assert engine.http_handler is not None
         self._budget.served += 1
+        engine.last_head = exchange.head
         request = exchange.take_request()
         try:
             engine.http_handler(request, exchange)

@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from petcd.scheduling.scheduler import Job
 from petcd.transport import grpc_status as status
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2 import frame_format as f
@@ -33,7 +34,7 @@ from petcd.transport.http2 import timeouts as h2_timeouts
 from petcd.transport.http2.abuse_limits import AbuseLimits
 from petcd.transport.http2.call import Call, Http2Dispatcher
 from petcd.transport.http2.deadlines import Deadlines
-from petcd.transport.http2.exchange import Exchanges, Http2Exchange
+from petcd.transport.http2.exchange import Exchanges, Http2Exchange, head_name
 from petcd.transport.http2.frame_format import Http2Error
 from petcd.transport.http2.header_cache import HeaderCache
 from petcd.transport.http2.request_headers import Rejection, RequestHeaders
@@ -47,6 +48,7 @@ from petcd.transport.limits import (
     HEADER_LIST_BYTES_MAX,
     HEADER_TABLE_BYTES,
     PING_IDLE_INTERVAL_S,
+    STREAMS_PER_STEP,
     UNLIMITED_STREAMS,
     UNSENT_WRITES_MAX,
 )
@@ -84,6 +86,7 @@ class Http2ServerEngine(Http2Dispatcher):
         "abuse",
         "deadlines",
         "exchanges",
+        "has_backlog",
         "header_cache",
         "max_streams",
         "on_deadline",
@@ -106,6 +109,7 @@ class Http2ServerEngine(Http2Dispatcher):
         self.on_deadline: Callable[[float], None] = no_clock
         self.max_streams = min(limits.max_concurrent_streams, limits.hard_concurrent_streams)
         self.preface = True
+        self.has_backlog = False
         self.header_cache = HeaderCache(self.decoder, router, http_handler is not None)
         self.exchanges = Exchanges(self)
         self.stop_reason = ""
@@ -128,7 +132,12 @@ class Http2ServerEngine(Http2Dispatcher):
 
     def receive(self, data: bytes, now: float) -> None:
         """Process bytes received at time `now`. Never raises: after a protocol violation, the
-        engine queues GOAWAY and sets `closed` and `error`."""
+        engine queues GOAWAY and sets `closed` and `error`.
+
+        If the scheduler's step is over before the input ends, the engine keeps the rest and sets
+        `has_backlog`. The driver must then call `receive` again, with or without new bytes.
+        """
+        self.has_backlog = False
         if self.closed:
             return
         self.now = now
@@ -160,17 +169,24 @@ class Http2ServerEngine(Http2Dispatcher):
         return size
 
     def _frames(self, data: bytes, pos: int) -> None:
-        """Process the frames from `pos` on, and save an incomplete last frame in `rest`."""
+        """Process the frames from `pos` on, and save the unprocessed input in `rest`."""
         end = len(data)
-        while end - pos >= 9:
+        if self.interrupted is not None:
+            self.resume_data(self.interrupted)
+        while end - pos >= 9 and self.interrupted is None:
             if self.block is None:
                 pos = self._fast_frames(data, pos)
-                if end - pos < 9:
+                if end - pos < 9 or self.has_backlog:
                     break
             stop = self.frame(data, pos, end)
             if stop < 0 or self.closed:
                 break
             pos = stop
+            if pos < end and self.is_step_over():
+                self.has_backlog = True
+                break
+        if self.interrupted is not None:
+            self.has_backlog = True
         self.rest = data[pos:]
 
     def _fast_frames(self, data: bytes, pos: int) -> int:
@@ -183,6 +199,7 @@ class Http2ServerEngine(Http2Dispatcher):
         streams, header_cache = self.streams, self.header_cache
         heads = header_cache.heads
         unpack, word_max = f.read_message_frame_header, f.WORD_MAX
+        last_kind = 0
         while pos <= limit:
             word, flags, sid, compressed, size = unpack(data, pos)
             stop = pos + 9 + (word >> 8)
@@ -210,7 +227,52 @@ class Http2ServerEngine(Http2Dispatcher):
             else:
                 break
             pos = stop
+            # Read the clock once per call: after its DATA frame, or after consecutive HEADERS.
+            if (kind == 0 or last_kind == 1) and pos < end and self.is_step_over():
+                self.has_backlog = True
+                break
+            last_kind = kind
         return pos
+
+    def is_urgent(self, data: bytes) -> bool:
+        """Whether `data`, the next input, has a frame of a lease renewal or a health check.
+
+        Header blocks cannot be decoded out of turn. A block that is not cached is assumed to call
+        the same method as the previous request.
+        """
+        pos = 0
+        while len(data) - pos >= 9 and not self.rest:
+            header: tuple[int, int, bytes] = f.FRAME_HEADER.unpack_from(data, pos)
+            kind, stop = header[0] & 0xFF, pos + 9 + (header[0] >> 8)
+            stream = self.streams.get(header[2])
+            head: RequestHeaders | None = None
+            if kind == f.DATA and isinstance(stream, Call):
+                head = stream.head
+            elif kind == f.HEADERS:
+                head = self.header_cache.heads.get(data[pos + 9 : stop], self.last_head)
+            if head is not None and head.method is not None and head.method.is_urgent:
+                return True
+            pos = stop
+        return False
+
+    @property
+    def request_name(self) -> str:
+        """The method or path of the request that was processed last, for the log."""
+        return "" if self.last_head is None else head_name(self.last_head)
+
+    def may_lend(self, credit: int) -> bool:
+        is_tight = self.buffers is not None and self.buffers.is_input_tight
+        return not is_tight and super().may_lend(credit)
+
+    def on_kept(self, stream: Stream, kept: int, change: int) -> None:
+        if self.buffers is None:
+            return
+        self.buffers.add_input(change)
+        why = self.buffers.rejection(kept) if change > 0 else ""
+        if why and isinstance(stream, Call):
+            stream.end(status.RESOURCE_EXHAUSTED, why)
+        elif why and isinstance(stream, Http2Exchange):
+            stream.reject(429, f"{why}\n".encode())
 
     def on_overfull(self, stream: Stream) -> None:
         if isinstance(stream, Call):
@@ -274,6 +336,7 @@ class Http2ServerEngine(Http2Dispatcher):
             return
         call = Call(self, sid, OPEN, self.now, head, method, deadline)
         self.streams[sid] = call
+        self.last_head = head
         self.guard(call, method.handler, call)
 
     def _open_other(self, sid: bytes, head: RequestHeaders) -> None:
@@ -302,7 +365,7 @@ class Http2ServerEngine(Http2Dispatcher):
         self.exchanges.begin_iteration()
         self.written_sid = self.last_sid
         data = super().take_output()
-        if not data and self.exchanges.wants_iteration():
+        if not data and (self.exchanges.wants_iteration() or (self.held and not self.is_full())):
             self.wake()
         return data
 
@@ -419,6 +482,22 @@ class Http2ServerEngine(Http2Dispatcher):
             self.closed = True
             if self.idle:
                 self.wake()
+
+    def abort_streams(self, code: int) -> None:
+        """Abort every stream. If there are many streams, their handlers are told in steps."""
+        streams = list(self.streams.values())
+        self.held.clear()
+        self.reserve_waiting.clear()
+
+        def step() -> bool:
+            batch = streams[:STREAMS_PER_STEP] if self.share is not None else streams[:]
+            del streams[: len(batch)]
+            for stream in batch:
+                self.abort(stream, code)
+            return bool(streams)
+
+        if step() and self.share is not None:
+            Job(self.share, "closing a connection", step).start()
 
     def forget(self, stream: Stream) -> None:
         super().forget(stream)

@@ -78,10 +78,11 @@ class Receiver:
     extra flow-control credit that the stream has borrowed from the connection's shared reserve for
     a message longer than the window. `buffer` holds an incomplete message with its prefix. `needed`
     is that message's full size, or 0 while unknown. `kept` is the number of buffered request bytes
-    that this stream contributes to the connection's total, `kept_bytes`.
+    that this stream contributes to the connection's total, `kept_bytes`. `is_interrupted` is true
+    while `buffer` may hold complete messages, because `feed` ran out of time.
     """
 
-    __slots__ = ("buffer", "kept", "needed", "reserved", "waiting", "window")
+    __slots__ = ("buffer", "is_interrupted", "kept", "needed", "reserved", "waiting", "window")
 
     def __init__(self, window: int) -> None:
         self.window = window
@@ -90,6 +91,7 @@ class Receiver:
         self.buffer = bytearray()
         self.needed = 0
         self.kept = 0
+        self.is_interrupted = False
 
 
 class Stream:
@@ -200,6 +202,13 @@ class MessageStream(Stream):
             del buffer[: receiver.needed]
             receiver.needed = 0
             self._take(compressed, message)
+            if buffer and self.is_step_over():
+                receiver.is_interrupted = True
+                return
+
+    def is_step_over(self) -> bool:
+        """Whether `feed` must stop before the next message. The connection resumes it later."""
+        return False
 
     def _take(self, compressed: int, message: bytes) -> None:
         if compressed:

@@ -2,7 +2,7 @@
 transport of the `ServerConnection`.
 
 ```
-socket -> data_received -> decrypt -> ServerConnection.data_received   (once per socket read)
+socket -> data_received -> ServerConnection.data_received -> decrypt   (in the connection's turn)
 ServerConnection.write -> encrypt -> socket.write                      (once per flush)
 ```
 
@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
+from petcd.scheduling.scheduler import Job
 from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.handshake_errors import HandshakeFailed
 from petcd.transport.tls.source_addresses import hosts_to_resolve
@@ -39,8 +40,8 @@ _PLAINTEXT_RESPONSE = (
 
 class TlsSocket(asyncio.Protocol):
     """Runs the TLS handshake, then passes decrypted data to `above`, the `ServerConnection` that
-    serves HTTP on this socket. During the handshake, `listener.handshakes` schedules this socket's
-    work and enforces the handshake timeout."""
+    serves HTTP on this socket. The handshake runs in the connection's share of the scheduler, and
+    `listener.handshakes` enforces the handshake timeout."""
 
     def __init__(
         self,
@@ -55,9 +56,10 @@ class TlsSocket(asyncio.Protocol):
         self._tls = tls
         self._above = above
         self._allow_plaintext = allow_plaintext
+        self._handshake = Job(above.share, "TLS handshake", self._step)
         self._queued = b""
         """Handshake bytes that were received from the client but not yet processed. The next call
-        to `step` processes them."""
+        to `_step` processes them."""
         self._session: ServerSession | None = None
         self._socket: asyncio.Transport | None = None
         self._peer = self._host = ""
@@ -87,14 +89,19 @@ class TlsSocket(asyncio.Protocol):
             self._queue_handshake_data(data)
 
     def _deliver(self, records: bytes = b"") -> None:
-        """Decrypt new input and any input left from the handshake, and pass it to the
-        `ServerConnection`."""
-        session = self._session
-        assert session is not None
-        data = session.decrypt(records)
-        if data and not self._rejected:
-            self._above.data_received(data)
-        if session.is_closed and not self._closing:
+        """Pass new input to the `ServerConnection`, which also decrypts any input left from the
+        handshake."""
+        self._above.data_received(records)
+
+    def decrypt(self, records: bytes) -> bytes:
+        """Return the application data that these bytes from the socket complete."""
+        assert self._session is not None
+        data = self._session.decrypt(records)
+        return b"" if self._rejected else data
+
+    def close_if_ended(self) -> None:
+        """Close the socket if the client has ended the TLS session."""
+        if self._session is not None and self._session.is_closed and not self._closing:
             self.close()
 
     def eof_received(self) -> bool:
@@ -134,7 +141,7 @@ class TlsSocket(asyncio.Protocol):
         self._queued += data
         if len(self._queued) > _QUEUED_BYTES_MAX:
             self._socket.pause_reading()
-        self._listener.handshakes.queue(self)
+        self._handshake.start()
 
     def _handle_plaintext(self, data: bytes) -> None:
         """Handle a client that does not start with TLS: hand the socket to the `ServerConnection`
@@ -150,11 +157,11 @@ class TlsSocket(asyncio.Protocol):
         if not self._socket.is_closing():
             self._above.data_received(data)
 
-    def step(self) -> None:
-        """Advance the handshake with the queued input. `Handshakes` schedules this call."""
+    def _step(self) -> bool:
+        """Advance the handshake with the queued input."""
         assert self._socket is not None
         if self._closing:
-            return
+            return False
         data, self._queued = self._queued, b""
         if len(data) > _QUEUED_BYTES_MAX:
             self._socket.resume_reading()
@@ -166,6 +173,7 @@ class TlsSocket(asyncio.Protocol):
                 self._above.eof_received()
         if self._ended:
             self._socket.close()
+        return False
 
     def _advance_handshake(self, session: ServerSession) -> bool:
         """Return whether the connection is now ready for requests."""
@@ -218,6 +226,7 @@ class TlsSocket(asyncio.Protocol):
         self._ready = True
         self._rejected = rejection is not None
         self._listener.handshakes.end(self)
+        self._above.tls = self
         self._above.connection_made(cast(asyncio.BaseTransport, self))
         if rejection is not None:
             self._listener.rejected(self._peer, rejection)
