@@ -25,6 +25,7 @@ from petcd.peer.network import PeerNetwork
 from petcd.peer.port_handler import PortHandler, members_handler, path_of, peer_limits
 from petcd.peer.remote_requests import ClusterMembers
 from petcd.raft.types import Message
+from petcd.scheduling.scheduler import RAFT
 from petcd.server.certificates import PeerTls
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
@@ -132,7 +133,13 @@ class PeerPort:
         for path in PATHS:
             port_handler.routes[path] = self._answer
         timeouts = self.network.context.timeouts
-        listener = self._listener = Listener(Router(), port_handler.handle, peer_limits(timeouts))
+        listener = self._listener = Listener(
+            Router(),
+            port_handler.handle,
+            peer_limits(timeouts),
+            scheduler=engine.scheduler,
+            priority=RAFT,
+        )
         listener.on_rejected = rejections(self._log)
         listener.open_sink = port_handler.open_sink
         self.network.flush_writes = listener.flush

@@ -44,6 +44,7 @@ from petcd.json_gateway.endpoints import JsonGateway
 from petcd.json_gateway.origin_policy import OriginPolicy
 from petcd.json_gateway.plain_mode import PlainMode
 from petcd.member.errors import Stopped
+from petcd.scheduling.scheduler import URGENT
 from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
 from petcd.server.audit.http_requests import AuditedHandler
@@ -61,6 +62,7 @@ from petcd.server.host_process import HostProcess, OwnProcess
 from petcd.server.listen_sockets import ClientPort, Sockets, address_of
 from petcd.server.log import Logger, rejections
 from petcd.server.login.logins import signed_tokens
+from petcd.server.long_steps import LongSteps, TimedLoop
 from petcd.server.loop_and_clocks import EndingLoop, Environment
 from petcd.server.memory_limits import MemoryMonitor
 from petcd.server.metrics.collection import observe_clients, observe_member
@@ -102,6 +104,7 @@ class Server:
         self.client_addresses: list[tuple[str, int]] = []
         self._log = log
         self._process = process or OwnProcess(config, log)
+        self._long_steps = LongSteps(log, time.perf_counter)
         self._memory = MemoryMonitor(config.memory_budget_bytes, log)
         self._wal_worker = ThreadPoolExecutor(1, "wal-sync")
         self._backend_worker = ThreadPoolExecutor(3, "backend")
@@ -171,6 +174,8 @@ class Server:
         )
         self._metrics = observe_member(engine, port.network.counters)
         self._metrics.add(lambda: memory_families(self._memory.budget))
+        self._metrics.add(self._long_steps.families)
+        engine.scheduler.on_long_step = self._long_steps.report
         check = CorruptionCheck(engine.runtime, port.network.client, log, config.request_timeout_s)
         await self._compare(check, opened)
         port.connect(engine, self._removed)
@@ -180,7 +185,7 @@ class Server:
         engine.removed = self._removed
         await self._wait_for_majority(published, opened)
         await self._listen(sockets, http_sockets, engine)
-        await self._listen_for_metrics(metrics_sockets)
+        await self._listen_for_metrics(metrics_sockets, engine)
         self._begin_checks(check, engine, port)
         log.info("ready to serve client requests")
 
@@ -231,7 +236,7 @@ class Server:
         self._member_loop = self._process.loop(loop)
         self._memory.start(self._member_loop)
         return Environment(
-            self._member_loop,
+            TimedLoop(self._member_loop, self._long_steps),
             self._wal_worker,
             self._process.backend_worker(self._backend_worker),
             self._password_workers,
@@ -320,7 +325,9 @@ class Server:
             v3=self._plain_mode(router),
             console=console,
         )
-        self._listener = Listener(router, self._endpoints.handle, limits)
+        self._listener = Listener(
+            router, self._endpoints.handle, limits, scheduler=engine.scheduler, memory=engine.memory
+        )
         observe_clients(
             self._metrics, engine, router, self._listener, self._endpoints, config.metrics
         )
@@ -372,7 +379,7 @@ class Server:
 
         Incoming requests trigger Raft cycles, and each cycle flushes the listener's responses.
         """
-        runtime = engine.runtime
+        runtime, measure = engine.runtime, self._long_steps.measure
         runtime.after_cycle.append(listener.flush)
         may_poll = has_spare_cpu(self._process.processors)
         polling = BusyPolling(
@@ -385,7 +392,7 @@ class Server:
 
         def receive() -> None:
             polling.received()
-            runtime.received()
+            measure(runtime.received)
             # Responses are normally flushed by a Raft cycle. A single read may have been served
             # without one, so flush its response now.
             if listener.has_unbatched_response():
@@ -408,9 +415,11 @@ class Server:
         engine.runtime.after_cycle += [endpoints.refresh, notice.check]
         return endpoints
 
-    async def _listen_for_metrics(self, sockets: list[socket.socket]) -> None:
+    async def _listen_for_metrics(self, sockets: list[socket.socket], engine: Engine) -> None:
         """Start the metrics port, which serves only the health and metrics endpoints."""
-        listener = self._metrics_listener = Listener(Router(), self._endpoints.handle_non_client)
+        listener = self._metrics_listener = Listener(
+            Router(), self._endpoints.handle_non_client, scheduler=engine.scheduler, priority=URGENT
+        )
         listener.on_rejected = rejections(self._log)
         for bound, url in zip(sockets, self.config.listen_metrics_urls, strict=True):
             await listener.start_on(bound, self._tls if is_secure(url) else None)

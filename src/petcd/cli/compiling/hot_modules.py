@@ -54,7 +54,9 @@ HOT: dict[str, tuple[str, ...]] = {
         "keys", "responses", "go_json", "keys_request", "form", "endpoints",
         "listing_chunks", "listing", "listings",
     ),
-    "server": ("busy_polling", "change_listeners", "effects", "linear_reads", "runtime"),
+    "server": (
+        "busy_polling", "change_listeners", "effects", "linear_reads", "long_steps", "runtime",
+    ),
 }  # fmt: skip
 
 # The subset of `HOT` that runs for every put and range request. The C compiler optimizes only these
