@@ -21,7 +21,12 @@ class Work:
     def __init__(self, world: RecipeWorld) -> None:
         self.done: dict[str, int] = {}
         """For each acknowledged job, a revision that the store had reached by then."""
+        self._unconfirmed: set[str] = set()
         self._world = world
+
+    def has_finished(self, jobs: set[str]) -> bool:
+        """Return whether each job was acknowledged, counting acknowledgments of unknown outcome."""
+        return jobs <= self.done.keys() | self._unconfirmed
 
     async def do(self, client: SimClient, queue: Queue[str]) -> None:
         """Process jobs until the client is closed."""
@@ -32,9 +37,8 @@ class Work:
             try:
                 was_ended = await job.done()
             except e.OutcomeUnknown:
-                if self._world.is_closing:
-                    return
-                raise
+                self._unconfirmed.add(job.value)
+                continue
             if was_ended:
                 self.done.setdefault(job.value, self._world.revision())
 
@@ -64,8 +68,8 @@ class Jobs:
 
     def end(self) -> None:
         """Check that every acknowledged push is eventually processed."""
-        done = self._work.done.keys()
-        self._world.until(3 * LIVENESS_S, "jobs are left", lambda: self._pushed <= done)
+        is_done = partial(self._work.has_finished, self._pushed)
+        self._world.until(3 * LIVENESS_S, "jobs are left", is_done)
 
     def seen(self) -> dict[str, int]:
         """Return the number of completed jobs."""

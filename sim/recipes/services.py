@@ -41,10 +41,14 @@ class Services:
                 continue
 
     async def _balance(self, client: SimClient) -> None:
-        async with client.registry().balancer("web") as balancer:
-            self._balancers[client] = balancer
-            while not self._is_over:
-                await client.io.sleep(1)
+        while not self._is_over:
+            try:
+                async with client.registry().balancer("web") as balancer:
+                    self._balancers[client] = balancer
+                    while not self._is_over:
+                        await client.io.sleep(1)
+            except e.TRANSIENT:  # The cluster had no leader while the balancer was loading.
+                continue
 
     def end(self) -> None:
         """Check that all balancers drop each paused instance in time, and find it on resume."""

@@ -69,8 +69,8 @@ class Topics:
         until, published = self._world.until, self._published
         until(LIVENESS_S, "a client is still publishing", lambda: not self._publishing)
         until(LIVENESS_S, "subscribers received different messages", self._have_heard_all)
-        done = self._work.done.keys()
-        until(3 * LIVENESS_S, "the group misses messages", lambda: set(published.values()) <= done)
+        is_done = partial(self._work.has_finished, set(published.values()))
+        until(3 * LIVENESS_S, "the group misses messages", is_done)
 
     def _have_heard_all(self) -> bool:
         first = self._heard[0]

@@ -454,3 +454,124 @@ async def many_count_with_one_counter(ann: petcd.AsyncClient, bob: petcd.AsyncCl
             await one.add()
         except errors.BadValue as error:
             assert str(error) == "'n' does not hold an integer: b'many'"
+
+
+async def a_singleton_runs_in_one_client_and_moves_on(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    log: list[str] = []
+    started = ann._recipe_context().io.event()
+
+    def task_of(name: str):
+        async def task(leadership) -> None:
+            log.append(f"{name} starts")
+            started.set()
+            try:
+                assert await leadership.wait() and leadership.is_over
+            finally:
+                log.append(f"{name} stops")
+
+        return task
+
+    async def wait_for_start() -> None:
+        assert await started.wait(ann._recipe_context().until(20))
+        started.clear()
+
+    first, second = ann.singleton("cron", task_of("ann")), bob.singleton("cron")(task_of("bob"))
+    async with first:
+        await wait_for_start()
+        second.start()
+        assert first.is_leader and not second.is_leader and not await first.join(timeout=0.01)
+    await wait_for_start()
+    assert log == ["ann starts", "ann stops", "bob starts"] and second.is_leader
+    await ann.delete(prefix="cron/")
+    await wait_for_start()
+    assert await second.stop() and log[3:] == ["bob stops", "bob starts", "bob stops"]
+
+
+async def a_lock_can_be_tried_and_inspected(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
+    mine, theirs = ann.lock("door", ttl=2.5), bob.lock("door")
+    assert not await theirs.locked() and await mine.acquire(blocking=False)
+    assert mine._ownership.lease.ttl == 3
+    assert await mine.locked() and await theirs.locked()
+    assert not await theirs.acquire(blocking=False) and not await mine.acquire(blocking=False)
+    async with ann.semaphore("seats", 2) as seat, ann.read_lock("book") as reading:
+        assert not await seat.locked() and not await reading.locked()
+        assert await bob.write_lock("book").locked()
+
+
+async def a_holder_learns_that_its_key_was_deleted(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    context, told = ann._recipe_context(), []
+    called = context.io.event()
+
+    async def on_lost(holder) -> None:
+        told.append(holder)
+        called.set()
+
+    lock = ann.lock("held/lock", ttl=60, on_lost=on_lost)
+    election = ann.election("held/election", ttl=60, on_lost=on_lost)
+    async with lock, election:
+        await election.campaign("ann")
+        for holder, name in ((lock, "lock"), (election, "election")):
+            called.clear()
+            await bob.compact((await bob.delete(prefix=f"held/{name}/")).revision)
+            assert await called.wait(context.until(20)) and holder.lost
+    assert told == [lock, election]
+
+
+async def an_address_stays_registered_until_its_last_registration_ends(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    async with ann.registry().register("web", "a:1", ttl=60) as staying:
+        async with bob.registry().register("web", "a:1"):
+            revision = (await bob.get(staying.service.key)).revision
+        async with bob.watch(staying.service.key, revision=revision + 1) as events:
+            kinds = [(await events.next(timeout=20)).kind for _ in range(2)]
+        assert kinds == ["delete", "put"]
+    assert not await bob.registry().discover("web")
+
+
+async def subscriptions_and_groups_start_when_they_are_created(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    async with ann.topic("news") as topic:
+        await topic.publish("old")
+        messages, called = topic.subscribe(), topic.group("called")
+        async with bob.topic("news").group("entered"):
+            pass
+        await topic.publish("new")
+        for group in (called, topic.group("entered")):
+            async with group:
+                assert (await group.pull(timeout=5)).value == "new"
+        assert (await anext(messages)).value == "new"
+
+
+async def closing_or_resigning_ends_a_wait(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
+    election, queue, topic = ann.election("boss"), ann.queue("w/q"), ann.topic("news")
+    step, messages, results = ann.double_barrier("w/step", 2), topic.subscribe(), []
+
+    async def campaign() -> None:
+        results.append(await election.campaign("ann"))
+
+    async def work() -> None:
+        results.append([job async for job in queue])
+
+    async def listen() -> None:
+        results.append([message async for message in messages])
+
+    async def enter() -> None:
+        results.append(await step.enter())
+
+    async with bob.election("boss") as leader, bob.watch(prefix="", only="put") as events:
+        await leader.campaign("bob")
+        works = (campaign, work, listen, enter)
+        jobs = [ann._recipe_context().io.spawn(each) for each in works]
+        for _ in range(4):  # The keys of two candidates, an idle worker and a participant.
+            await anext(events)
+        ends = (election.resign, queue.close, topic.close, step.give_up)
+        for job, end in zip(jobs, ends, strict=True):
+            await end()
+            await job.join()
+    assert results == [False, [], [], False] and not await bob.range(prefix="w/")

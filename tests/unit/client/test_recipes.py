@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from math import inf
 
 import pytest
 
@@ -79,9 +80,7 @@ async def pull_and_cancel(client: WatchedClient, *, is_late: bool) -> Send:
 
 async def clean_up(client: WatchedClient) -> None:
     """Wait for the background cleanup of a cancelled pull."""
-    for task in list(client.calls.channel.io._running):
-        if task.get_coro().__name__ == "undo":
-            await task
+    await client.calls.channel.io.wait_for_cleanups(None)
 
 
 @pytest.mark.parametrize("is_late", [False, True])
@@ -95,7 +94,7 @@ def test_a_job_is_free_again_when_its_pull_was_cancelled(
             await clean_up(ann)
             if is_late:
                 await send()
-            assert await bob.queue("q").pull(timeout=0) is not None
+            assert (await bob.queue("q").pull(timeout=0)).attempts == 1
 
     asyncio.run(main())
 
@@ -130,12 +129,11 @@ def test_a_refused_pull_keeps_the_jobs_that_others_have(petcd_server: petcd.Serv
             await queue.push("2")
             assert await queue.pull() is not None
             renewed = set(ann._leases._leases)
-            found, _ = await queue._free()
+            found, _ = await queue._free(inf)
             ann.calls.hook = refuse
             with pytest.raises(errors.ResourceExhausted):
-                await queue._claim(found[0])
-            await clean_up(ann)
-            assert set(ann._leases._leases) == renewed
+                await queue._claim(found[0], sent := [], inf)
+            assert not sent and set(ann._leases._leases) == renewed
 
     asyncio.run(main())
 
@@ -281,7 +279,7 @@ def test_a_double_barrier_that_was_ready_for_a_moment_lets_all_in(
         async with petcd.AsyncClient(petcd_server.endpoint) as client:
             barrier = client.double_barrier("step", 2)
             entering = asyncio.create_task(barrier.enter(timeout=5))
-            while barrier._watch is None:
+            while not any(wait._watches for wait in barrier._waits._active):
                 await asyncio.sleep(0)
             await asyncio.gather(client.put("step/ready", ""), client.delete("step/ready"))
             assert await entering

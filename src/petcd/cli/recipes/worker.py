@@ -18,7 +18,7 @@ from petcd.cli.ctl.run_command import Failed, check_exit
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, DURATION, UINT, Flag
 from petcd.client.blocking.recipes.queue import Job, Queue
-from petcd.client.errors import ClientError
+from petcd.client.errors import ClientError, OutcomeUnknown
 from petcd.go_text.units import SECOND
 
 FLAGS = (
@@ -66,7 +66,11 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
         with suppress(ClientError):  # if requeueing fails, the job is redelivered after --ttl
             job.again()
         raise
-    if not job.done():
+    try:
+        is_done = job.done()
+    except OutcomeUnknown as error:
+        raise Failed(ERROR, f"the job finished, but was not acknowledged: {error}") from None
+    if not is_done:
         raise Failed(ERROR, "the job finished after this worker's claim on it had expired")
 
 

@@ -3,13 +3,18 @@
 ```
   methods                        the client methods that create recipes
   lock, election                 mutexes, read-write locks, semaphores, leader election
+  singleton                      a task that runs in one process at a time
   lock_queue                     the waiter queue that locks and elections are built on
+  ownership                      a held key and its lease; notices the loss of either
   registry, balancer, service    service discovery and load balancing
-  cache                          a local copy of a key range
+  cache, cache_contents          a local copy of a key range
   barrier, double_barrier        barriers
   counter                        an atomic counter
   queue, topic                   job queues and publish/subscribe
+  job_keys, idle_worker          how a queue counts deliveries, and how its workers wait
+  batching, key_count            combined writes, and size limits without counting keys
   writer                         idempotent transactions
+  waiting                        the timeout of a call that waits, and ending the call early
   context                        access to the client, with retries and deadlines
 ```
 

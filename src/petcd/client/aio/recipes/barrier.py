@@ -13,6 +13,7 @@ from typing import Any
 
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.lock_queue import TTL_S
+from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.requests import kv
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
@@ -50,33 +51,35 @@ class Barrier:
     async def _write(self, wanted: Txn) -> bool:
         writer = Writer(self._context, self._name, TTL_S)
         try:
-            return await writer.write(wanted, self._context.deadline(None)) is not None
-        finally:
+            written = await writer.write(wanted, self._context.deadline(None))
             await writer.close()
+        except BaseException:
+            await writer.close(GRACE_S)
+            raise
+        return written is not None
 
     async def wait(self, timeout: float | None = None) -> bool:
         """Wait until the barrier is not held.
-
-        During a cluster outage, the call keeps retrying, even past `timeout`.
 
         Args:
             timeout: Seconds to wait. `None` waits forever.
 
         Returns:
             `True` if the barrier is not held, `False` if the timeout expired first.
+
+        Raises:
+            ClientError: A request failed permanently.
         """
-        until = self._context.until(timeout)
-        while True:
-            call = kv.page(self._context.raw, Get(start=self._name, end=self._name + "\0"))
-            page = await self._context.send(call)
-            if not page:
-                return True
-            if self._context.io.now() >= until:
-                return False
-            watch = self._context.client.watch(
-                self._name, revision=page.revision + 1, only="delete", compacted="relist"
-            )
-            await self._context.next_event(watch, until)
+        wait, call = Wait(self._context, timeout), kv.page(self._context.raw, Get(self._name))
+        try:
+            while page := await wait.send(call):
+                event = await wait.event(self._context.deletions(self._name, after=page.revision))
+                if event is not None and event.kind == "delete":
+                    break
+                wait.check()
+        except WaitOver:
+            return False
+        return True
 
     def __repr__(self) -> str:
         return f"Barrier({self._name!r})"

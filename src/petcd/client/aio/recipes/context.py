@@ -9,35 +9,53 @@ means no deadline.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from functools import partial
+from inspect import iscoroutinefunction
 from math import inf
 from typing import Any, Generic, Literal, Protocol, TypeVar
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from petcd.client import errors as e
 from petcd.client.aio.calls import Calls
+from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.io import Io
+from petcd.client.aio.items import call_back
 from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.recipes.batching import Batcher
 from petcd.client.aio.watches import Watch
 from petcd.client.codecs import BYTES
-from petcd.client.requests import leases
+from petcd.client.requests import kv
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
 from petcd.client.results import DeleteResult, Event, KeyValue
+from petcd.client.transactions import Get
 
 T = TypeVar("T")
 V = TypeVar("V")
 PAUSE_S = 0.1
 """Delay before retrying a request that failed after the channel's own retries."""
-TRANSIENT_ERRORS = (e.Unavailable, e.DeadlineExceeded, e.OutcomeUnknown)
-"""Errors after which a retry may succeed."""
+BACKOFF_MAX_S = 0.5
+"""The longest pause after a write lost a race against another client."""
+
+
+class Shared:
+    """What all recipe objects of one client share."""
+
+    def __init__(self) -> None:
+        self.batchers: WeakValueDictionary[object, Batcher] = WeakValueDictionary()
+        self.key_counts: dict[bytes, tuple[int, int]] = {}
+        """The bounds that `KeyCount` remembers, by prefix."""
+
+
+_SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()
 
 
 class RecipeClient(Protocol[V]):
     """The client methods that recipes call, with the arguments that recipes use."""
 
     def lease(
-        self, ttl: int, *, on_lost: Callable[[AsyncLease], object] | None, timeout: float
+        self, ttl: float, *, on_lost: Callable[[AsyncLease], object] | None, timeout: float
     ) -> Awaitable[AsyncLease]:
         """Grant a lease and keep it alive."""
 
@@ -77,6 +95,7 @@ class RecipeContext(Generic[V]):
         self.raw: View[bytes] = View(BYTES, view.namespace)
         self.io: Io = calls.channel.io
         self.expiry_leases = expiry_leases
+        self.shared = _SHARED.setdefault(calls.channel, Shared())
         self._calls = calls
 
     def until(self, timeout: float | None) -> float:
@@ -100,16 +119,22 @@ class RecipeContext(Generic[V]):
         """Wait until `signal` is set. Return False if the deadline passes first."""
         return await signal.wait(self.finite(until))
 
-    async def send(self, call: Call[T], until: float = inf) -> T:
+    async def send(self, call: Call[T], until: float | None = None) -> T:
         """Send an idempotent request, and retry it on transient errors until the deadline.
 
-        Raises ClientError for any other error, or the last transient error at the deadline.
+        The default deadline is one client timeout from now. Raises ClientError for any other error,
+        or the last transient error at the deadline.
         """
+        return await self.retry(partial(self.once, call), until)
+
+    async def retry(self, attempt: Callable[[float], Awaitable[T]], until: float | None) -> T:
+        """Call `attempt` with the deadline until it no longer raises a transient error."""
+        until = self.deadline(None) if until is None else until
         while True:
             try:
-                return await self.once(call, until)
-            except TRANSIENT_ERRORS:
-                if self.is_late(until):
+                return await attempt(until)
+            except e.TRANSIENT as error:
+                if not e.is_transient(error) or self.is_late(until):
                     raise
             await self.io.sleep(PAUSE_S)
 
@@ -126,48 +151,60 @@ class RecipeContext(Generic[V]):
         """Return the time limit for one attempt: the client's timeout, capped at the deadline."""
         return min(self._calls.timeout_s, until - self.io.now())
 
-    async def lease(
-        self, ttl: int, on_lost: Callable[[AsyncLease], object] | None = None, until: float = inf
+    async def grant(
+        self, ttl: float, on_lost: Callable[[AsyncLease], object] | None, until: float
     ) -> AsyncLease:
-        """Grant a lease and keep it alive. Transient errors are retried until the deadline.
+        """Try once to grant a lease, and keep the lease alive.
 
-        If the response to a grant is lost, the retry grants a second lease. The first lease is
-        never renewed, so it expires.
+        If the response is lost, the lease is never renewed, so it expires.
         """
-        while True:
+        return await self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
+
+    async def revision(self, key: str, until: float | None = None) -> int:
+        """Return the store's current revision. `key` is any key that the user may read."""
+        call = kv.page(self.raw, Get(key, count_only=True))
+        return (await self.send(call, until)).revision
+
+    def deletions(self, key: str | bytes, *, after: int) -> Watch[Event[V]]:
+        """Create a watch for the deletion of `key` after the revision `after`."""
+        return self.client.watch(key, revision=after + 1, only="delete", compacted="relist")
+
+    def batcher(self, name: str, *settings: object) -> Batcher:
+        """Return the batcher of this client's recipe objects with the same name and settings."""
+        return self.shared.batchers.setdefault((self.raw.key(name), settings), Batcher(self.io))
+
+    async def back_off(self, conflicts: int, started: float, until: float) -> None:
+        """Pause after losing `conflicts` races in a row. The last attempt began at `started`.
+
+        The pause is random, and its limit doubles with each conflict. The unit is the duration of
+        the attempt, so the pause suits both a local and a distant cluster.
+        """
+        now = self.io.now()
+        limit_s = min((now - started) * 2 ** min(conflicts, 16), BACKOFF_MAX_S, (until - now) / 2)
+        await self.io.sleep(self.io.random() * limit_s)
+
+    def start(self, work: Callable[[], object]) -> Signal:
+        """Run `work` from a method that is not a coroutine, and return an event for its end.
+
+        The blocking client runs `work` before returning. The asyncio client runs it in a task, or
+        not at all if no event loop is running.
+        """
+        finished = self.io.event()
+
+        async def run() -> None:
             try:
-                return await self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
-            except TRANSIENT_ERRORS:
-                if self.is_late(until):
-                    raise
-            await self.io.sleep(PAUSE_S)
+                await call_back(work)
+            finally:
+                finished.set()
 
-    async def revoke(self, lease: AsyncLease) -> None:
-        """Stop renewing a lease and revoke it. If that fails, the lease is left to expire."""
-        with suppress(e.ClientError):
-            until = max(self.until(lease.remaining()), self.deadline(None))
-            await lease.stop()
-            with suppress(e.NotFound):
-                await self.send(leases.revoke(lease.id), until)
-
-    async def next_event(
-        self, watch: Watch[T], until: float = inf, wanted: Callable[[T], bool] = lambda event: True
-    ) -> T | None:
-        """Return the next event that `wanted` accepts, and cancel the watch.
-
-        Return None if the deadline passes or the watch is cancelled first.
-        """
-        done = self.io.event()
-        if until < inf:
-            self.io.spawn(lambda: _cancel_at(watch, until, done))
-        try:
-            async for event in watch:
-                if wanted(event):
-                    return event
-            return None
-        finally:
-            done.set()
-            watch.cancel()
+        runner: Callable[[], Any] = run
+        if not iscoroutinefunction(run):
+            runner()
+        elif self.io.can_spawn():
+            self.io.spawn(runner)
+        else:
+            finished.set()
+        return finished
 
 
 def check_limits(**limits: int) -> None:
@@ -175,8 +212,3 @@ def check_limits(**limits: int) -> None:
     for name, limit in limits.items():
         if limit < 1:
             raise e.invalid(f"{name}={limit}: must be at least 1")
-
-
-async def _cancel_at(watch: Watch[Any], until: float, done: Signal) -> None:
-    if not await done.wait(until):
-        watch.cancel()

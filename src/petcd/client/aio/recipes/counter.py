@@ -1,18 +1,20 @@
 """An atomic distributed counter, stored in one key as decimal text.
 
 `add` is a compare-and-swap loop. It writes through `Writer`, so a retry after a lost response does
-not count twice.
+not count twice. Concurrent calls through one client are combined into one write, and a client that
+loses a race backs off.
 
 `petcd.client.blocking.recipes.counter` is generated from this file.
 """
 
 from __future__ import annotations
 
-from math import inf
+from itertools import accumulate
 from types import TracebackType
 from typing import Any, Self
 
 from petcd.client import errors as e
+from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.requests import kv
@@ -23,10 +25,11 @@ from petcd.client.transactions import Key, Put, Txn
 class Counter:
     """An atomic counter, returned by `client.counter`. Tasks or threads may share it."""
 
-    def __init__(self, context: RecipeContext[Any], name: str, ttl: int) -> None:
+    def __init__(self, context: RecipeContext[Any], name: str, ttl: float) -> None:
         self._context = context
         self._name = name
         self._writer = Writer(context, name, ttl)
+        self._batcher = context.batcher(name, "add")
 
     async def add(self, number: int = 1, *, timeout: float | None = None) -> int:
         """Atomically add to the counter. Internal retries never count twice.
@@ -43,26 +46,37 @@ class Counter:
             BadValue: The key does not hold an integer.
         """
         until = self._context.deadline(timeout)
+        number += 0  # A value that is not a number must fail here, not in a batch with other calls.
+        total: int = await self._batcher.run(self._add_all, number, until)
+        return total
+
+    async def _add_all(self, numbers: list[int], until: float) -> list[int]:
+        """Add `numbers` in one write, and return the counter's value after each."""
+        conflicts = 0
         while True:
+            started = self._context.io.now()
             now = await self._read(until)
-            total = _number(now) + number
+            totals = list(accumulate(numbers, initial=_number(now)))[1:]
             revision = 0 if now is None else now.revision
-            put = Put(self._name, b"%d" % total, keep_lease=now is not None)
+            put = Put(self._name, b"%d" % totals[-1], keep_lease=now is not None)
             if await self._writer.write(Txn([Key(self._name).revision == revision], [put]), until):
-                return total
+                return totals
+            conflicts += 1
+            await self._context.back_off(conflicts, started, until)
 
     async def value(self) -> int:
-        """Read the counter. During a cluster outage, the call retries indefinitely.
+        """Read the counter.
 
         Returns:
             The current value, or 0 before the first `add`.
 
         Raises:
             BadValue: The key does not hold an integer.
+            ClientError: The counter could not be read within the client's timeout.
         """
-        return _number(await self._read())
+        return _number(await self._read(None))
 
-    async def _read(self, until: float = inf) -> KeyValue[bytes] | None:
+    async def _read(self, until: float | None) -> KeyValue[bytes] | None:
         return await self._context.send(kv.get(self._context.raw, self._name), until)
 
     async def close(self) -> None:
@@ -70,8 +84,10 @@ class Counter:
         await self._writer.close()
 
     async def __aenter__(self) -> Self:
+        guard_block(self, self._context.io, self.close)
         return self
 
+    @guarded_exit
     async def __aexit__(
         self,
         kind: type[BaseException] | None,

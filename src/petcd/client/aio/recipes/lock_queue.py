@@ -3,9 +3,11 @@
     NAME/<lease in hex>     one key per waiter
 
 The waiter with the oldest key under `NAME/` holds the lock, and every other waiter watches the key
-created just before its own. An unrelated key stored under `NAME/` would be mistaken for a waiter.
-Go's `concurrency` package, etcd's lock and election services and `etcdctl lock` use the same key
-layout.
+created just before its own. A semaphore's waiter watches the `seats` keys before its own, because
+it cannot get a seat while all of them exist. One deletion therefore wakes at most `seats` waiters.
+
+An unrelated key stored under `NAME/` would be mistaken for a waiter. Go's `concurrency` package,
+etcd's lock and election services and `etcdctl lock` use the same key layout.
 
 Each waiter key has its own lease, and is deleted by revoking that lease. If a delayed request to
 create the key arrives after the waiter has left, the request therefore fails for lack of the lease
@@ -19,20 +21,30 @@ condition `Holder.guard` is true exactly as long as the holder's key exists.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from itertools import groupby
 from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext
-from petcd.client.aio.watches import Watch
+from petcd.client.aio.recipes.ownership import Ownership
+from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.codecs import to_bytes, to_text
+from petcd.client.forks import Owner
 from petcd.client.requests import lock_queue
-from petcd.client.transactions import Comparison, Key
+from petcd.client.transactions import Comparison
 from petcd.wire.lock_queue import waiter_key
 from petcd.wire.queue_position import Predecessors
 
 TTL_S = 10
 """Default lease TTL: how long waiters stay blocked after a holder dies."""
+SEQUENCE_DIGITS = 12
+"""The last hex digits of a lease ID increase with each grant. The other digits identify the member
+that granted the lease."""
+RANGES_MAX = 7
+"""The most watches that one waiter opens: one per member of a large cluster."""
 
 
 class LockQueue(NamedTuple):
@@ -48,126 +60,110 @@ class LockQueue(NamedTuple):
     seats: int = 1
 
 
-class Ownership:
-    """A held lock or leadership: the key of the waiter that has reached the front of the queue, and
-    the lease of that key."""
-
-    def __init__(
-        self, context: RecipeContext[Any], lease: AsyncLease, key: bytes, revision: int
-    ) -> None:
-        self.lease = lease
-        self.token = revision
-        self.revision = revision
-        """The key's last known modification revision."""
-        self.key = to_text(context.raw.inner(key))
-        self._context = context
-
-    @property
-    def guard(self) -> Comparison:
-        """A transaction condition that holds as long as the waiter key exists."""
-        return Key(self.key).create_revision == self.token
-
-    async def end(self) -> None:
-        """Revoke the lease, which deletes the key and unblocks the next waiter."""
-        await self._context.revoke(self.lease)
-
-
 class Waiter:
     """One attempt to acquire a lock or win an election, by waiting to reach the front of its queue.
-    `value` is stored as the value of this waiter's key."""
+
+    `value` is stored as the value of this waiter's key. The caller must call `leave` however `take`
+    ends. `on_lost` is called if the ownership is lost before that.
+    """
 
     def __init__(
         self,
         context: RecipeContext[Any],
         queue: LockQueue,
-        value: bytes,
-        on_lost: Callable[[], object],
+        wait: Wait,
+        *,
+        value: bytes = b"",
+        on_lost: Callable[[], object] = lambda: None,
     ) -> None:
+        self.wait = wait
+        self.ownership: Ownership | None = None
+        self.owner = Owner()
         self._context = context
         self._queue = queue
         self._value = value
         self._on_lost = on_lost
-        self._watch: Watch[Any] | None = None
-        self._is_acquired = False
-        self._lost_lease: AsyncLease | None = None
-        """The last lease of this waiter that was reported lost, or None."""
+        self._lease: AsyncLease | None = None
 
-    async def take(self, ttl: int, until: float) -> Ownership | None:
+    async def take(self, ttl: float) -> Ownership:
         """Join the queue with a lease of `ttl` seconds, and wait until no older key blocks it.
 
-        Return None if the deadline `until` passes first. Raises ClientError.
+        Raises WaitOver or ClientError.
         """
         while True:
-            ownership = None
-            lease = await self._context.lease(ttl, self._lost, self._request_deadline(until))
-            try:
-                ownership = await self._wait_with_lease(lease, until)
-            except e.NotFound:  # The lease was lost: rejoin with a new one.
-                pass
-            finally:
-                if ownership is None:
-                    await self._context.revoke(lease)
-            if ownership is not None or self._context.io.now() >= until:
-                return ownership
+            self._lease = await self.wait.retry(partial(self._context.grant, ttl, self._lost))
+            with suppress(e.NotFound):
+                if ownership := await self._wait_with(self._lease):
+                    return ownership
+            await self.leave(self.wait.cleanup_s)  # The key or the lease was lost: rejoin.
+            self._lease = None
+            self.wait.check()
 
-    def _request_deadline(self, until: float) -> float:
-        """Return the deadline for a request: the later of `until` and one client timeout from now.
+    async def leave(self, wait_s: float | None = None) -> None:
+        """Leave the queue, or release the lock. Idempotent, and a no-op in a forked child.
 
-        `until` limits only the wait for other holders, not the requests.
+        During an outage, return after `wait_s` (None: the client's timeout).
         """
-        return max(until, self._context.deadline(None))
+        if self.ownership is not None:
+            await self.ownership.end(wait_s)
+        elif self._lease is not None:
+            await self._lease.end(wait_s)
 
-    async def _wait_with_lease(self, lease: AsyncLease, until: float) -> Ownership | None:
-        """Join the queue under `lease` and wait. Return None on lease loss or timeout."""
-        key = waiter_key(self._context.raw.key(self._queue.name), lease.id)
-        before = self._context.raw.key(self._queue.before)
-        since = await self._context.send(
-            lock_queue.join(key, self._value, lease.id), self._request_deadline(until)
-        )
-        while True:
-            call = lock_queue.predecessors(key, since, before=before, seats=self._queue.seats)
-            found = await self._context.send(call, self._request_deadline(until))
-            if found.is_queued and len(found.keys) < self._queue.seats:
-                # Set the flag before checking the lease, so that `_lost` calls the holder's
-                # `on_lost` callback if the lease is lost right after the check.
-                self._is_acquired = True
-                if self._lost_lease is not lease and not lease.lost:
-                    return Ownership(self._context, lease, key, since)
-                self._is_acquired = False
-                return None
-            if not found.is_queued or lease.lost or self._context.io.now() >= until:
-                return None
-            await self._wait_for(found, lease, until)
+    async def _wait_with(self, lease: AsyncLease) -> Ownership | None:
+        """Join the queue under `lease` and wait. Return None if the key or the lease is lost."""
+        raw = self._context.raw
+        key, before = waiter_key(raw.key(self._queue.name), lease.id), raw.key(self._queue.before)
+        since = await self.wait.send(lock_queue.join(key, self._value, lease.id))
+        call = lock_queue.predecessors(key, since, before=before, seats=self._queue.seats)
+        while (found := await self.wait.send(call)).is_queued and not lease.lost:
+            if len(found.keys) < self._queue.seats:
+                name = to_text(raw.inner(key))
+                self.ownership = Ownership(
+                    self._context, lease, name, revision=since, on_lost=self._on_lost
+                )
+                if lease.lost:  # `_lost` may have run before there was an ownership to notify.
+                    self.ownership = None
+                return self.ownership
+            await self._wait_for(found)
+            self.wait.check()
+        return None
 
-    async def _wait_for(self, found: Predecessors, lease: AsyncLease, until: float) -> None:
-        """Wait until a key that blocks this waiter is deleted.
+    async def _wait_for(self, found: Predecessors) -> None:
+        """Wait until a key that blocks this waiter may have been deleted."""
+        keys = {self._context.raw.inner(key) for key in found.keys}
+        watches = [
+            self._context.client.watch(
+                start=to_text(first),
+                end=to_text(last + b"\0"),
+                revision=found.revision + 1,
+                only="delete",
+                compacted="relist",
+            )
+            for first, last in _ranges(sorted(keys))
+        ]
+        await self.wait.event(*watches, wanted=lambda event: event.kv.raw_key in keys)
 
-        Also return if the deadline passes, the lease is lost, or a compaction may have hidden the
-        deletion. The caller must therefore read the queue again.
-        """
-        is_one = self._queue.seats == 1
-        self._watch = self._context.client.watch(
-            self._context.raw.inner(found.keys[0]) if is_one else None,
-            prefix=None if is_one else self._queue.before + b"/",
-            revision=found.revision + 1,
-            only="delete",
-            compacted="relist",
-        )
-        if not lease.lost:  # If the lease is lost after this check, `_lost` cancels the watch.
-            await self._context.next_event(self._watch, until)
+    async def _lost(self, lease: AsyncLease) -> None:
+        if self.ownership is None:
+            self.wait.wake()
+        elif self.ownership.lease is lease:
+            await self.ownership.lose()
 
-    def _lost(self, lease: AsyncLease) -> None:
-        self._lost_lease = lease
-        if self._is_acquired:
-            self._on_lost()
-        elif self._watch is not None:
-            self._watch.cancel()
+
+def _ranges(keys: list[bytes]) -> list[tuple[bytes, bytes]]:
+    """Return the first and last key of a few ranges that cover the sorted waiter keys `keys`.
+
+    Waiters that are adjacent in the queue have adjacent keys if the same member granted their
+    leases, so one range per member contains few other waiters.
+    """
+    groups = [list(group) for _, group in groupby(keys, lambda key: key[:-SEQUENCE_DIGITS])]
+    return [(each[0], each[-1]) for each in (groups if len(groups) <= RANGES_MAX else [keys])]
 
 
 class Holder:
     """The base class of `Lock` and `Election`: ownership state and fencing."""
 
-    def __init__(self, context: RecipeContext[Any], queue: LockQueue, ttl: int) -> None:
+    def __init__(self, context: RecipeContext[Any], queue: LockQueue, ttl: float) -> None:
         self._context = context
         self._queue = queue
         self._ttl = ttl
@@ -182,12 +178,14 @@ class Holder:
     def lost(self) -> bool:
         """Whether this object can no longer rely on holding the lock or the leadership.
 
-        True before acquisition, after release, and once the lease may have expired. The lease's
-        deadline is compared with the clock on each access, so the value is correct even immediately
-        after the process was paused. Ownership can still end right after you check it, so use
-        `guard` or `token` to protect writes.
+        True before acquisition, after release, once the lease may have expired, shortly after
+        another client deletes the key, and in a forked child. The lease's deadline is compared with
+        the clock on each access, so the value is correct even immediately after the process was
+        paused. Ownership can still end right after you check it, so use `guard` or `token` to
+        protect writes.
         """
-        return self._ownership is None or self._ownership.lease.lost
+        ownership = self._ownership
+        return ownership is None or ownership.lost
 
     @property
     def token(self) -> int:

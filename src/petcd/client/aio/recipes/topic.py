@@ -16,16 +16,20 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from math import inf
+from functools import partial
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
 from petcd.client import errors as e
+from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.recipes.batching import BATCH_BYTES, BATCH_CALLS
 from petcd.client.aio.recipes.context import RecipeContext, check_limits
+from petcd.client.aio.recipes.key_count import KeyCount
 from petcd.client.aio.recipes.queue import PRIORITY, Queue
+from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.aio.recipes.writer import Writer
-from petcd.client.requests import kv
+from petcd.client.requests import kv, txn
 from petcd.client.results import Event, KeyValue, Page
 from petcd.client.transactions import Get, Key, Put, Txn
 
@@ -33,9 +37,6 @@ V = TypeVar("V")
 
 PAGE_MESSAGES = 500
 """Messages per page when a subscriber replays retained messages."""
-MOVED_MESSAGES, MOVED_BYTES = 50, 500_000
-"""The maximum number of messages, and of value bytes, that one transaction copies to a consumer
-group's queue. By default, the server allows 128 operations and 1.5 MB per transaction."""
 SPARE_SHARE = 0.02
 """A publisher does not delete old messages on every publish. It waits until the topic has more than
 `max_messages` * (1 + `SPARE_SHARE`) messages."""
@@ -63,11 +64,37 @@ class Message(Generic[V]):
         return f"Message({self.pair.raw_value!r:.60}, position={self.position})"
 
 
+class Start:
+    """The position after which a subscription or a new group starts.
+
+    If `after` is None, the position is the store's revision, which is requested immediately.
+    """
+
+    def __init__(self, context: RecipeContext[Any], key: str, after: int | None) -> None:
+        self._context = context
+        self._key = key
+        self._after = after
+        self._requested = context.start(self._request) if after is None else None
+
+    async def _request(self) -> None:
+        with suppress(e.ClientError):  # `position` tries again, and reports the error.
+            self._after = await self._context.revision(self._key)
+
+    async def position(self, until: float) -> int:
+        """Return the position. Raises ClientError."""
+        if self._after is None and self._requested is not None:
+            await self._context.wait(self._requested, until)
+            self._requested = None
+        if self._after is None:
+            self._after = await self._context.revision(self._key, until)
+        return self._after
+
+
 class Topic(Generic[V]):
     """A publish/subscribe topic, returned by `client.topic`. Tasks or threads may share it."""
 
     def __init__(
-        self, context: RecipeContext[V], name: str, *, ttl: int, max_messages: int, max_age: int
+        self, context: RecipeContext[V], name: str, *, ttl: float, max_messages: int, max_age: int
     ) -> None:
         check_limits(max_messages=max_messages, max_age=max_age)
         self._context = context
@@ -78,6 +105,9 @@ class Topic(Generic[V]):
         self.messages = f"{name}/messages/"
         """The key prefix of the topic's messages."""
         self._writer = Writer(context, name, ttl)
+        self._count = KeyCount(context, self.messages, 1)
+        self._subscriptions = Waits(context)
+        self._closes = 0
 
     async def publish(self, value: V | str | bytes, *, timeout: float | None = None) -> int:
         """Publish a message. Internal retries never create a duplicate.
@@ -94,7 +124,7 @@ class Topic(Generic[V]):
         """
         until = self._context.deadline(timeout)
         data = self._context.view.codec.encode(value)
-        before = await self._page(Get(prefix=self.messages, count_only=True), until)
+        before = await self._count.read(self._messages_max * (1 + SPARE_SHARE) - 1, until)
         age = await self._writer.expiry_lease(self._age_s, until)
 
         def publishing(lease: AsyncLease) -> Txn:
@@ -103,7 +133,7 @@ class Topic(Generic[V]):
 
         written = await self._writer.write(publishing, until)
         assert written is not None
-        await self._trim(before.count + 1, until)
+        await self._trim(before.keys + 1, until)
         return written.revision
 
     async def _trim(self, count: int, until: float) -> None:
@@ -125,25 +155,32 @@ class Topic(Generic[V]):
                 left = until - self._context.io.now()
                 await self._context.client.delete(start=self.messages, end=end, timeout=left)
 
-    async def subscribe(self, after: int | None = None) -> AsyncIterator[Message[V]]:
-        """Receive the topic's messages in order, until the client is closed.
+    def subscribe(self, after: int | None = None) -> AsyncIterator[Message[V]]:
+        """Receive the topic's messages in order, until the topic or the client is closed.
 
         No message is delivered twice. A message is skipped only if it was trimmed or expired before
         the subscriber read it.
 
         Args:
             after: Start after this position. 0 replays all retained messages. `None` delivers only
-                the messages published after iteration begins.
+                the messages published after this call.
 
-        Yields:
-            Each message, with its position.
+        Returns:
+            An iterator over the messages, each with its position.
         """
+        return self._receive(Start(self._context, self.messages, after), self._closes)
+
+    async def _receive(self, start: Start, closes: int) -> AsyncIterator[Message[V]]:
+        wait = Wait(self._context)
         try:
-            if after is None:
-                after = (await self._page(Get(prefix=self.messages, count_only=True))).revision
+            self._subscriptions.add(wait, has_cleanup=False)
+            if closes != self._closes:  # The topic was closed before the first read.
+                return
+            after = await wait.retry(start.position)
             while True:
-                page = await self.behind(after, PAGE_MESSAGES)
+                page = await wait.retry(partial(self.behind, after, PAGE_MESSAGES))
                 for pair in page:
+                    wait.check()
                     after = pair.create_revision
                     yield Message(self._context.with_codec(pair))
                 if page.more:
@@ -151,20 +188,17 @@ class Topic(Generic[V]):
                 watch = self._context.client.watch(
                     prefix=self.messages, revision=page.revision + 1, only="put"
                 )
-                try:
-                    async with watch as events:
-                        async for event in events:
-                            after = event.revision
-                            yield Message(event.kv)
-                    return
-                # The watch's next revision was compacted: read the retained messages with a range
-                # request.
-                except e.Compacted:
-                    continue
-        except e.ClientClosed:
+                # If the watch's next revision is compacted, read the retained messages instead.
+                with wait.watching(watch), suppress(e.Compacted):
+                    async for event in watch:
+                        after = event.revision
+                        yield Message(event.kv)
+        except (e.ClientClosed, WaitOver):
             return
+        finally:
+            self._subscriptions.remove(wait)
 
-    async def behind(self, position: int, limit: int) -> Page[bytes]:
+    async def behind(self, position: int, limit: int, until: float | None = None) -> Page[bytes]:
         """Read up to `limit` undecoded messages after `position`. For internal use."""
         wanted = Get(
             prefix=self.messages,
@@ -172,9 +206,9 @@ class Topic(Generic[V]):
             sort="create_revision",
             limit=limit,
         )
-        return await self._page(wanted)
+        return await self._page(wanted, until)
 
-    async def _page(self, wanted: Get, until: float = inf) -> Page[bytes]:
+    async def _page(self, wanted: Get, until: float | None) -> Page[bytes]:
         return await self._context.send(kv.page(self._context.raw, wanted), until)
 
     def group(self, name: str, *, after: int | None = None, attempts: int = 5) -> Group[V]:
@@ -183,7 +217,7 @@ class Topic(Generic[V]):
         Args:
             name: The group's name.
             after: The position after which a new group starts. 0 includes all retained messages,
-                and `None` only those published after the first pull. Ignored if the group already
+                and `None` only those published after this call. Ignored if the group already
                 exists.
             attempts: Maximum number of deliveries of a message before it is dead-lettered.
 
@@ -209,12 +243,19 @@ class Topic(Generic[V]):
         ).feed_from(self, after)
 
     async def close(self) -> None:
-        """Revoke the lease that this object uses to deduplicate retries. Messages are kept."""
-        await self._writer.close()
+        """End this object's subscriptions, and revoke the lease that it uses to deduplicate
+        retries. Messages are kept."""
+        self._closes += 1
+        try:
+            await self._subscriptions.end()
+        finally:
+            await self._writer.close()
 
     async def __aenter__(self) -> Self:
+        guard_block(self, self._context.io, self.close)
         return self
 
+    @guarded_exit
     async def __aexit__(
         self,
         kind: type[BaseException] | None,
@@ -231,38 +272,41 @@ class Group(Queue[V]):
     """A consumer group, returned by `Topic.group`: a `Queue` whose jobs are a topic's messages."""
 
     _topic: Topic[V]
-    _after: int | None
+    _start: Start
 
     def feed_from(self, topic: Topic[V], after: int | None) -> Self:
         """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
-        self._topic, self._after = topic, after
+        self._topic, self._start = topic, Start(self._context, f"{self._name}/position", after)
         self._watched = (self._watched[0], topic.messages[:-1] + "0")
         return self
 
-    async def _free(self) -> tuple[list[KeyValue[bytes]], int]:
+    async def __aenter__(self) -> Self:
+        # Create the group now, so that it keeps its position even if this consumer never pulls.
+        with suppress(*e.TRANSIENT):
+            await self._position(self._context.deadline(None))
+        return await super().__aenter__()
+
+    async def _free(self, until: float) -> tuple[list[KeyValue[bytes]], int]:
         while True:
-            free, revision = await super()._free()
-            if free or not await self._feed():
+            free, revision = await super()._free(until)
+            if free or not await self._feed(until):
                 return free, revision
 
-    async def _feed(self) -> bool:
+    async def _feed(self, until: float) -> bool:
         """Copy the topic's next messages to the group's queue. Return False if there are none.
 
         Several consumers of the group may call this concurrently. A compare-and-swap on the group's
         position key lets only one of them succeed.
         """
-        key = f"{self._name}/position"
-        position = await self._context.send(kv.get(self._context.raw, key))
-        if position is None:
-            await self._begin(key)
-            return True
-        page = await self._topic.behind(int(position.raw_value), MOVED_MESSAGES)
-        age = await self.writer.expiry_lease(self._age_s) if page else 0
+        position = await self._position(until)
+        key = position.key
+        page = await self._topic.behind(int(position.raw_value), BATCH_CALLS, until)
+        age = await self.writer.expiry_lease(self._age_s, until) if page else 0
         jobs: list[Put] = []
         moved_bytes, last = 0, 0
         for pair in page:
             moved_bytes += len(pair.raw_value)
-            if jobs and moved_bytes > MOVED_BYTES:
+            if jobs and moved_bytes > BATCH_BYTES:
                 break
             last = pair.create_revision
             jobs.append(Put(f"{self._jobs}{PRIORITY:03}/{last:016x}", pair.raw_value, lease=age))
@@ -271,16 +315,16 @@ class Group(Queue[V]):
             # It does not matter whether this transaction was applied if its response is lost: the
             # next call reads the group's position key again.
             with suppress(e.OutcomeUnknown):
-                await self.writer.write(moved)
+                await self.writer.write(moved, until)
         return bool(jobs)
 
-    async def _begin(self, key: str) -> None:
-        after = self._after
-        if after is None:
-            after = (await self._page(Get(prefix=key, count_only=True))).revision
-        first = Txn([Key(key).version == 0], [Put(key, b"%d" % after)])
-        with suppress(e.OutcomeUnknown):
-            await self.writer.write(first)
+    async def _position(self, until: float) -> KeyValue[bytes]:
+        """Return the group's position key, and create the key if the group is new."""
+        key, raw = f"{self._name}/position", self._context.raw
+        while (position := await self._context.send(kv.get(raw, key), until)) is None:
+            first = Put(key, b"%d" % await self._start.position(until))
+            await self._context.send(txn.create(raw, first), until)
+        return position
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._topic.messages):

@@ -9,21 +9,22 @@ The transaction is applied only if that version is still what the writer expects
 writes that the writer knows were applied. A transaction whose response was lost can therefore be
 resent: the marker key's value shows whether the first attempt was applied, and a delayed duplicate
 fails the version comparison. The marker key is attached to a lease that the writer keeps alive (its
-session lease), so the key is deleted after the process exits.
+session lease), so the key is deleted after the process exits or the writer is garbage-collected.
 
 `petcd.client.blocking.recipes.writer` is generated from this file.
 """
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable
-from math import inf
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple
+from weakref import finalize
 
 from petcd.client import errors as e
 from petcd.client.aio.leases import AsyncLease
-from petcd.client.aio.recipes.context import PAUSE_S, TRANSIENT_ERRORS, RecipeContext
+from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext
 from petcd.client.requests import leases, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
@@ -52,27 +53,41 @@ class Writer:
     """Sends transactions so that each takes effect at most once, even if it is retried. Tasks or
     threads may share a `Writer`, which then sends their transactions one at a time."""
 
-    def __init__(self, context: RecipeContext[Any], name: str, ttl: int) -> None:
+    def __init__(self, context: RecipeContext[Any], name: str, ttl: float) -> None:
         self._context = context
         self._below = f"{name}/writers/"
         self._ttl = ttl
         self._busy = context.io.lock()
         self._lease: AsyncLease | None = None
-        self._process = 0
-        """The PID of the process that granted `_lease`. A forked child grants its own lease."""
+        self._leases: dict[AsyncLease, finalize[..., Writer]] = {}
+        """The session leases that may be alive, each with a finalizer that stops renewing it. An
+        earlier session lease can still hold claims on jobs."""
         self._count = 0
         """The expected version of the marker key, which every transaction checks and rewrites."""
         self._number = 0
 
     async def _session(self, until: float) -> AsyncLease:
-        """Return the session lease, granting a new one if the previous one was lost."""
-        if self._lease is None or self._lease.lost or self._process != os.getpid():
-            self._lease, self._process = None, os.getpid()
-            self._lease, self._count = await self._context.lease(self._ttl, None, until), 0
-        return self._lease
+        """Return the session lease. Grant a new lease if it was lost, or inherited in a fork."""
+        lease = self._lease
+        if lease is None or lease.lost:
+            for lost in [each for each in self._leases.copy() if each.lost]:
+                self._forget(lost)
+            lease = await self._context.retry(partial(self._context.grant, self._ttl, None), until)
+            try:
+                self._leases[lease] = finalizer = finalize(self, _let_expire, lease)
+                finalizer.atexit = False
+                self._count, self._lease = 0, lease
+            except BaseException:
+                lease.abandon()
+                raise
+        return lease
+
+    def _forget(self, lease: AsyncLease) -> None:
+        if finalizer := self._leases.pop(lease, None):
+            finalizer.detach()
 
     async def write(
-        self, wanted: Txn | Callable[[AsyncLease], Txn], until: float = inf
+        self, wanted: Txn | Callable[[AsyncLease], Txn], until: float
     ) -> Written | None:
         """Apply a transaction at most once, despite retries. Return None if its conditions fail.
 
@@ -80,13 +95,17 @@ class Writer:
         Raises OutcomeUnknown if the deadline passes or that lease is lost before the outcome is
         known.
         """
-        if not await self._busy.acquire(self._context.finite(until)):
-            raise e.DeadlineExceeded("waiting for an earlier write on this object", local=True)
+        holder = object()
         try:
+            if not await self._busy.acquire(self._context.finite(until), holder):
+                raise e.DeadlineExceeded("waiting for an earlier write on this object", local=True)
             self._number += 1
-            return await self._write_with_retries(wanted, until)
-        finally:
-            self._busy.release()
+            written = await self._write_with_retries(wanted, until)
+            self._busy.release(holder)
+        except BaseException:  # Unlike `finally`, this also covers an interrupted release.
+            self._busy.release(holder)
+            raise
+        return written
 
     async def _write_with_retries(
         self, wanted: Txn | Callable[[AsyncLease], Txn], until: float
@@ -112,10 +131,10 @@ class Writer:
                         raise
                 has_failed = True
                 continue
-            except TRANSIENT_ERRORS as error:
+            except e.TRANSIENT as error:
                 if isinstance(error, e.OutcomeUnknown):
                     unknown_outcome = error
-                if self._context.is_late(until):
+                if self._context.is_late(until) or not e.is_transient(error):
                     raise (unknown_outcome or error) from None
                 await self._context.io.sleep(PAUSE_S)
                 continue
@@ -177,30 +196,31 @@ class Writer:
         """Return whether `lease` is the current session lease and is not lost."""
         return self._lease is lease and not lease.lost
 
-    async def undo(self, lease: AsyncLease, undoing: Txn) -> None:
-        """Undo a write that its caller has abandoned, by running the transaction `undoing`. `lease`
-        is the writer's lease that was used for that write.
+    async def settle(self, lease: AsyncLease, work: Callable[[float], Awaitable[object]]) -> None:
+        """Clean up keys that are attached to the session lease `lease`. Never raises ClientError.
 
-        Every write is conditional on the version of the writer's marker key. The undo increments
-        that version, so the original write fails its comparison if it arrives later.
+        `work` takes a deadline, and is retried until it succeeds or the lease is lost. If it fails
+        permanently, the lease is ended instead, which deletes all keys attached to it.
         """
-        try:
-            if self.is_on(lease):
-                await self.write(Txn([], [undoing]))
-        except e.ClientClosed:
-            pass
-        # The undo failed. Stop renewing the lease instead: when it expires, the keys attached to it
-        # are deleted.
-        except e.ClientError:
-            if self._lease is lease:
-                self._lease = None
-            await lease.stop()
+        while not lease.lost:
+            try:
+                await work(self._context.until(lease.remaining() + 2 * PAUSE_S))
+            except e.TRANSIENT:
+                await self._context.io.sleep(PAUSE_S)
+                continue
+            except e.ClientClosed:
+                pass
+            except e.ClientError:
+                if self._lease is lease:
+                    self._lease = None
+                lease.abandon()
+            return
 
     def new_name(self, lease: AsyncLease) -> str:
         """Return an ID for the current write that is unique across all writers."""
         return f"{lease.id:x}-{self._number}"
 
-    async def expiry_lease(self, age_s: int, until: float = inf) -> int:
+    async def expiry_lease(self, age_s: int, until: float) -> int:
         """Return the ID of a lease for keys that should expire after `age_s` seconds.
 
         The lease is never renewed or revoked, so it does not depend on this process.
@@ -213,8 +233,25 @@ class Writer:
             self._context.expiry_leases[age_s] = (lease_id, good_until)
         return lease_id
 
-    async def close(self) -> None:
-        """Revoke the session lease, which deletes the keys attached to it."""
-        lease, self._lease = self._lease, None
-        if lease is not None and self._process == os.getpid():
-            await self._context.revoke(lease)
+    async def close(self, wait_s: float | None = None) -> None:
+        """Revoke the session lease, which deletes the keys attached to it.
+
+        During an outage, return after `wait_s` (None: the client's timeout).
+        """
+        self._lease = None
+        ending = list(self._leases.copy())
+        try:
+            for lease in ending:
+                await lease.end(wait_s)
+                self._forget(lease)
+        except BaseException:
+            for lease in ending:
+                lease.abandon()
+            raise
+
+
+def _let_expire(lease: AsyncLease) -> None:
+    """Stop renewing a lease. The garbage collector calls this, so it must not start a thread."""
+    with suppress(RuntimeError):  # The event loop is closed.
+        if not lease.is_inherited:
+            lease._stop()

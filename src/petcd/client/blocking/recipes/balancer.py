@@ -4,24 +4,103 @@
 
 The balancer reads a local cache of the registry. It stops picking a dead instance when the watch
 reports that the instance's lease has expired, one TTL after the instance died.
+
+A pick does not visit every instance. Only the first pick after a change of the registry does.
 """
 
 from __future__ import annotations
 
-from _thread import allocate_lock
-from collections import Counter
+from _thread import LockType, allocate_lock
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from heapq import heapify, heapreplace
 from math import inf
 from types import TracebackType
 from typing import Any, Literal, Self
 
 from petcd.client import errors as e
+from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.recipes.cache import Cache
 from petcd.client.blocking.recipes.service import Service
+from petcd.client.forks import Owner
 from petcd.client.results import KeyValue
 
 Policy = Literal["round robin", "least used", "weighted"]
+
+
+class _Weighted:
+    """Stride scheduling (Waldspurger and Weihl, 1995): picks the instance that is due first.
+
+    Each pick makes the instance due again after its stride, the inverse of its weight. Instances
+    without a weight are picked only if no instance has a weight.
+    """
+
+    def __init__(self) -> None:
+        self._heap: list[tuple[float, str, float, Service]] = []
+        self._now = 0.0
+
+    def update(self, services: list[Service]) -> None:
+        """Replace the instances. A known instance keeps its progress."""
+        weights = [(each, weight) for each in services if (weight := _weight(each))]
+        left = {key: (due - self._now) / stride for due, key, stride, _ in self._heap}
+        heap = [
+            (left.get(each.key, 0.5) / weight, each.key, 1 / weight, each)
+            for each, weight in weights or [(each, 1.0) for each in services]
+        ]
+        heapify(heap)
+        self._heap, self._now = heap, 0.0
+
+    def next(self) -> Service:
+        """Pick an instance."""
+        self._now, key, stride, service = self._heap[0]
+        heapreplace(self._heap, (self._now + stride, key, stride, service))
+        return service
+
+
+def _weight(service: Service) -> float:
+    weight = service.metadata.get("weight", 1)
+    with suppress(ValueError, TypeError, OverflowError):
+        weight = float(weight)  # Some clients can only store strings as metadata.
+        if 0 < weight < inf:
+            return float(min(max(weight, 1e-100), 1e100))
+    return 0.0
+
+
+class _Rotation:
+    """Picks in rotation among the instances that are least in use."""
+
+    def __init__(self) -> None:
+        self._used: Counter[str] = Counter()
+        self._levels: dict[int, OrderedDict[str, Service]] = {}
+        """The instances by the number of their users, each level in the order of its next picks."""
+
+    def update(self, services: list[Service]) -> None:
+        """Replace the instances. A known instance keeps its place, and new instances come first."""
+        known = (key for level in self._levels.values() for key in level)
+        places = {key: place for place, key in enumerate(known)}
+        levels: dict[int, OrderedDict[str, Service]] = {}
+        for each in sorted(services, key=lambda each: places.get(each.key, -1)):
+            levels.setdefault(self._used[each.key], OrderedDict())[each.key] = each
+        self._levels = levels
+
+    def next(self) -> Service:
+        """Pick an instance."""
+        level = self._levels[min(self._levels)]
+        service = next(iter(level.values()))
+        level.move_to_end(service.key)
+        return service
+
+    def use(self, key: str, change: int) -> None:
+        """Change the number of users of an instance."""
+        before = self._used[key]
+        self._used[key] = after = max(before + change, 0)
+        if not after:
+            del self._used[key]
+        if after != before and key in (level := self._levels.get(before, OrderedDict())):
+            self._levels.setdefault(after, OrderedDict())[key] = level.pop(key)
+            if not level:
+                del self._levels[before]
 
 
 class Balancer:
@@ -44,21 +123,24 @@ class Balancer:
         self._name = name
         self._policy = policy
         self._cache = cache
+        self._reset()
+
+    def _reset(self) -> None:
         self._choosing = allocate_lock()
         self._seen = -1
         self._services: list[Service] = []
-        self._credit: dict[str, float] = {}
-        """Each instance's credit in the smooth weighted round-robin algorithm, by registration key.
+        self._picker = _Weighted() if self._policy == "weighted" else _Rotation()
+        self._owner = Owner()
 
-        Every pick adds each candidate's weight to its credit, chooses the candidate with the
-        highest credit, and subtracts the sum of the weights from that candidate's credit.
-        """
-        self._used: Counter[str] = Counter()
+    def _locked(self) -> LockType:
+        if self._owner.is_inherited:  # A thread of the parent may have been picking at the fork.
+            self._reset()
+        return self._choosing
 
     @property
     def services(self) -> list[Service]:
         """The instances that the balancer currently chooses from."""
-        with self._choosing:
+        with self._locked():
             return list(self._known())
 
     def pick(self) -> Service:
@@ -70,7 +152,7 @@ class Balancer:
         Raises:
             NotFound: No instance of the service is registered.
         """
-        with self._choosing:
+        with self._locked():
             return self._next()
 
     @contextmanager
@@ -93,56 +175,46 @@ class Balancer:
                     print(service.address)
             ```
         """
-        with self._choosing:
+        with self._locked():
             service = self._next()
-            self._used[service.key] += 1
+            picker = self._picker
+            counted = (
+                picker if isinstance(picker, _Rotation) and self._policy == "least used" else None
+            )
+            if counted is not None:
+                counted.use(service.key, 1)
         try:
             yield service
         finally:
-            with self._choosing:
-                self._used[service.key] -= 1
-                if not self._used[service.key]:
-                    del self._used[service.key]
+            if counted is not None:
+                with self._locked():
+                    counted.use(service.key, -1)
 
     def _known(self) -> list[Service]:
+        len(self._cache)  # This resumes the cache after a fork, and raises if its watch has failed.
         changes = self._cache.changes
         if changes != self._seen:
             self._services = self._decode(self._cache.pairs())
-            self._credit = {each.key: self._credit.get(each.key, 0.0) for each in self._services}
+            self._picker.update(self._services)
             self._seen = changes
         return self._services
 
     def _next(self) -> Service:
-        services = self._known()
-        if self._policy == "least used" and services:
-            fewest = min(self._used[each.key] for each in services)
-            services = [each for each in services if self._used[each.key] == fewest]
-        if not services:
+        if not self._known():
             raise e.NotFound("no such service is registered").during(f"pick {self._name!r}")
-        total = 0.0
-        for each in services:
-            weight = self._weight(each)
-            total += weight
-            self._credit[each.key] += weight
-        chosen = max(services, key=lambda each: self._credit[each.key])
-        self._credit[chosen.key] -= total
-        return chosen
-
-    def _weight(self, service: Service) -> float:
-        if self._policy != "weighted":
-            return 1.0
-        weight = service.metadata.get("weight", 1)
-        if isinstance(weight, str):  # some clients can only store strings as metadata
-            with suppress(ValueError):
-                weight = float(weight)
-        is_usable = isinstance(weight, int | float) and 0 < weight < inf
-        return float(weight) if is_usable else 0.0
+        try:
+            return self._picker.next()
+        except StopIteration:  # A signal handler interrupted `use` and left a level empty.
+            self._picker.update(self._services)
+            return self._picker.next()
 
     def __enter__(self) -> Self:
+        guard_block(self, self._cache._context.io, self._cache._stop)
         self._cache.__enter__()
         self._seen = -1
         return self
 
+    @guarded_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,

@@ -13,6 +13,7 @@ from typing import Any
 
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.lock_queue import TTL_S
+from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.blocking.recipes.writer import Writer
 from petcd.client.requests import kv
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
@@ -50,33 +51,35 @@ class Barrier:
     def _write(self, wanted: Txn) -> bool:
         writer = Writer(self._context, self._name, TTL_S)
         try:
-            return writer.write(wanted, self._context.deadline(None)) is not None
-        finally:
+            written = writer.write(wanted, self._context.deadline(None))
             writer.close()
+        except BaseException:
+            writer.close(GRACE_S)
+            raise
+        return written is not None
 
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until the barrier is not held.
-
-        During a cluster outage, the call keeps retrying, even past `timeout`.
 
         Args:
             timeout: Seconds to wait. `None` waits forever.
 
         Returns:
             `True` if the barrier is not held, `False` if the timeout expired first.
+
+        Raises:
+            ClientError: A request failed permanently.
         """
-        until = self._context.until(timeout)
-        while True:
-            call = kv.page(self._context.raw, Get(start=self._name, end=self._name + "\0"))
-            page = self._context.send(call)
-            if not page:
-                return True
-            if self._context.io.now() >= until:
-                return False
-            watch = self._context.client.watch(
-                self._name, revision=page.revision + 1, only="delete", compacted="relist"
-            )
-            self._context.next_event(watch, until)
+        wait, call = Wait(self._context, timeout), kv.page(self._context.raw, Get(self._name))
+        try:
+            while page := wait.send(call):
+                event = wait.event(self._context.deletions(self._name, after=page.revision))
+                if event is not None and event.kind == "delete":
+                    break
+                wait.check()
+        except WaitOver:
+            return False
+        return True
 
     def __repr__(self) -> str:
         return f"Barrier({self._name!r})"

@@ -4,13 +4,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
+from functools import partial
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
 from petcd.client import errors as e
-from petcd.client.blocking.io import Job
+from petcd.client.blocking.background import Reader
+from petcd.client.blocking.items import guard_block, guarded_exit
+from petcd.client.blocking.recipes.cache_contents import Contents
 from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.waiting import Wait
 from petcd.client.blocking.watches import Watch
 from petcd.client.requests.scan import Scan
 from petcd.client.results import Event, KeyValue
@@ -19,12 +23,34 @@ from petcd.client.transactions import Get
 V = TypeVar("V")
 
 
+class _Items(ItemsView[str, V]):
+    _mapping: Cache[V]
+
+    def __iter__(self) -> Iterator[tuple[str, V]]:
+        return ((pair.key, pair.value) for pair in self._mapping.pairs())
+
+
+class _Values(ValuesView[V]):
+    _mapping: Cache[V]
+
+    def __iter__(self) -> Iterator[V]:
+        return (pair.value for pair in self._mapping.pairs())
+
+    def __contains__(self, value: object) -> bool:
+        return value in list(self)
+
+
 class Cache(Mapping[str, V], Generic[V]):
     """A read-only mapping of the keys with a prefix, returned by `client.cache`.
 
     Entering the cache as a context manager loads all keys and starts a watch. Reads make no
     request. Changes arrive in order, typically a few milliseconds after they are made. While the
     cluster is unreachable, and after the block exits, the cache keeps its last contents.
+
+    Every read sees one revision, never a part of a transaction. This includes iterating,
+    `items()`, `values()` and `dict(cache)`. Two separate lookups can see different revisions; to
+    read several keys consistently, read them from `dict(cache)`. The cache is also kept up to date
+    in a forked child.
 
     If the watch fails permanently, reading the cache raises the cause: for example,
     `PermissionDenied` if the user can no longer read the keys, or `ClientClosed`.
@@ -45,41 +71,46 @@ class Cache(Mapping[str, V], Generic[V]):
         """The number of events applied so far. Pass it to `changed` to wait for the next one."""
         self._context = context
         self._prefix = prefix
-        self._pairs: dict[str, KeyValue[V]] = {}
-        self._relisted: dict[str, KeyValue[V]] | None = None
-        """The new contents of the cache while the watch lists all keys again after a compaction.
-
-        They replace `_pairs` once the list is complete. None when no such listing is in progress.
-        """
-        self._relisted_at = 0
+        self._contents: Contents[V] = Contents(context.io)
         self._error: e.ClientError | None = None
         self._changed = context.io.event()
-        self._watch: Watch[Event[V]] | None = None
-        self._job: Job | None = None
+        self._following: tuple[Wait, Reader] | None = None
 
     # -- reading -----------------------------------------------------------------------------------
 
     def pairs(self) -> list[KeyValue[V]]:
         """Return all cached keys in key order, with their revisions and leases."""
-        pairs = self._known().copy()
-        return [pairs[key] for key in sorted(pairs)]
+        return self._known().pairs()
+
+    def items(self) -> ItemsView[str, V]:
+        """Return a view of the keys and values. Each iteration over the view sees one revision."""
+        return _Items(self)
+
+    def values(self) -> ValuesView[V]:
+        """Return a view of the values. Each iteration over the view sees one revision."""
+        return _Values(self)
 
     def __getitem__(self, key: str) -> V:
-        return self._known()[key].value
+        pair = self._known().find(key)
+        if pair is None:
+            raise KeyError(key)
+        return pair.value
 
     def __iter__(self) -> Iterator[str]:
-        return iter(sorted(self._known().copy()))
+        return self._known().keys()
 
     def __len__(self) -> int:
-        return len(self._known())
+        return self._known().size
 
     def __repr__(self) -> str:
         return f"Cache(prefix={self._prefix!r}, revision={self.revision})"
 
-    def _known(self) -> dict[str, KeyValue[V]]:
+    def _known(self) -> Contents[V]:
+        if following := self._following:
+            following[1].resume()
         if self._error is not None:
             raise self._error
-        return self._pairs
+        return self._contents
 
     def reached(self, revision: int, timeout: float | None = None) -> bool:
         """Wait until the cache reflects a revision, for example to read your own write.
@@ -122,10 +153,10 @@ class Cache(Mapping[str, V], Generic[V]):
             # `_notify` replaces `_changed` on every change. Read the attribute before testing the
             # condition, so that a change between the test and the wait still ends the wait.
             changed = self._changed
-            self._known()
+            self._known().unpin()
             if condition():
                 return True
-            if self._watch is None:
+            if self._following is None:
                 raise e.ClientClosed("the cache is updated only inside its `with` block")
             if not self._context.wait(changed, until):
                 return False
@@ -133,33 +164,41 @@ class Cache(Mapping[str, V], Generic[V]):
     # -- watching ----------------------------------------------------------------------------------
 
     def __enter__(self) -> Self:
+        guard_block(self, self._context.io, self._stop)
         while True:
             try:
                 self._read()
                 break
             except e.Compacted:  # A compaction removed the revision being listed: start over.
                 continue
-        self._error = self._relisted = None
-        watch = self._watch = self._context.client.watch(
-            prefix=self._prefix, revision=self.revision + 1, compacted="relist"
-        )
-        self._job = self._context.io.spawn(lambda: self._follow(watch))
+        self._error, wait = None, Wait(self._context)
+        try:
+            self._following = wait, Reader(self._context.io, partial(self._follow, wait))
+        except BaseException:
+            wait.end()
+            raise
         return self
 
+    @guarded_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        watch, self._watch = self._watch, None
-        if watch is not None and self._job is not None:
-            watch.cancel()
-            self._job.join()
+        self._stop()
+
+    def _stop(self) -> None:
+        if following := self._following:
+            wait, reader = following
+            reader.stop()
+            wait.end()
+            self._following = None
             self._notify()
+            reader.join()
 
     def _read(self) -> None:
-        pairs: dict[str, KeyValue[V]] = {}
+        pairs: dict[str, KeyValue[V] | None] = {}
         scan = Scan(self._context.view, Get(prefix=self._prefix))
         revision = 0
         while scan.call is not None:
@@ -167,35 +206,43 @@ class Cache(Mapping[str, V], Generic[V]):
             revision = revision or page.revision
             pairs.update((kv.key, kv) for kv in page)
             scan.received(page)
-        self._pairs, self.revision = pairs, revision
+        self._contents.replace(pairs)
+        self._contents.unpin()
+        self.revision = revision
 
-    def _follow(self, watch: Watch[Event[V]]) -> None:
+    def _follow(self, wait: Wait) -> None:
+        """Keep the cache up to date. A forked child runs this method again from the start."""
         failure: e.ClientError = e.ClientClosed()
+        watch = self._context.client.watch(
+            prefix=self._prefix, revision=self.revision + 1, compacted="relist"
+        )
         try:
-            for event in watch:
-                self._take(event, watch.revision)
-                self.revision = max(self.revision, watch.revision)
-                self._notify()
+            with wait.watching(watch):
+                self._apply(watch)
         except e.ClientError as error:
             failure = error
-        if self._watch is watch:  # The watch ended before the cache's `with` block exited.
+        if not wait.is_ended:  # The watch ended before the cache's `with` block exited.
             self._error = failure
             self.changes += 1
             self._notify()
 
+    def _apply(self, watch: Watch[Event[V]]) -> None:
+        """Collect the events of each revision, and apply them together."""
+        changes: dict[str, KeyValue[V] | None] = {}
+        events = relisted_at = 0
+        for event in watch:
+            events += 1
+            if event.kind == "reset":  # After a compaction, the watch lists all keys again.
+                changes, relisted_at = {}, event.revision
+            else:
+                changes[event.key] = event.kv if event.kind == "put" else None
+            if watch.revision >= (relisted_at or event.revision):
+                (self._contents.replace if relisted_at else self._contents.apply)(changes)
+                self.changes += events
+                self.revision = max(self.revision, watch.revision)
+                changes, events, relisted_at = {}, 0, 0
+                self._notify()
+
     def _notify(self) -> None:
         changed, self._changed = self._changed, self._context.io.event()
         changed.set()
-
-    def _take(self, event: Event[V], revision: int) -> None:
-        if event.kind == "reset":
-            self._relisted, self._relisted_at = {}, event.revision
-        elif self._relisted is not None:
-            self._relisted[event.key] = event.kv
-        elif event.kind == "put":
-            self._pairs[event.key] = event.kv
-        else:
-            self._pairs.pop(event.key, None)
-        if self._relisted is not None and revision >= self._relisted_at:
-            self._pairs, self._relisted = self._relisted, None
-        self.changes += 1

@@ -15,13 +15,18 @@ key has a lease, so the others stop waiting for a participant that dies.
 
 from __future__ import annotations
 
+from contextlib import suppress
+from functools import partial
+from math import inf
 from types import TracebackType
 from typing import Any, Self
 
 from petcd.client import errors as e
+from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.context import RecipeContext, check_limits
-from petcd.client.blocking.watches import Watch
+from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
+from petcd.client.forks import Owner
 from petcd.client.requests import kv, lock_queue, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
@@ -30,10 +35,11 @@ from petcd.client.transactions import Delete, Get, Key, Put, Txn
 class DoubleBarrier:
     """One participant in a double barrier, returned by `client.double_barrier`.
 
-    Used as a context manager, it calls `enter` on entry and `leave` on exit.
+    Used as a context manager, it calls `enter` on entry and `leave` on exit. A forked child is not
+    a participant, and never leaves for its parent.
     """
 
-    def __init__(self, context: RecipeContext[Any], name: str, *, count: int, ttl: int) -> None:
+    def __init__(self, context: RecipeContext[Any], name: str, *, count: int, ttl: float) -> None:
         check_limits(count=count)
         self._context = context
         self._name = name
@@ -43,7 +49,9 @@ class DoubleBarrier:
         self._ready_at = 0
         """The revision at which the key `NAME/ready` was written to let the participants enter. 0
         while this participant has not entered the barrier."""
-        self._watch: Watch[Any] | None = None
+        self._owner = Owner()
+        self._waits = Waits(context)
+        self._waiters, self._ready = f"{name}/waiters/", f"{name}/ready"
 
     def enter(self, timeout: float | None = None) -> bool:
         """Join the barrier and wait until all participants have joined.
@@ -52,68 +60,84 @@ class DoubleBarrier:
             timeout: Seconds to wait. `None` waits forever.
 
         Returns:
-            `True` if all have joined. `False` if the timeout expired; this participant has then
-            withdrawn.
+            `True` if all have joined. `False` if the timeout expired or `give_up` was called; this
+            participant has then withdrawn.
 
         Raises:
             ResourceExhausted: The barrier is already full.
             RuntimeError: This participant has already entered.
         """
+        self._forget_parent()
         if self._ready_at:
             raise RuntimeError(f"{self!r} has already been entered")
-        until = self._context.until(timeout)
-        while True:
-            lease = self._context.lease(self._ttl, self._lost, self._request_deadline(until))
+        wait = Wait(self._context, timeout)
+        try:
             try:
-                self._ready_at = self._wait_with(lease, until)
-            except e.NotFound:  # The lease was lost: join again with a new one.
-                pass
-            finally:
-                if not self._ready_at:
-                    self._context.revoke(lease)
-            if self._ready_at:
-                self._lease = lease
-                return True
-            if self._context.io.now() >= until:
-                return False
+                self._waits.add(wait)
+                self._join(wait)
+            except WaitOver:
+                self._withdraw(wait.cleanup_s)
+            self._waits.remove(wait)
+            return bool(self._ready_at)
+        except BaseException:
+            self._waits.remove(wait)
+            self._withdraw(GRACE_S)
+            raise
 
-    def _wait_with(self, lease: Lease, until: float) -> int:
+    def _forget_parent(self) -> None:
+        if self._owner.is_inherited:
+            self._ready_at, self._lease, self._owner = 0, None, Owner()
+
+    def _join(self, wait: Wait) -> None:
+        grant = partial(self._context.grant, self._ttl, lambda lease: wait.wake())
+        while True:
+            self._lease = wait.retry(grant)
+            with suppress(e.NotFound):
+                self._ready_at = self._wait_with(self._lease, wait)
+            if wait.is_ended:
+                raise WaitOver
+            if self._ready_at:
+                return
+            self._withdraw(wait.cleanup_s)  # The key or the lease was lost: join again.
+            wait.check()
+
+    def _wait_with(self, lease: Lease, wait: Wait) -> int:
         """Create the waiter key under `lease`, and wait until all participants have entered.
 
-        Return the revision at which `NAME/ready` was written, or 0 if the lease is lost or the
-        deadline passes first.
+        Return the revision at which `NAME/ready` was written, or 0 if the key or the lease is lost.
         """
-        key, ready = self._waiter_key(lease), f"{self._name}/ready"
-        since = self._context.send(
-            lock_queue.join(self._context.raw.key(key), b"", lease.id),
-            self._request_deadline(until),
-        )
+        key = self._waiter_key(lease)
+        since = wait.send(lock_queue.join(self._context.raw.key(key), b"", lease.id))
+        before = self._count_before(since, wait)
+        if before >= self._count:
+            raise e.ResourceExhausted(f"{self!r} is full: {self._count} others have entered")
         while True:
-            call = kv.page(self._context.raw, Get(prefix=f"{self._name}/"))
-            page = self._context.send(call, self._request_deadline(until))
-            known = {pair.key: pair for pair in page}
-            if key not in known:
+            state = self._send(Txn([Key(key).version > 0], [Get(self._ready)]), wait)
+            if not state.succeeded:
                 return 0
-            waiters = [pair for pair in page if pair.key.startswith(f"{self._name}/waiters/")]
-            before = sum(pair.create_revision < since for pair in waiters)
-            if before >= self._count:
-                raise e.ResourceExhausted(f"{self!r} is full: {self._count} others have entered")
-            if ready in known and known[ready].revision > since:
-                return known[ready].revision
+            if (ready := state.responses[0]) is not None and ready.revision > since:
+                return int(ready.revision)
             if before == self._count - 1:
-                written = self._write(key, Put(ready, b""), until)
-                if written.succeeded:
-                    return written.revision
-                continue
-            if lease.lost or self._context.io.now() >= until:
+                written = self._write(key, Put(self._ready, b""), wait)
+                return written.revision if written.succeeded else 0
+            if lease.lost:
                 return 0
-            self._watch = self._context.client.watch(
-                ready, revision=page.revision + 1, only="put", compacted="relist"
+            watch = self._context.client.watch(
+                self._ready, revision=state.revision + 1, only="put", compacted="relist"
             )
-            if not lease.lost:  # If the lease is lost after this check, `_lost` cancels the watch.
-                event = self._context.next_event(self._watch, until)
-                if event is not None and event.kind == "put" and event.revision > since:
-                    return event.revision  # Do not reread `ready`: it may be deleted by now.
+            event = wait.event(watch)
+            if event is not None and event.kind == "put":
+                return event.revision  # Do not reread `ready`: it may be deleted by now.
+
+    def _count_before(self, since: int, wait: Wait) -> int:
+        """Return the number of participants that joined before the revision `since`."""
+        with suppress(e.Compacted):
+            then = Get(prefix=self._waiters, count_only=True, revision=since)
+            before = (wait.send(kv.page(self._context.raw, then))).count - 1
+            if before < self._count - 1:  # Only the last participant needs to list the others.
+                return before
+        older = Get(prefix=self._waiters, keys_only=True, max_create_revision=since - 1)
+        return len(wait.send(kv.page(self._context.raw, older)))
 
     def leave(self, timeout: float | None = None) -> bool:
         """Mark this participant as finished and wait until all participants have finished.
@@ -122,76 +146,97 @@ class DoubleBarrier:
             timeout: Seconds to wait. `None` waits forever.
 
         Returns:
-            `True` if all have finished, `False` if the timeout expired; call `leave` again to keep
-            waiting. After a timeout, the others do not wait for this participant, unless it was
-            the first to enter: they then stay blocked until it calls `leave` again or `give_up`.
+            `True` if all have finished, `False` if the timeout expired or `give_up` was called.
+            After a timeout, call `leave` again to keep waiting. The others do not wait for this
+            participant meanwhile, unless it was the first to enter: they then stay blocked until it
+            calls `leave` again or `give_up`.
         """
-        until = self._context.until(timeout)
-        while self._ready_at:
-            call = kv.page(self._context.raw, Get(prefix=f"{self._name}/waiters/"))
-            page = self._context.send(call, self._request_deadline(until))
-            inside = [pair for pair in page if pair.create_revision < self._ready_at]
-            inside.sort(key=lambda pair: pair.create_revision)
-            mine = self._waiter_key(self._lease) if self._lease is not None else ""
-            if [pair.key for pair in inside] == [mine]:
-                self._write(mine, Delete(f"{self._name}/ready"), until)
-            if not inside or inside[-1].key == mine == inside[0].key:
-                self.give_up()
-                return True
-            is_first = inside[0].key == mine
-            if not is_first:
-                self._end()
-            if self._context.io.now() >= until:
-                return False
-            other = inside[-1 if is_first else 0]
-            watch = self._context.client.watch(
-                other.key, revision=page.revision + 1, only="delete", compacted="relist"
-            )
-            self._context.next_event(watch, until)
-        return True
+        self._forget_parent()
+        wait = Wait(self._context, timeout)
+        try:
+            self._waits.add(wait)
+            while self._ready_at:
+                self._step_out(wait)
+            return not wait.is_ended
+        except WaitOver:
+            return False
+        except BaseException as error:
+            if not isinstance(error, e.ClientError):  # The others must not wait for this caller.
+                self._withdraw(GRACE_S)
+            raise
+        finally:
+            self._waits.remove(wait)
+
+    def _step_out(self, wait: Wait) -> None:
+        """Leave if no other participant is inside. Otherwise wait for one of them to leave."""
+        inside = partial(
+            Get,
+            prefix=self._waiters,
+            max_create_revision=self._ready_at - 1,
+            sort="create_revision",
+            limit=1,
+        )
+        state = self._send(Txn([], [inside(), inside(descending=True)]), wait)
+        ends = [pair.key for page in state.responses for pair in page]
+        lease = self._lease
+        mine = self._waiter_key(lease) if lease is not None else ""
+        if ends == [mine, mine]:
+            self._write(mine, Delete(self._ready), wait)
+        if ends in ([], [mine, mine]):
+            self._withdraw(self._revoke_s(wait))
+            return
+        first, last = ends
+        if first != mine:
+            self._end(self._revoke_s(wait))
+        other = last if first == mine else first
+        wait.event(self._context.deletions(other, after=state.revision))
+
+    def _revoke_s(self, wait: Wait) -> float | None:
+        return None if wait.until == inf else max(wait.until - self._context.io.now(), GRACE_S)
 
     def give_up(self) -> None:
-        """Leave the barrier immediately. The other participants stop waiting for this one."""
+        """Leave the barrier immediately. The other participants stop waiting for this one.
+
+        An `enter` or `leave` call that is waiting on this object returns `False`.
+        """
+        try:
+            self._waits.end()
+        finally:
+            self._withdraw(None)
+
+    def _withdraw(self, wait_s: float | None) -> None:
         self._ready_at = 0
-        self._end()
+        self._end(wait_s)
 
-    def _end(self) -> None:
-        lease, self._lease = self._lease, None
-        if lease is not None:
-            self._context.revoke(lease)
+    def _end(self, wait_s: float | None) -> None:
+        if lease := self._lease:
+            lease.end(wait_s)
+            if self._lease is lease:
+                self._lease = None
 
-    def _write(
-        self, waiter_key: str, wanted: Put | Delete, until: float
-    ) -> TransactionResult[bytes]:
+    def _write(self, waiter_key: str, wanted: Put | Delete, wait: Wait) -> TransactionResult[bytes]:
         """Run the put or delete `wanted`, but only if this participant's key `waiter_key` still
         exists.
 
         If the request is delayed and arrives after this participant has left, it therefore cannot
         affect the next group that uses the barrier.
         """
-        once = Txn([Key(waiter_key).version > 0], [wanted])
-        return self._context.send(
-            txn.transaction(self._context.raw, once), self._request_deadline(until)
-        )
+        return self._send(Txn([Key(waiter_key).version > 0], [wanted]), wait)
+
+    def _send(self, wanted: Txn, wait: Wait) -> TransactionResult[bytes]:
+        return wait.send(txn.transaction(self._context.raw, wanted))
 
     def _waiter_key(self, lease: Lease) -> str:
-        return f"{self._name}/waiters/{lease.id:x}"
-
-    def _request_deadline(self, until: float) -> float:
-        """Return the deadline for a request: the later of `until` and one client timeout from now.
-
-        `until` limits only the wait for other participants, not the requests.
-        """
-        return max(until, self._context.deadline(None))
-
-    def _lost(self, lease: Lease) -> None:
-        if self._watch is not None:
-            self._watch.cancel()
+        return f"{self._waiters}{lease.id:x}"
 
     def __enter__(self) -> Self:
-        self.enter()
+        if not self._ready_at:  # A rejected second entry must not end the first.
+            guard_block(self, self._context.io, self.give_up)
+        if not self.enter():
+            raise e.Cancelled("give_up() was called").during(f"enter {self!r}")
         return self
 
+    @guarded_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,

@@ -9,13 +9,17 @@ their candidates can compete with this module's candidates in one election.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from math import inf
 from types import TracebackType
 from typing import Generic, Self, TypeVar
 
 from petcd.client import errors as e
+from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
+from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.requests import lock_queue, txn
+from petcd.client.requests.call import Call
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get, Key, Put, Txn
 
@@ -27,18 +31,21 @@ class Election(Holder, Generic[V]):
 
     Used as a context manager, it resigns on exit. While this candidate is the leader, use `guard`
     or the fencing token `token` to protect its writes, and `lost` to detect lost leadership.
+    A forked child does not inherit the leadership, and never resigns for its parent.
     """
 
     def __init__(
         self,
         context: RecipeContext[V],
         queue: LockQueue,
-        ttl: int,
+        ttl: float,
         *,
         on_lost: Callable[[Election[V]], object] | None = None,
     ) -> None:
         super().__init__(context, queue, ttl)
+        check_callback("on_lost", on_lost)
         self._on_lost = on_lost
+        self._campaigns = Waits(context)
 
     def campaign(self, value: V | str | bytes, timeout: float | None = None) -> bool:
         """Wait until this candidate is elected leader. Transient errors are retried.
@@ -48,20 +55,41 @@ class Election(Holder, Generic[V]):
             timeout: Seconds to wait. `None` waits forever.
 
         Returns:
-            `True` if this candidate is the leader. `False` if the timeout expired; the candidate
-            has then withdrawn.
+            `True` if this candidate is the leader. `False` if the timeout expired or `resign` was
+            called; the candidate has then withdrawn.
 
         Raises:
             RuntimeError: This candidate is already the leader.
+            ClientError: A request failed permanently.
         """
         if not self.lost:
             raise RuntimeError(f"{self!r}: already the leader; use proclaim() to change the value")
-        self.resign()  # If an earlier leadership was lost, revoke its lease.
-        waiter = Waiter(
-            self._context, self._queue, self._context.view.codec.encode(value), self._notify
-        )
-        self._ownership = waiter.take(self._ttl, self._context.until(timeout))
-        return self._ownership is not None
+        wait, data = Wait(self._context, timeout), self._context.view.codec.encode(value)
+        waiter = Waiter(self._context, self._queue, wait, value=data, on_lost=self._notify)
+        try:
+            try:
+                self._campaigns.add(wait)
+                self._step_down(GRACE_S)  # Revoke the lease of a leadership that was lost.
+                self._ownership = waiter.take(self._ttl)
+                self._ownership.watch()
+                if wait.is_ended:
+                    raise WaitOver
+            except WaitOver:
+                self._withdraw(waiter, wait.cleanup_s)
+                return False
+            self._campaigns.remove(wait)
+            return True
+        except BaseException:
+            self._withdraw(waiter, GRACE_S)
+            raise
+
+    def _withdraw(self, waiter: Waiter, wait_s: float | None) -> None:
+        if self._ownership is waiter.ownership:
+            self._ownership = None
+        try:
+            waiter.leave(wait_s)
+        finally:
+            self._campaigns.remove(waiter.wait)
 
     def proclaim(self, value: V | str | bytes) -> bool:
         """Change the leader's value without a new election.
@@ -74,8 +102,11 @@ class Election(Holder, Generic[V]):
 
         Raises:
             RuntimeError: This candidate was not elected, or has resigned.
+            ClientError: The change could not be confirmed within the client's timeout.
         """
-        ownership = self._held()
+        ownership, until = self._held(), self._context.deadline(None)
+        if ownership.lease.is_inherited:
+            return False
         data = self._context.view.codec.encode(value)
         put = Put(ownership.key, data, lease=ownership.lease)
         while True:
@@ -85,7 +116,7 @@ class Election(Holder, Generic[V]):
                 [Key(ownership.key).revision == ownership.revision], [put], [Get(ownership.key)]
             )
             try:
-                done = self._context.send(txn.transaction(self._context.raw, change))
+                done = self._context.send(txn.transaction(self._context.raw, change), until)
             except e.NotFound:  # The lease has expired.
                 return False
             if done.succeeded:
@@ -101,23 +132,38 @@ class Election(Holder, Generic[V]):
                 return True
 
     def resign(self) -> None:
-        """Give up leadership, if held, so that the next candidate is elected."""
-        ownership, self._ownership = self._ownership, None
-        if ownership is not None:
-            ownership.end()
+        """Give up leadership, if held, so that the next candidate is elected.
+
+        A `campaign` call that is waiting on this object withdraws and returns `False`.
+        """
+        try:
+            self._campaigns.end()
+            self._step_down(None)
+        except BaseException:
+            if self._ownership is not None:
+                self._context.io.finish_later(self._ownership.end)
+            raise
+
+    def _step_down(self, wait_s: float | None) -> None:
+        if ownership := self._ownership:
+            ownership.end(wait_s)
+            if self._ownership is ownership:
+                self._ownership = None
 
     def leader(self) -> KeyValue[V] | None:
-        """Look up the current leader. During a cluster outage, the call retries indefinitely.
+        """Look up the current leader.
 
         Returns:
             The leader's key, whose `value` is what it campaigned with or last proclaimed, or `None`
             if there is no leader.
-        """
-        return (self._first())[0]
 
-    def _first(self) -> tuple[KeyValue[V] | None, int]:
-        name = self._context.raw.key(self._queue.name)
-        return self._context.send(lock_queue.leader(self._context.view, name))
+        Raises:
+            ClientError: The election could not be read within the client's timeout.
+        """
+        return (self._context.send(self._first()))[0]
+
+    def _first(self) -> Call[tuple[KeyValue[V] | None, int]]:
+        return lock_queue.leader(self._context.view, self._context.raw.key(self._queue.name))
 
     def observe(self) -> Iterator[KeyValue[V]]:
         """Yield the current leader and each change of leader, until the client is closed.
@@ -135,7 +181,7 @@ class Election(Holder, Generic[V]):
         """
         try:
             while True:
-                leader, revision = self._first()
+                leader, revision = self._context.send(self._first(), inf)
                 if leader is None:
                     self._wait_for_candidate(revision)
                     continue
@@ -158,15 +204,17 @@ class Election(Holder, Generic[V]):
             only="put",
             compacted="relist",
         )
-        self._context.next_event(watch)
+        Wait(self._context).event(watch)
 
     def _notify(self) -> None:
         if self._on_lost is not None:
-            self._on_lost(self)
+            call_back(self._on_lost, self)
 
     def __enter__(self) -> Self:
+        guard_block(self, self._context.io, self.resign)
         return self
 
+    @guarded_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,

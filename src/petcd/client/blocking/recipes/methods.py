@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from petcd.client.blocking.recipes.lock_queue import LockQueue
     from petcd.client.blocking.recipes.queue import Queue
     from petcd.client.blocking.recipes.registry import Registry
+    from petcd.client.blocking.recipes.singleton import Leadership, Singleton
     from petcd.client.blocking.recipes.topic import Topic
 
 V = TypeVar("V")
@@ -38,7 +39,7 @@ class Recipes(Generic[V]):
         self,
         name: Text,
         *,
-        ttl: int = 10,
+        ttl: float = 10,
         on_lost: Callable[[Lock], object] | None = None,
         reentrant: bool = False,
         timeout: float | None = None,
@@ -53,8 +54,8 @@ class Recipes(Generic[V]):
                 name: every key there is treated as a waiter.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A regular (not async) function that is called, with the lock as its argument,
-                if the lock's lease is lost while the lock is held.
+            on_lost: A function that is called, with the lock as its argument, if the holder's lease
+                is lost or its key is deleted. In the asyncio client, it may be `async`.
             reentrant: Allow the thread or task that holds the lock to acquire it again.
             timeout: Seconds that a `with` statement waits for the lock before it raises
                 `TimeoutError`. `None` waits forever.
@@ -76,7 +77,7 @@ class Recipes(Generic[V]):
         self,
         name: Text,
         *,
-        ttl: int = 10,
+        ttl: float = 10,
         on_lost: Callable[[Lock], object] | None = None,
         timeout: float | None = None,
     ) -> Lock:
@@ -90,8 +91,8 @@ class Recipes(Generic[V]):
             name: The lock's name, shared with `write_lock`. Store no other keys under `name/`.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A regular (not async) function that is called, with the lock as its argument,
-                if the lock's lease is lost while the lock is held.
+            on_lost: A function that is called, with the lock as its argument, if the holder's lease
+                is lost or its key is deleted. In the asyncio client, it may be `async`.
             timeout: Seconds that a `with` statement waits for the lock before it raises
                 `TimeoutError`. `None` waits forever.
 
@@ -111,7 +112,7 @@ class Recipes(Generic[V]):
         self,
         name: Text,
         *,
-        ttl: int = 10,
+        ttl: float = 10,
         on_lost: Callable[[Lock], object] | None = None,
         timeout: float | None = None,
     ) -> Lock:
@@ -125,8 +126,8 @@ class Recipes(Generic[V]):
                 store no other keys under `name/`.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A regular (not async) function that is called, with the lock as its argument,
-                if the lock's lease is lost while the lock is held.
+            on_lost: A function that is called, with the lock as its argument, if the holder's lease
+                is lost or its key is deleted. In the asyncio client, it may be `async`.
             timeout: Seconds that a `with` statement waits for the lock before it raises
                 `TimeoutError`. `None` waits forever.
 
@@ -140,7 +141,7 @@ class Recipes(Generic[V]):
         name: Text,
         seats: int,
         *,
-        ttl: int = 10,
+        ttl: float = 10,
         on_lost: Callable[[Lock], object] | None = None,
         timeout: float | None = None,
     ) -> Lock:
@@ -151,8 +152,8 @@ class Recipes(Generic[V]):
             seats: Maximum number of holders. All clients must pass the same number.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A regular (not async) function that is called, with the lock as its argument,
-                if the lock's lease is lost while the lock is held.
+            on_lost: A function that is called, with the lock as its argument, if the holder's lease
+                is lost or its key is deleted. In the asyncio client, it may be `async`.
             timeout: Seconds that a `with` statement waits for the lock before it raises
                 `TimeoutError`. `None` waits forever.
 
@@ -175,7 +176,7 @@ class Recipes(Generic[V]):
     def _lock(
         self,
         queue: LockQueue,
-        ttl: int,
+        ttl: float,
         *,
         on_lost: Callable[[Lock], object] | None,
         reentrant: bool = False,
@@ -218,7 +219,7 @@ class Recipes(Generic[V]):
 
         return Barrier(self._recipe_context(), name)
 
-    def double_barrier(self, name: str, count: int, *, ttl: int = 10) -> DoubleBarrier:
+    def double_barrier(self, name: str, count: int, *, ttl: float = 10) -> DoubleBarrier:
         """Create a double barrier, which makes `count` clients start and finish a step together.
 
         Entering the block waits until all participants have entered, and leaving it waits until all
@@ -247,7 +248,7 @@ class Recipes(Generic[V]):
 
         return DoubleBarrier(self._recipe_context(), name, count=count, ttl=ttl)
 
-    def counter(self, name: str, *, ttl: int = 10) -> Counter:
+    def counter(self, name: str, *, ttl: float = 10) -> Counter:
         """Create an atomic distributed counter.
 
         Args:
@@ -273,7 +274,7 @@ class Recipes(Generic[V]):
         self,
         name: Text,
         *,
-        ttl: int = 10,
+        ttl: float = 10,
         on_lost: Callable[[Election[V]], object] | None = None,
     ) -> Election[V]:
         """Create a leader election, to campaign in or to observe.
@@ -285,8 +286,8 @@ class Recipes(Generic[V]):
                 this name: every key there is treated as a candidate.
             ttl: Lease TTL in seconds. If the leader dies or loses contact with the cluster, the
                 next candidate takes over after this long.
-            on_lost: A regular (not async) function that is called, with the election as its
-                argument, if this candidate's lease is lost while it is the leader.
+            on_lost: A function that is called, with the election as its argument, if the leader's
+                lease is lost or its key is deleted. In the asyncio client, it may be `async`.
 
         Returns:
             One candidate's handle on the election. Used as a context manager, it resigns on exit.
@@ -301,6 +302,43 @@ class Recipes(Generic[V]):
         from petcd.client.blocking.recipes.election import Election
 
         return Election(self._recipe_context(), _lock_queue(name), ttl, on_lost=on_lost)
+
+    def singleton(
+        self, name: Text, task: Callable[[Leadership], object] | None = None, *, ttl: float = 10
+    ) -> Singleton:
+        """Run a task, such as a scheduler, in exactly one of the processes that start it.
+
+        The processes elect a leader, which runs the task in the background. The task must end when
+        its `Leadership.wait` returns `True`. The asyncio client also cancels the task at that
+        moment. A task that returns earlier keeps the leadership, and is not called again during
+        that term. If the task raises an exception, the exception is logged and the process resigns
+        and campaigns again.
+
+        Args:
+            name: The election's name. Store no other keys under `name/`.
+            task: A function that is called with a `Leadership` each time this process is elected.
+                In the asyncio client, it may be `async`. Omit it to use the result as a decorator.
+            ttl: Lease TTL in seconds. If the leader dies or loses contact with the cluster, another
+                process takes over after this long. A leader that cannot renew its lease stops its
+                task a fifth of `ttl` earlier.
+
+        Returns:
+            The singleton. Call its `start` method, or enter it as a context manager.
+
+        Example:
+            ```python
+            @client.singleton("cleanup")
+            def cleanup(leadership):
+                while not leadership.wait(60):
+                    client.delete(prefix="expired/")
+
+            with cleanup:
+                print("serving requests")
+            ```
+        """
+        from petcd.client.blocking.recipes.singleton import Singleton
+
+        return Singleton(self._recipe_context(), _lock_queue(name), ttl, task)
 
     def registry(self, prefix: str = "services/") -> Registry:
         """Create a registry for service registration, discovery and load balancing.
@@ -352,7 +390,7 @@ class Recipes(Generic[V]):
         self,
         name: str,
         *,
-        ttl: int = 10,
+        ttl: float = 10,
         attempts: int = 5,
         max_jobs: int = 100_000,
         max_age: int = WEEK_S,
@@ -399,7 +437,7 @@ class Recipes(Generic[V]):
         )
 
     def topic(
-        self, name: str, *, ttl: int = 10, max_messages: int = 10_000, max_age: int = WEEK_S
+        self, name: str, *, ttl: float = 10, max_messages: int = 10_000, max_age: int = WEEK_S
     ) -> Topic[V]:
         """Create a publish/subscribe topic that retains its messages.
 

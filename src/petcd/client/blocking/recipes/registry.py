@@ -7,9 +7,10 @@
 This is the format of etcd's Go package `naming/endpoints`. Go gRPC clients find these services
 under the target `services/web`, and this module finds services registered from Go.
 
-A registration is attached to a lease, so it disappears `ttl` seconds after its process dies. If the
-lease is lost while the process is alive, for example during a partition, the process registers
-again.
+A registration is attached to a lease, so it disappears `ttl` seconds after its process dies. The
+process registers again if it loses the lease, for example during a partition, or if the key is
+deleted. Several clients can therefore register one address: the key belongs to the last of them,
+and the others restore the key when that client leaves.
 """
 
 from __future__ import annotations
@@ -18,22 +19,30 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
+from inspect import isawaitable
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Self, cast
 
 from petcd.client import errors as e
-from petcd.client.blocking.io import Job
+from petcd.client.blocking.io import Event as Signal
+from petcd.client.blocking.items import check_callback, guard_block, guarded_exit
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.balancer import Balancer, Policy
 from petcd.client.blocking.recipes.cache import Cache
 from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.ownership import Ownership
 from petcd.client.blocking.recipes.service import Service
+from petcd.client.blocking.recipes.waiting import GRACE_S, Wait
+from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
 
 CHECK_S = 5.0
 """Default interval between health checks."""
+RETRY_S = 1.0
+"""The pause after a failed attempt to register again."""
 
 
 class Registry:
@@ -52,14 +61,15 @@ class Registry:
         name: str,
         address: str,
         *,
-        ttl: int = 10,
+        ttl: float = 10,
         metadata: Mapping[str, Any] | None = None,
-        check: Callable[[], bool] | None = None,
+        check: Callable[[], object] | None = None,
         every: float = CHECK_S,
     ) -> Registration:
         """Register an instance of a service for the duration of a block.
 
-        Registering the same name and address again replaces the existing registration.
+        Registering the same name and address again replaces the metadata. The instance stays
+        registered until the last of its registrations ends.
 
         Args:
             name: The service name.
@@ -67,7 +77,7 @@ class Registry:
             ttl: Lease TTL in seconds. A dead instance is removed after this long.
             metadata: JSON-serializable data about the instance. The `"weighted"` balancer policy
                 reads its `weight` entry.
-            check: A health check; in the asyncio client, a coroutine function. The instance is
+            check: A health check, which may be `async` in the asyncio client. The instance is
                 registered only while the check returns `True`, and an exception counts as `False`.
                 While a check is running, the previous result applies.
             every: Seconds between health checks.
@@ -113,7 +123,9 @@ class Registry:
         Yields:
             The full list of instances: once immediately, then after each change.
         """
-        with self.cache(name) as cache:
+        cache = self.cache(name)
+        try:
+            Wait(self._context).retry(lambda until: cache.__enter__())
             seen: list[Service] | None = None
             with suppress(e.ClientClosed):
                 while True:
@@ -123,6 +135,8 @@ class Registry:
                         seen = services
                         yield services
                     cache.changed(changes)
+        finally:
+            cache.__exit__(None, None, None)
 
     def balancer(self, name: str, policy: Policy = "round robin") -> Balancer:
         """Create a client-side load balancer for a service.
@@ -164,7 +178,8 @@ class Registry:
 class Registration:
     """A context manager that keeps one instance registered. Returned by `Registry.register`.
 
-    If the lease is lost, the instance is registered again as soon as the cluster is reachable.
+    If the lease is lost or the key is deleted, the instance is registered again as soon as the
+    cluster is reachable. A forked child never deregisters its parent's instance.
 
     Attributes:
         service (Service): The instance being registered.
@@ -175,86 +190,155 @@ class Registration:
         context: RecipeContext[Any],
         service: Service,
         *,
-        ttl: int,
-        check: Callable[[], bool] | None,
+        ttl: float,
+        check: Callable[[], object] | None,
         every: float,
     ) -> None:
+        check_callback("check", check)
         self.service = service
         self._context = context
-        self._ttl = ttl
-        self._check = check
-        self._every = every
-        self._lease: Lease | None = None
-        self._wake = context.io.event()
-        self._is_stopped = False
-        self._job: Job | None = None
+        self._new_keeper = partial(_Keeper, context, service, ttl=ttl, check=check, every=every)
+        self._keeper = self._new_keeper()
 
     @property
     def is_registered(self) -> bool:
-        """Whether the instance is registered and its lease is not lost. This makes no request."""
-        return self._lease is not None and not self._lease.lost
+        """Whether the instance's key exists and its lease is not lost. This makes no request."""
+        return self._keeper.is_registered
 
     def __enter__(self) -> Self:
-        self._is_stopped = False
-        self._wake.clear()
-        self._adjust()
-        self._job = self._context.io.spawn(self._keep)
+        keeper = self._keeper = self._new_keeper()
+        guard_block(self, self._context.io, keeper.stop)
+        try:
+            keeper.start()
+        except BaseException:
+            keeper.stop(GRACE_S)
+            raise
         return self
 
+    @guarded_exit
     def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
+        self._keeper.stop()
+
+
+class _Keeper:
+    """Keeps an instance registered during one `with` block."""
+
+    def __init__(
+        self,
+        context: RecipeContext[Any],
+        service: Service,
+        *,
+        ttl: float,
+        check: Callable[[], object] | None,
+        every: float,
+    ) -> None:
+        self._context = context
+        self._service = service
+        self._ttl = ttl
+        self._check = check
+        self._every = every
+        self._owner = Owner()
+        self._lease: Lease | None = None
+        self._ownership: Ownership | None = None
+        self._wake = context.io.event()
+        self._finished: Signal | None = None
+        self._is_stopped = False
+
+    @property
+    def is_registered(self) -> bool:
+        """Whether the instance is registered."""
+        ownership = self._ownership
+        return ownership is not None and not ownership.lost
+
+    def start(self) -> None:
+        """Register the instance if it is healthy, and start the background job."""
+        self._adjust()
+        finished = self._context.io.event()
+        self._context.io.spawn(partial(self._keep, finished))
+        self._finished = finished
+
+    def stop(self, wait_s: float | None = None) -> None:
+        """Deregister the instance. Idempotent, and a no-op in a forked child."""
+        if self._owner.is_inherited:
+            return
         self._is_stopped = True
         self._wake.set()
-        assert self._job is not None
-        self._job.join()
-        lease, self._lease = self._lease, None
-        if lease is not None:
-            self._context.revoke(lease)
+        until = self._context.deadline(wait_s)
+        self._deregister(wait_s)
+        if self._finished is not None:
+            self._context.wait(self._finished, until)
 
-    def _keep(self) -> None:
-        """Run the health checks, and register again after the lease is lost."""
-        while not self._is_stopped:
-            due = self._context.until(self._every if self._check is not None else None)
-            self._context.wait(self._wake, due)
-            self._wake.clear()
-            if not self._is_stopped:
+    def _keep(self, finished: Signal) -> None:
+        """Run the health checks, and register again after the lease or the key is lost."""
+        every_s = pause_s = None if self._check is None else self._every
+        try:
+            while not self._is_stopped:
+                self._context.wait(self._wake, self._context.until(pause_s))
+                self._wake.clear()
+                if self._is_stopped or self._owner.is_inherited:
+                    break
                 try:
                     self._adjust()
+                    pause_s = every_s
                 except e.ClientClosed:
-                    return
-                # Retry in a second even if the error is not transient, because its cause (such as a
-                # missing permission) may be fixed later.
-                except e.ClientError:
-                    self._context.wait(self._wake, self._context.until(1.0))
-                    self._wake.set()
+                    break
+                # There is no caller to raise a permanent error to, and its cause (such as a missing
+                # permission) may be fixed later.
+                except e.ClientError as error:
+                    LOGGER.warning("cannot register %r, retrying: %s", self._service.key, error)
+                    pause_s = RETRY_S
+        finally:
+            try:
+                self._deregister(GRACE_S)
+            finally:
+                finished.set()
 
     def _adjust(self) -> None:
         """Register or deregister the instance according to its health."""
-        is_healthy = self._check is None or self._run_check(self._check)
-        if is_healthy and not self.is_registered:
-            until = self._context.deadline(None)
-            lease = self._context.lease(self._ttl, lambda lease: self._wake.set(), until)
+        if not self._is_healthy():
+            self._deregister(None)
+        elif not self.is_registered and not self._is_stopped:
+            self._deregister(GRACE_S)
+            context, key, until = self._context, self._service.key, self._context.deadline(None)
+            lease = self._lease = context.retry(
+                partial(context.grant, self._ttl, self._lost), until
+            )
             try:
-                call = kv.put_value(
-                    self._context.raw, self.service.key, _value(self.service), lease
-                )
-                self._context.send(call, self._context.until(self._ttl))
-            except BaseException:
-                self._context.revoke(lease)
+                call = kv.put_value(context.raw, key, _value(self._service), lease)
+                put = context.send(call, until)
+            except e.ClientError:
+                self._deregister(GRACE_S)
                 raise
-            self._lease = lease
-        elif not is_healthy and self._lease is not None:
-            lease, self._lease = self._lease, None
-            self._context.revoke(lease)
+            ownership = Ownership(
+                context, lease, key, revision=put.revision, on_lost=self._wake.set
+            )
+            self._ownership = ownership
+            ownership.watch(0)
 
-    def _run_check(self, check: Callable[[], bool]) -> bool:
+    def _lost(self, lease: Lease) -> None:
+        self._wake.set()
+
+    def _deregister(self, wait_s: float | None) -> None:
+        ownership, lease = self._ownership, self._lease
+        if ownership is not None:
+            ownership.end(wait_s)
+        elif lease is not None:
+            lease.end(wait_s)
+        if self._ownership is ownership and self._lease is lease:
+            self._ownership = self._lease = None
+
+    def _is_healthy(self) -> bool:
         try:
-            return check()
-        except Exception:  # A check that raises counts as unhealthy.
+            result = True if self._check is None else self._check()
+            outcome = cast(Any, result) if isawaitable(result) else result
+            return bool(outcome) and not isawaitable(outcome)  # The blocking client cannot await.
+        except Exception as error:  # A check that raises counts as unhealthy.
+            LOGGER.info("the health check of %r failed: %r", self._service.key, error)
             return False
 
 

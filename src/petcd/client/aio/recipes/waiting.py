@@ -1,0 +1,192 @@
+"""One call that waits, such as `acquire` or `pull`: its timeout, and a way to end it early.
+
+The timeout covers the call's requests as well as its watches, so it also holds during an outage.
+A timeout of 0 means "try once": such a call does not wait, and its requests have the client's
+timeout.
+
+`petcd.client.blocking.recipes.waiting` is generated from this file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from math import inf
+from typing import Any, TypeVar
+
+from petcd.client import errors as e
+from petcd.client.aio.io import Event as Signal
+from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext
+from petcd.client.aio.watches import Watch
+from petcd.client.forks import Owner
+from petcd.client.requests.call import Call
+from petcd.client.results import Event
+
+T = TypeVar("T")
+Wanted = Callable[[Event[Any]], bool]
+
+REQUESTS_MIN_S = 1.0
+"""A call's requests may always take this long in total, so that a very short timeout does not fail
+to acquire a free lock."""
+GRACE_S = 0.5
+"""How long a request that starts just before the timeout may take. Also how long a call that gives
+up waits for its cleanup, which then continues in the background."""
+
+
+class WaitOver(Exception):
+    """The timeout has expired, or `Wait.end` was called. Recipes return False or None instead."""
+
+
+class Wait:
+    """The state of one waiting call. Other tasks or threads may call `end` and `wake`."""
+
+    def __init__(self, context: RecipeContext[Any], timeout: float | None = None) -> None:
+        self.until = context.until(timeout)
+        self.is_ended = False
+        self._context = context
+        self._is_one_try = timeout is not None and timeout <= 0
+        self._requests_until = (
+            context.deadline(None)
+            if self._is_one_try
+            else max(self.until, context.until(REQUESTS_MIN_S))
+        )
+        self._is_woken = False
+        self._ended = context.io.event()
+        self._watches: Sequence[Watch[Any]] = ()
+
+    @property
+    def cleanup_s(self) -> float | None:
+        """How long the call waits for its cleanup. None means the client's timeout."""
+        has_time = self._is_one_try and not self._context.is_late(self._requests_until)
+        return None if has_time else GRACE_S
+
+    def end(self) -> None:
+        """Make the call give up."""
+        self.is_ended = True
+        self._ended.set()
+        self.wake()
+
+    def wake(self) -> None:
+        """Make the current or the next `event` call return None."""
+        self._is_woken = True
+        for watch in self._watches:
+            watch.cancel()
+
+    def check(self) -> None:
+        """Raise WaitOver if the call must not wait any longer."""
+        if self.is_ended or self._context.io.now() >= self.until:
+            raise WaitOver
+
+    async def pause(self, seconds: float) -> None:
+        """Sleep for `seconds`, or until `end` is called."""
+        await self._context.wait(self._ended, self._context.until(seconds))
+
+    async def send(self, call: Call[T]) -> T:
+        """Send an idempotent request. Raises WaitOver or ClientError."""
+        return await self.retry(partial(self._context.once, call))
+
+    async def retry(self, attempt: Callable[[float], Awaitable[T]]) -> T:
+        """Call `attempt` with a deadline until it no longer raises a transient error.
+
+        Raises WaitOver, or ClientError for a permanent error. If the timeout is 0, the last
+        transient error is raised instead of WaitOver.
+        """
+        while not self.is_ended:
+            until = max(self._requests_until, self._context.until(GRACE_S))
+            try:
+                return await attempt(min(until, self._context.deadline(None)))
+            except e.TRANSIENT as error:
+                if not e.is_transient(error):
+                    raise
+                if self._context.is_late(self._requests_until):
+                    if self._is_one_try:
+                        raise
+                    await self.pause(self.until - self._context.io.now())
+                    break
+            await self.pause(PAUSE_S)
+        raise WaitOver
+
+    async def event(
+        self, *watches: Watch[Event[Any]], wanted: Wanted = lambda event: True, until: float = inf
+    ) -> Event[Any] | None:
+        """Return the first event that `wanted` accepts or that reports a compaction.
+
+        Return None if the timeout or `until` passes, `wake` or `end` is called, or the client is
+        closed. The caller then reads the state again. The watches are cancelled on return. Raises
+        WaitOver if the call had to give up before it started to wait, or ClientError.
+        """
+        self.check()
+        found: list[Event[Any] | e.ClientError] = []
+        follow = partial(self._follow, watches, wanted, min(until, self.until), found)
+        with self.watching(*watches):
+            for other in watches[1:]:
+                self._context.io.spawn(partial(follow, other))
+            await follow(watches[0])
+        first = found[0] if found else None
+        if isinstance(first, e.ClientError):
+            raise first
+        return first
+
+    @contextmanager
+    def watching(self, *watches: Watch[Any]) -> Iterator[None]:
+        """Cancel `watches` when `wake` or `end` is called, or when the block exits."""
+        try:
+            self._watches = watches
+            if self._is_woken or self.is_ended:
+                self.wake()
+            yield
+        finally:
+            self._watches, self._is_woken = (), False
+            for watch in watches:
+                watch.cancel()
+
+    async def _follow(
+        self,
+        watches: Sequence[Watch[Event[Any]]],
+        wanted: Wanted,
+        until: float,
+        found: list[Event[Any] | e.ClientError],
+        watch: Watch[Event[Any]],
+    ) -> None:
+        """Append the first wanted event of `watch`, or its error, to `found`."""
+        try:
+            while not found and (left := until - self._context.io.now()) > 0:
+                event = await watch.next(timeout=None if left == inf else left)
+                if event is None:
+                    break
+                if event.kind == "reset" or wanted(event):
+                    found.append(event)
+        except e.ClientError as error:
+            found.append(error)
+        watches[0].cancel()
+
+
+class Waits:
+    """The calls that are waiting on one recipe object, so that closing the object can end them."""
+
+    def __init__(self, context: RecipeContext[Any]) -> None:
+        self._context = context
+        self._active: dict[Wait, tuple[Owner, object, Signal]] = {}
+
+    def add(self, wait: Wait, *, has_cleanup: bool = True) -> None:
+        """Register the caller's wait. With `has_cleanup`, `end` waits for the `remove` call."""
+        finished = self._context.io.event()
+        if not has_cleanup:
+            finished.set()
+        self._active[wait] = Owner(), self._context.io.caller(), finished
+
+    def remove(self, wait: Wait) -> None:
+        """Unregister a wait whose call has cleaned up. Idempotent."""
+        if entry := self._active.pop(wait, None):
+            entry[2].set()
+
+    async def end(self) -> None:
+        """End the waits of this process, and give their calls `GRACE_S` to clean up."""
+        own = {wait: each for wait, each in self._active.copy().items() if not each[0].is_inherited}
+        for wait in own:
+            wait.end()
+        until = self._context.until(GRACE_S)
+        for _, caller, finished in own.values():
+            if caller != self._context.io.caller():  # A signal handler cannot wait for its thread.
+                await self._context.wait(finished, until)

@@ -1,0 +1,57 @@
+# Generated from petcd/client/aio/recipes/key_count.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+"""Checks the number of keys under a prefix against a limit, usually without counting them.
+
+etcd counts keys by visiting each one. One revision adds a limited number of keys, so an earlier
+count and the current revision give an upper bound. The keys are counted again only when that bound
+exceeds the limit.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.requests import kv
+from petcd.client.transactions import Get
+
+PREFIXES_MAX = 1000
+"""The number of prefixes for which a client remembers a bound."""
+
+
+class Bound(NamedTuple):
+    """At most `keys` keys existed at `revision`."""
+
+    keys: int
+    revision: int
+
+
+class KeyCount:
+    """The keys under `prefix`, to which one revision adds at most `per_revision` keys."""
+
+    def __init__(self, context: RecipeContext[Any], prefix: str, per_revision: int) -> None:
+        self._context = context
+        self._prefix = prefix
+        self._per_revision = per_revision
+        self._bounds = context.shared.key_counts
+        self._name = context.raw.key(prefix)
+
+    def read(self, limit: float, until: float) -> Bound:
+        """Return a bound at the current revision. A bound above `limit` is the exact count."""
+        keys, known_at = self._bounds.get(self._name, (0, 0))
+        if known_at and keys <= limit:
+            revision = self._context.revision(self._prefix, until)
+            keys += (revision - known_at) * self._per_revision
+            if known_at <= revision and keys <= limit:  # A restore can lower the revision.
+                return Bound(keys, revision)
+        call = kv.page(self._context.raw, Get(prefix=self._prefix, count_only=True))
+        page = self._context.send(call, until)
+        if len(self._bounds) >= PREFIXES_MAX:
+            self._bounds.clear()
+        bound = self._bounds[self._name] = Bound(page.count, page.revision)
+        return bound
+
+    def added(self, before: Bound, keys: int, revision: int) -> None:
+        """Record that this client's write at `revision` added exactly `keys` keys."""
+        others = (revision - before.revision - 1) * self._per_revision
+        self._bounds[self._name] = Bound(before.keys + others + keys, revision)

@@ -1,0 +1,284 @@
+# Generated from petcd/client/aio/recipes/singleton.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+"""Runs a task in exactly one of many processes, and stops the task when leadership is lost.
+
+The processes compete in an election, with the key layout of the `lock_queue` module. The leader
+resigns only after its task has ended. If the leader cannot renew its lease, it stops the task
+shortly before the lease can expire.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from functools import partial
+from socket import gethostname
+from types import TracebackType
+from typing import Any, Self
+
+from petcd.client import errors as e
+from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.lock_queue import LockQueue, Waiter
+from petcd.client.blocking.recipes.ownership import Ownership
+from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
+from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
+from petcd.client.requests.leases import whole_seconds
+from petcd.client.transactions import Comparison
+
+STOP_SHARE = 0.2
+"""The task is stopped when only this fraction of the lease's TTL remains, so that the task can end
+before another process is elected."""
+RESTART_S = 1.0
+"""The pause before a process campaigns again after its task raised an exception."""
+
+
+class Leadership:
+    """One term as the leader. A `Singleton` passes it to its task.
+
+    Attributes:
+        token (int): A fencing token that increases with each term.
+    """
+
+    def __init__(self, context: RecipeContext[Any], ownership: Ownership) -> None:
+        self.token = ownership.token
+        self._context = context
+        self._ownership = ownership
+
+    @property
+    def guard(self) -> Comparison:
+        """A transaction condition that holds only while this process is the leader."""
+        return self._ownership.guard
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the task must stop: leadership is lost or about to expire, or the `Singleton` was
+        stopped. This makes no request."""
+        return self._ownership.over.is_set() or self._left_s() <= 0
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait until the task must stop. Use it instead of sleeping between two runs of a job.
+
+        Args:
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if the task must stop, `False` if the timeout expired first.
+        """
+        context, over = self._context, self._ownership.over
+        until = context.until(timeout)
+        while not self.is_over:
+            if context.io.now() >= until:
+                return False
+            context.wait(over, min(until, context.until(self._left_s())))
+        if not self._ownership.lease.is_inherited:
+            over.set()  # A renewal that arrives late must not restart the term.
+        return True
+
+    def _left_s(self) -> float:
+        lease = self._ownership.lease
+        return lease.remaining() - lease.ttl * STOP_SHARE
+
+
+Task = Callable[[Leadership], object]
+
+
+class _Candidacy:
+    """The background job of a `Singleton` in one process, from `start` to `stop`."""
+
+    def __init__(
+        self, context: RecipeContext[Any], queue: LockQueue, ttl: float, task: Task
+    ) -> None:
+        self.owner = Owner()
+        self.finished = context.io.event()
+        self.error: e.ClientError | None = None
+        self.leadership: Leadership | None = None
+        self._context = context
+        self._queue = queue
+        self._ttl = ttl
+        self._task = task
+        self._name = queue.name.decode(errors="replace")
+        self._wait = Wait(context)
+        self._has_failed = False
+
+    def stop(self) -> None:
+        """Tell the job to stop the task and resign."""
+        self._wait.end()
+        if leadership := self.leadership:
+            leadership._ownership.over.set()
+
+    def run(self) -> None:
+        """Campaign and lead, again and again."""
+        try:
+            while not self.owner.is_inherited:
+                self._serve_term()
+                if self._has_failed:
+                    self._wait.pause(RESTART_S)
+        except (WaitOver, e.ClientClosed):
+            pass
+        except e.ClientError as error:
+            LOGGER.error("singleton %r has stopped campaigning: %s", self._name, error)
+            self.error = error
+        finally:
+            self.finished.set()
+
+    def _serve_term(self) -> None:
+        identity = f"{gethostname()}:{os.getpid()}".encode()
+        waiter = Waiter(self._context, self._queue, self._wait, value=identity)
+        self._has_failed = False
+        try:
+            ownership = waiter.take(self._ttl)
+            ownership.watch(0)
+            self.leadership = Leadership(self._context, ownership)
+            self._wait.check()
+            self._lead(self.leadership)
+        except e.ResourceExhausted as error:  # For example, the storage quota is exceeded.
+            LOGGER.warning("singleton %r cannot campaign, retrying: %s", self._name, error)
+            self._has_failed = True
+        finally:
+            self.leadership = None
+            waiter.leave(GRACE_S)
+
+    def _lead(self, leadership: Leadership) -> None:
+        if leadership.is_over:
+            return
+        LOGGER.info("singleton %r: this process is the leader", self._name)
+        job = self._context.io.spawn(partial(self._run_task, leadership))
+        try:
+            leadership.wait()
+        finally:
+            leadership._ownership.over.set()
+            if cancel := getattr(job, "cancel", None):  # A thread cannot be cancelled.
+                cancel()
+            job.join()
+        LOGGER.info("singleton %r: the task has stopped", self._name)
+
+    def _run_task(self, leadership: Leadership) -> None:
+        try:
+            call_back(self._task, leadership)
+        except BaseException as error:
+            self._has_failed = isinstance(error, Exception) or not leadership.is_over
+            leadership._ownership.over.set()
+            if not isinstance(error, Exception):
+                raise
+            LOGGER.exception("singleton %r: the task failed; resigning", self._name)
+
+
+class Singleton:
+    """A task that runs in one process at a time, returned by `client.singleton`.
+
+    Used as a context manager, it calls `start` on entry and `stop` on exit. Used as a decorator, it
+    takes the decorated function as its task. A forked child neither runs nor stops its parent's
+    task. The child becomes a candidate by calling `start` itself.
+    """
+
+    def __init__(
+        self, context: RecipeContext[Any], queue: LockQueue, ttl: float, task: Task | None
+    ) -> None:
+        whole_seconds(ttl)
+        check_callback("task", task)
+        self._context = context
+        self._queue = queue
+        self._ttl = ttl
+        self._task = task
+        self._candidacy: _Candidacy | None = None
+
+    def __call__(self, task: Task) -> Self:
+        """Use the decorated function as the task."""
+        check_callback("task", task)
+        self._task = task
+        return self
+
+    def _own(self) -> _Candidacy | None:
+        candidacy = self._candidacy
+        return None if candidacy is None or candidacy.owner.is_inherited else candidacy
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this process is the one that runs the task. This makes no request."""
+        candidacy = self._own()
+        leadership = None if candidacy is None else candidacy.leadership
+        return leadership is not None and not leadership.is_over
+
+    def start(self) -> None:
+        """Become a candidate, and return immediately. The task runs whenever this process leads.
+
+        Raises:
+            RuntimeError: This process has already started the singleton and not stopped it.
+            TypeError: The singleton has no task.
+        """
+        if self._task is None:
+            raise TypeError(f"{self!r} has no task; pass a function, or use it as a decorator")
+        if (running := self._own()) and not running.finished.is_set():
+            raise RuntimeError(f"{self!r} is already running; call stop() first")
+        candidacy = _Candidacy(self._context, self._queue, self._ttl, self._task)
+        try:
+            self._candidacy = candidacy
+            self._context.io.spawn(candidacy.run)
+        except BaseException:
+            candidacy.stop()
+            self._candidacy = None
+            raise
+
+    def stop(self, timeout: float | None = None) -> bool:
+        """Stop the task, wait for it to end, and resign. The task itself must pass `timeout=0`.
+
+        Args:
+            timeout: Seconds to wait for the task. `None` waits forever.
+
+        Returns:
+            `True` if the task has ended, `False` if the timeout expired first. The process then
+            resigns when the task ends.
+
+        Raises:
+            ClientError: The process had stopped campaigning because of a permanent error.
+        """
+        if candidacy := self._own():
+            try:
+                candidacy.stop()
+            except BaseException:  # A signal handler raised an exception.
+                candidacy.stop()
+                raise
+        return self.join(timeout)
+
+    def join(self, timeout: float | None = None) -> bool:
+        """Wait until the singleton is stopped or the client is closed.
+
+        Args:
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if this process is no longer a candidate, `False` if the timeout expired first.
+
+        Raises:
+            ClientError: The process has stopped campaigning because of a permanent error.
+        """
+        candidacy = self._own()
+        if candidacy is None:
+            return True
+        is_finished = self._context.wait(candidacy.finished, self._context.until(timeout))
+        if candidacy.error is not None:
+            raise candidacy.error
+        return is_finished
+
+    def _abandon(self, before: _Candidacy | None) -> None:
+        if (candidacy := self._own()) and candidacy is not before:
+            candidacy.stop()
+
+    def __enter__(self) -> Self:
+        guard_block(self, self._context.io, partial(self._abandon, self._candidacy))
+        self.start()
+        return self
+
+    @guarded_exit
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.stop()
+
+    def __repr__(self) -> str:
+        return f"Singleton({self._queue.name.decode(errors='replace')!r})"
