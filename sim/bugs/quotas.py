@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from petcd.member.alarms import AlarmStore
-from petcd.member.apply import Applier, Outcome
+from petcd.member.apply import Applier, Outcome, Steps
 from petcd.member.errors import NoSpace
 from petcd.server.runtime import Runtime
 from petcd.wire.kv import TxnRequest
@@ -49,9 +49,9 @@ def _local_space_decides() -> list[Patch]:
 
 
 def _transactions_ignore_the_alarm() -> list[Patch]:
-    def txn(self: Applier, request_id: int, body: bytes) -> Outcome:
+    def txn(self: Applier, request_id: int, body: bytes) -> Steps:
         self._decoded.pop(request_id, None)
-        return self.store.txn(TxnRequest.decode(body))
+        return self.store.txn_steps(TxnRequest.decode(body))
 
     return [Patch(Applier, "_txn", txn)]
 

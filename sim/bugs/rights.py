@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from petcd.api.v3 import watch
 from petcd.api.v3.access_gate import AccessGate, Handler
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.watch_permissions import WatchPermissions
 from petcd.auth import AccessRules, AuthStore, Identity
 from petcd.member.apply import Applier, Outcome
-from petcd.member.user_requests import AUTHENTICATE, CHANGES
+from petcd.member.user_requests import AUTHENTICATE, CHANGES, ROLE_DELETE
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Method
 from petcd.wire.hot import parse_signed
-from petcd.wire.kv import RequestOp
+from petcd.wire.kv import RequestOp, TxnRequest
 from petcd.wire.watch import WatchCreateRequest
 from sim import users
 from sim.bugs.exhibit import DIVERGED, Exhibit
@@ -20,6 +22,7 @@ from sim.bugs.switch import Patch
 
 _guard = AccessGate.guard
 _check_operation = AccessRules._check_operation
+_check_txn_steps = AccessRules.check_txn_steps
 _apply = Applier.apply
 _load = AuthStore.load
 
@@ -42,22 +45,28 @@ def _gate_with_a_gap() -> list[Patch]:
 
 
 def _nested_transactions_unchecked() -> list[Patch]:
-    def check_operation(self: AccessRules, who: Identity, operation: RequestOp) -> None:
-        if operation.request_txn is None:
-            _check_operation(self, who, operation)
+    def check_txn_steps(self: AccessRules, who: Identity, request: TxnRequest) -> Iterator[None]:
+        flat = TxnRequest(
+            compare=request.compare,
+            success=[op for op in request.success if op.request_txn is None],
+            failure=[op for op in request.failure if op.request_txn is None],
+        )
+        return _check_txn_steps(self, who, flat)
 
-    return [Patch(AccessRules, "_check_operation", check_operation)]
+    return [Patch(AccessRules, "check_txn_steps", check_txn_steps)]
 
 
 def _put_in_transaction_needs_the_key_only() -> list[Patch]:
     """Neither the former pair that it shows counts, nor the keys of its lease."""
 
-    def check_operation(self: AccessRules, who: Identity, operation: RequestOp) -> None:
+    def check_operation(
+        self: AccessRules, who: Identity, operation: RequestOp, leases: set[int]
+    ) -> None:
         put = operation.request_put
         if put is not None:
             self.check_put(who, put.key, 0, False)
         else:
-            _check_operation(self, who, operation)
+            _check_operation(self, who, operation, leases)
 
     return [Patch(AccessRules, "_check_operation", check_operation)]
 
@@ -88,7 +97,7 @@ def _checked_before_the_log_only() -> list[Patch]:
     """Rights that are taken away while a request is on its way through the log do not matter."""
 
     def apply(self: Applier, data: bytes, index: int = 0) -> tuple[int, Outcome]:
-        if not self.users.enabled or parse_signed(data)[1] in (AUTHENTICATE, *CHANGES):
+        if not self.users.enabled or parse_signed(data)[1] in (AUTHENTICATE, ROLE_DELETE, *CHANGES):
             return _apply(self, data, index)
         self.users.enabled = False
         try:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from petcd.member.v2 import nodes
 from petcd.member.v2.nodes import Event, Node
 from petcd.member.v2.view import V2View
 from petcd.member.v2.watch import Deliver, V2Watch, V2Watchers
+from petcd.mvcc.step_budget import StepBudget
 from petcd.server.timers import Timers
 from petcd.wire.v2request import Request
 from sim import world
@@ -26,8 +29,8 @@ _EARLY_NS = 1_500_000_000
 def _ended_a_little_early() -> list[Patch]:
     """All that is due at the leader's next look goes now."""
 
-    def sync(self: V2View, cutoff_ns: int) -> None:
-        _sync(self, cutoff_ns + _EARLY_NS)
+    def sync(self: V2View, cutoff_ns: int) -> Iterator[None]:
+        return _sync(self, cutoff_ns + _EARLY_NS)
 
     return [Patch(V2View, "_sync", sync)]
 
@@ -35,16 +38,17 @@ def _ended_a_little_early() -> list[Patch]:
 def _old_time_ends_the_new_node() -> list[Patch]:
     """A node that was written again still goes when the first one was to go."""
 
-    def revoke_orphaned_leases(self: V2View) -> None:
+    def revoke_orphaned_leases(self: V2View, budget: StepBudget) -> None:
         """Its time stays among the expiries."""
         self._lessor.with_detached_keys.clear()
 
-    def sync(self: V2View, cutoff_ns: int) -> None:
-        while (lease := self.expiries.pop_due(cutoff_ns)) is not None:
+    def sync(self: V2View, cutoff_ns: int) -> Iterator[None]:
+        while (lease := self.expiries.first_due(cutoff_ns)) is not None:
+            self.expiries.discard(lease)
             note = self.notes.get(lease & 0xFFFF_FFFF)
             node = self.file(note.path) if note is not None else None
             if node is not None:
-                self._remove(nodes.EXPIRE, node)
+                yield from self._remove(nodes.EXPIRE, node, 0, StepBudget(self.store.step_work))
 
     return [
         Patch(V2View, "revoke_orphaned_leases", revoke_orphaned_leases),
@@ -86,7 +90,7 @@ def _nobody_looks_at_the_time() -> list[Patch]:
 def _orphans_end_where_they_are_known() -> list[Patch]:
     """Who has not restarted since ends a lease whose node API 3 has overwritten."""
 
-    def revoke_orphaned_leases(self: V2View) -> None:
+    def revoke_orphaned_leases(self: V2View, budget: StepBudget) -> None:
         """They end when their time is over."""
         self._lessor.with_detached_keys.clear()
 

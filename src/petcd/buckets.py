@@ -47,11 +47,42 @@ class Rows(Protocol):
         ...
 
 
+class RowRun(Protocol):
+    """A few hundred rows that are stored compactly, and built only when they are read."""
+
+    def __len__(self) -> int:
+        """Return the number of rows, which is at least 1."""
+        ...
+
+    def bounds(self) -> tuple[bytes, bytes]:
+        """Return the keys of the first and the last row."""
+        ...
+
+    def value_bytes(self) -> int:
+        """Return the approximate total length of the values."""
+        ...
+
+    def rows(self) -> list[Row]:
+        """Build the rows, in key order. Callable from any thread."""
+        ...
+
+
 class Buckets(Lookup, Rows, Protocol):
     """Full read and write access to the backend."""
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         """Set a key's value. The key must not be empty."""
+        ...
+
+    def put_run(self, bucket: bytes, run: RowRun) -> None:
+        """Add rows whose keys are above all keys of the bucket.
+
+        No later `put` may write a key between the first and the last key of the run.
+        """
+        ...
+
+    def set_entry_open(self, is_open: bool) -> None:
+        """Report whether a Raft entry is partly applied. The backend must not commit meanwhile."""
         ...
 
     def delete(self, bucket: bytes, key: bytes) -> None:

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from petcd.api.v2.listings import Listings
 from petcd.member.v2 import V2View, paths
 from petcd.member.v2.nodes import Node
+from petcd.mvcc.revision import LargeRevision, split_at_large
 
 Members = list[tuple[str, object]]
 
@@ -30,9 +31,11 @@ class Desk:
         )
 
     def tell(self) -> None:
-        changes = self.view.store.take_changes()
-        if changes:
-            self.listings.forget(changes)
+        for part in split_at_large(self.view.store.take_changes()):
+            if isinstance(part, LargeRevision):
+                self.listings.forget_all(part.revision)
+            else:
+                self.listings.forget(part)
 
     def finish(self) -> bytes:
         """The one answer that is owed."""

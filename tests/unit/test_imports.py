@@ -89,6 +89,7 @@ INNER_LAYERS: dict[str, tuple[str, ...]] = {
 }
 # the `etcd` command is the server's front; `etcdctl` starts fast because it is not
 EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
+    "petcd.lease.attached_keys": ("mvcc.sorted_keys",),
     # restoring makes a member's data directory
     "petcd.cli.ctl.member_replace": ("storage",),
     "petcd.cli.ctl.snapshot": ("server.config", "server.start.restore", "storage"),

@@ -218,13 +218,13 @@ def writing_and_reading_in_a_txn(world: World) -> Iterator[object]:
 
 
 def deleting(world: World) -> Iterator[object]:
-    outcome = world.store.delete_range(DeleteRangeRequest(**HALF, prev_kv=True))
+    outcome = yield from world.store.delete_range_steps(DeleteRangeRequest(**HALF, prev_kv=True))
     yield from world.store.delete_response_steps(outcome)
 
 
 def deleting_in_a_txn(world: World) -> Iterator[object]:
     delete = RequestOp(request_delete_range=DeleteRangeRequest(**HALF, prev_kv=True))
-    result = world.store.txn(TxnRequest(success=[delete]))
+    result = yield from world.store.txn_steps(TxnRequest(success=[delete]))
     yield from world.store.txn_response_steps(result)
 
 
@@ -367,7 +367,7 @@ class Caller:
         users.grant_permission(AuthRoleGrantPermissionRequest(name="all", perm=everything))
         users.enable()
         self.member = self.applier = self
-        self.lessor, self.access = world.lessor, AccessRules(users, world.lessor.keys_if_any)
+        self.lessor, self.access = world.lessor, AccessRules(users, world.lessor.keys_from)
         self.store, self.header_prefix = world.store, b""
         self.node = self.raft = self
         self.term = 1

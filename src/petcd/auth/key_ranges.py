@@ -50,6 +50,11 @@ class KeyRanges:
         at = bisect_right(self._starts, start) - 1
         return at >= 0 and _later(self._ends[at], stop) == self._ends[at]
 
+    def end_of(self, key: bytes) -> bytes | None:
+        """Return the first key from `key` on that is not in the set, or None if there is none."""
+        at = bisect_right(self._starts, key) - 1
+        return _later(self._ends[at], key) if at >= 0 else key
+
 
 def _reaches(end: bytes | None, start: bytes) -> bool:
     return end is None or end >= start

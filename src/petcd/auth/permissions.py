@@ -30,6 +30,13 @@ class Permissions:
         """Whether the user may write the whole range. `end` is a request's `range_end`."""
         return self.is_root or self._write.covers(key, end)
 
+    def first_denied(self, key: bytes, read: bool) -> bytes | None:
+        """Return the first key from `key` on that the user may not write (or, if `read`, read).
+
+        Returns None if there is no such key.
+        """
+        return None if self.is_root else (self._read if read else self._write).end_of(key)
+
 
 class Granted:
     """The ranges on which a user has one type of permission, read or write."""
@@ -54,3 +61,7 @@ class Granted:
                 self._tree = GrantedTree(self._ranges)
             return self._tree.allows(key, end)
         return self._keys.covers(key, end)
+
+    def end_of(self, key: bytes) -> bytes | None:
+        """Return the first key from `key` on that is not granted, or None if there is none."""
+        return self._keys.end_of(key)

@@ -17,7 +17,7 @@ Source: the behavior of etcd's auth store as of 3.5.
 import base64
 import binascii
 from bisect import bisect_left
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Generator
 from typing import NamedTuple
 
 from petcd.auth import errors as e
@@ -36,6 +36,7 @@ from petcd.wire.auth import (
     User,
     UserAddOptions,
 )
+from petcd.wire.stepwise import Pace, finish
 from petcd.wire.walking import bytes_text, text_bytes
 
 AUTH, USERS, ROLES = b"auth", b"authUsers", b"authRoles"
@@ -276,7 +277,7 @@ class AuthStore:
         user = User(name=text_bytes(request.name), options=options)
         if not options.no_password:
             user.password = self._hashed(request.password, request.hashedPassword)
-        self._put_users([user])
+        self._put_user(user)
 
     def delete_user(self, name: str) -> None:
         """Delete a user and the user's simple tokens. Raises InvalidManagement, UserNotFound."""
@@ -297,7 +298,7 @@ class AuthStore:
         if has_password(user):
             user.password = self._hashed(request.password, request.hashedPassword)
         self.tokens.drop_user(request.name)
-        self._put_users([user])
+        self._put_user(user)
 
     def grant_role(self, user_name: str, role_name: str) -> None:
         """Grant a role, unless the user already has the role. Raises UserNotFound, RoleNotFound."""
@@ -306,7 +307,7 @@ class AuthStore:
             self._role(role_name)
         if role_name not in user.roles:
             user.roles = sorted([*user.roles, role_name], key=text_bytes)
-            self._put_users([user])
+            self._put_user(user)
 
     def revoke_role(self, user_name: str, role_name: str) -> None:
         """Revoke a role from a user. Raises InvalidManagement, UserNotFound, RoleNotGranted."""
@@ -316,7 +317,7 @@ class AuthStore:
         if role_name not in user.roles:
             raise e.RoleNotGranted
         user.roles = [name for name in user.roles if name != role_name]
-        self._put_users([user])
+        self._put_user(user)
 
     def _hashed(self, password: str, hashed: str) -> bytes:
         """Return the hash to store, given an entry's plaintext `password` and base64 `hashed`.
@@ -330,9 +331,8 @@ class AuthStore:
         except binascii.Error:
             raise e.InvalidManagement from None
 
-    def _put_users(self, users: Iterable[User]) -> None:
-        for user in users:
-            self._backend.put(USERS, user.name, user.encode())
+    def _put_user(self, user: User) -> None:
+        self._backend.put(USERS, user.name, user.encode())
         self._commit()
 
     # -- roles --------------------------------------------------------------------------------
@@ -346,15 +346,29 @@ class AuthStore:
         self._put_role(Role(name=text_bytes(name)))
 
     def delete_role(self, name: str) -> None:
-        """Delete a role and revoke it from all users. Raises InvalidManagement, RoleNotFound."""
+        """Run `delete_role_steps` to completion without yielding."""
+        finish(self.delete_role_steps(name))
+
+    def delete_role_steps(self, name: str) -> Generator[None, None, None]:
+        """Delete a role and revoke it from all users. Raises InvalidManagement, RoleNotFound.
+
+        Only the last step changes anything. No other change may run between the steps.
+        """
         if self.enabled and name == ROOT:
             raise e.InvalidManagement
         self._role(name)
+        pace, changed = Pace(), []
+        for user_name, record in self._backend.scan(USERS, b"", NAMES_END):
+            user = User.decode(record)
+            if name in user.roles:
+                user.roles = [role for role in user.roles if role != name]
+                changed.append((user_name, user.encode()))
+            if pace.is_due(16 + len(user.roles)):
+                yield
         self._backend.delete(ROLES, text_bytes(name))
-        holders = [user for user in map(self._user, self.user_names()) if name in user.roles]
-        for user in holders:
-            user.roles = [role for role in user.roles if role != name]
-        self._put_users(holders)
+        for user_name, record in changed:
+            self._backend.put(USERS, user_name, record)
+        self._commit()
 
     def grant_permission(self, request: AuthRoleGrantPermissionRequest) -> None:
         """Grant a permission to a role.

@@ -35,10 +35,10 @@ replaced.
 Source: the semantics follow etcd 3.5's lessor; the data structures are petcd's own.
 """
 
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from petcd.buckets import Buckets
+from petcd.lease.attached_keys import AttachedKeys
 from petcd.lease.deadlines import Deadlines
 from petcd.lease.errors import (
     LeaseExists,
@@ -102,7 +102,7 @@ class _Lease:
         self.checkpoint_due = False
         self.expiry_s = _NEVER
         self.epoch = 0
-        self.keys: set[bytes] | None = None  # most leases have no key or one key
+        self.keys: AttachedKeys | None = None
 
     def span_s(self) -> int:
         """Return the TTL that a new leader gives the lease, before adding an election timeout."""
@@ -144,6 +144,7 @@ class Lessor:
         # The IDs of leases from which a key was detached. After each Raft entry, the applier
         # empties this set and revokes the v2 API's leases that no longer have a node.
         self.with_detached_keys: set[int] = set()
+        self.is_entry_open = False  # Whether a Raft entry is partly applied.
         self._backend = backend
         self._ttl_s_min = ttl_s_min
         self._revoke_rate = revoke_rate
@@ -207,11 +208,8 @@ class Lessor:
             self._schedule_checkpoint(lease_id, lease, now_s)
         return lease.ttl_s
 
-    def revoke(self, lease_id: int) -> list[bytes]:
-        """Remove a lease and return its sorted keys, which the caller deletes in one revision.
-
-        Raises LeaseNotFound.
-        """
+    def revoke(self, lease_id: int) -> None:
+        """Remove a lease, after the caller has deleted its keys. Raises LeaseNotFound."""
         lease = self._leases.pop(lease_id, None)
         if lease is None:
             raise LeaseNotFound(lease_id)
@@ -219,7 +217,6 @@ class Lessor:
         self._expiries.discard(lease_id)
         self._checkpoints.discard(lease_id)
         self.revoked_total += 1
-        return sorted(lease.keys or ())
 
     def checkpoint(self, lease_id: int, remaining_s: int, now_s: float) -> None:
         """Record a lease's remaining TTL, which the next leader will use instead of the full TTL.
@@ -251,9 +248,8 @@ class Lessor:
         if lease is None:
             return
         if lease.keys is None:
-            lease.keys = {key}
-        else:
-            lease.keys.add(key)
+            lease.keys = AttachedKeys()
+        lease.keys.add(key)
 
     def detach(self, lease_id: int, key: bytes) -> None:
         """Detach a key from a lease. An unknown lease or key is ignored."""
@@ -263,13 +259,23 @@ class Lessor:
             self.with_detached_keys.add(lease_id)
 
     def keys(self, lease_id: int) -> list[bytes]:
-        """Return the lease's keys, sorted. Raises LeaseNotFound."""
-        return sorted(self._known(lease_id).keys or ())
+        """Return the lease's keys, sorted, between two Raft entries. Raises LeaseNotFound."""
+        assert not self.is_entry_open, "lease keys listed while a Raft entry is partly applied"
+        self._known(lease_id)
+        return self.keys_if_any(lease_id)
 
-    def keys_if_any(self, lease_id: int) -> Iterable[bytes]:
-        """Return the lease's keys in no particular order, or nothing for an unknown lease."""
+    def keys_if_any(self, lease_id: int) -> list[bytes]:
+        """Return the lease's keys, sorted, or nothing for an unknown lease.
+
+        The result includes the effects of a partly applied Raft entry. Do not show it to clients.
+        """
         lease = self._leases.get(lease_id)
-        return () if lease is None or lease.keys is None else lease.keys
+        return [] if lease is None or lease.keys is None else lease.keys.first(b"", len(lease.keys))
+
+    def keys_from(self, lease_id: int, start: bytes, limit: int) -> list[bytes]:
+        """Return the first `limit` of the keys of `keys_if_any` that are at or above `start`."""
+        lease = self._leases.get(lease_id)
+        return [] if lease is None or lease.keys is None else lease.keys.first(start, limit)
 
     def __len__(self) -> int:
         return len(self._leases)

@@ -5,12 +5,18 @@
 An outcome is the handler's result, or the exception that explains why the request was rejected.
 Rejections are as deterministic as successes.
 
+The handlers of requests whose cost can grow with the store are generators. `Applier.apply` runs the
+first step, which completes nearly every entry. Otherwise it returns `Unfinished`, and the caller
+runs the remaining steps.
+
 Invariants:
 
 * The result depends only on the entry and the replicated state, never on a clock, randomness or
   other local activity, so all members end up with the same data.
 * Every entry advances the applied index, even if its request is rejected.
 * Data and the applied index share one backend buffer, so they are committed in one transaction.
+  The backend cannot commit while an entry is unfinished, so a crash replays the whole entry.
+* The result does not depend on the step size.
 
 If authentication is enabled, an entry is applied only if the user named in it has the required
 permissions (`petcd.auth.access`). Entries that a member proposes on its own behalf run as the root
@@ -21,31 +27,41 @@ This module does not respond to clients, elect leaders or perform I/O.
 Source: the apply layer of etcd 3.5 (backend, quota and alarm appliers).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import Final
 
 from petcd.auth import AccessRules, AuthError, AuthStore, Identity
 from petcd.buckets import Buckets
 from petcd.cluster import Membership
-from petcd.lease import LeaseError, Lessor
+from petcd.lease import LeaseError, LeaseNotFound, Lessor
 from petcd.member.alarms import AlarmStore
 from petcd.member.bare_requests import apply_bare_request
 from petcd.member.errors import ClusterCorrupt, NoSpace, NotSupported
 from petcd.member.membership_changes import publish_member, set_cluster_version
-from petcd.member.quota import LEASE_OVERHEAD_BYTES, PUT_OVERHEAD_BYTES, Quota, puts_cost, txn_cost
-from petcd.member.user_requests import AUTHENTICATE, CHANGES
+from petcd.member.quota import (
+    LEASE_OVERHEAD_BYTES,
+    PUT_OVERHEAD_BYTES,
+    Quota,
+    puts_cost,
+    txn_cost_steps,
+)
+from petcd.member.unfinished import Unfinished
+from petcd.member.user_requests import AUTHENTICATE, CHANGES, REQUEST_TYPES, ROLE_DELETE
 from petcd.member.v2 import V2View
 from petcd.member.v2.access import V2Access
 from petcd.member.v2.errors import V2Rejected
 from petcd.mvcc.errors import MvccError
+from petcd.mvcc.step_budget import StepBudget
 from petcd.mvcc.store import Store
-from petcd.wire.codec import DecodeError
+from petcd.wire.auth import AuthRoleDeleteRequest
+from petcd.wire.codec import DecodeError, Message
 from petcd.wire.hot import parse_internal, parse_put, parse_signed
 from petcd.wire.hot_txn import Puts, parse_puts
 from petcd.wire.internal import InternalAuthenticateRequest
-from petcd.wire.kv import CompactionRequest, DeleteRangeRequest, TxnRequest
+from petcd.wire.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from petcd.wire.lease import LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
+from petcd.wire.stepwise import LIGHT_BYTES, decode_steps, finish, is_light, release_steps
 from petcd.wire.v2request import Request
 
 # Field numbers of InternalRaftRequest, which identify the request type in a Raft entry.
@@ -61,7 +77,19 @@ LEASE_CHECKPOINT: Final = 11
 CLUSTER_VERSION_SET: Final = 1300
 CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
+# The message types of requests that a client can pad with any number of unknown or repeated fields.
+_PADDABLE: Final[dict[int, type[Message]]] = {
+    PUT: PutRequest,
+    DELETE_RANGE: DeleteRangeRequest,
+    COMPACTION: CompactionRequest,
+    LEASE_GRANT: LeaseGrantRequest,
+    LEASE_REVOKE: LeaseRevokeRequest,
+    ALARM: AlarmRequest,
+    **REQUEST_TYPES,
+}
+
 Outcome = object
+Steps = Generator[None, None, Outcome]
 REJECTIONS: Final = (MvccError, LeaseError, V2Rejected, AuthError, NoSpace, ClusterCorrupt)
 # A member caches the decoded transactions that it proposes until it applies them.
 # REMEMBERED_BYTES_MAX is the cache's size limit, which is larger than one batch of proposals. The
@@ -105,26 +133,41 @@ class Applier:
         self.alarms = alarms
         self.quota = quota
         self.users = users
-        self.access = AccessRules(users, lessor.keys_if_any)
+        self.access = AccessRules(users, lessor.keys_from)
         self.v2 = V2View(store, lessor, backend)
         self.v2_access = V2Access(users, self.v2)
         self.now_s = 0.0
+        self.may_pause = False  # Whether the caller of `apply` handles `Unfinished`.
+        self.is_unfinished = False  # Whether an entry is partly applied.
         self._backend = backend
         self._who: Identity | None = None  # The current entry's user. None if auth is disabled.
         self._headroom_bytes = 0
         self._decoded: dict[int, tuple[bytes, TxnRequest]] = {}
         self._decoded_bytes = 0
         self._handlers: dict[int, Callable[[bytes], Outcome]] = {
-            V2: self._v2,
-            DELETE_RANGE: self._delete_range,
+            PUT: self._put,
             COMPACTION: self._compaction,
             LEASE_GRANT: self._lease_grant,
-            LEASE_REVOKE: self._lease_revoke,
             ALARM: self._alarm,
             LEASE_CHECKPOINT: self._lease_checkpoint,
             CLUSTER_VERSION_SET: self._cluster_version_set,
             CLUSTER_MEMBER_ATTR_SET: self._cluster_member_attr_set,
         }
+        self._stepwise_handlers: dict[int, Callable[[bytes], Steps]] = {
+            V2: self._v2,
+            DELETE_RANGE: self._delete_range,
+            LEASE_REVOKE: self._lease_revoke,
+            ROLE_DELETE: self._role_delete,
+        }
+
+    @property
+    def step_work(self) -> int:
+        """The work units per step of a large entry (see `petcd.mvcc.step_budget`)."""
+        return self.store.step_work
+
+    @step_work.setter
+    def step_work(self, units: int) -> None:
+        self.store.step_work = units
 
     def begin_batch(self, now_s: float) -> None:
         """Record the time and the quota headroom before a batch of entries is applied.
@@ -138,9 +181,11 @@ class Applier:
     def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome]:
         """Apply the normal entry at `index` and return (request ID, outcome).
 
-        An unknown request type has the outcome NotSupported on every member. Raises
-        UnreadableEntry, after which the member must exit.
+        The outcome is `Unfinished` if the entry needs more steps. An unknown request type has the
+        outcome NotSupported on every member. Raises UnreadableEntry, after which the member must
+        exit.
         """
+        assert not self.is_unfinished, f"entry {index} applied before the previous entry finished"
         try:
             if self.users.enabled:
                 request_id, field_number, body, user, revision = parse_signed(data)
@@ -150,24 +195,72 @@ class Applier:
                 self._who = None
         except DecodeError:
             return self._bare(Request.decode(data))
+        if field_number == TXN:
+            return request_id, self._start(self._txn(request_id, body))
+        if len(body) > LIGHT_BYTES:
+            kind = _PADDABLE.get(field_number)
+            if kind is not None and not is_light(kind, body):
+                return request_id, self._start(self._padded(field_number, kind, body))
+        if field_number != PUT and field_number in self._stepwise_handlers:
+            return request_id, self._start(self._stepwise_handlers[field_number](body))
         outcome: Outcome
         try:
             if field_number == PUT:
                 outcome = self._put(body)
-            elif field_number == TXN:
-                outcome = self._txn(request_id, body)
             elif field_number == AUTHENTICATE:
                 outcome = self._authenticate(body, index)
             else:
-                handler = self._handlers.get(field_number) or self._user_request(field_number)
-                outcome = handler(body)
+                outcome = self._handler(field_number)(body)
         except REJECTIONS as rejection:
             outcome = rejection
         except DecodeError as error:
             raise UnreadableEntry(error) from None
-        if self.lessor.with_detached_keys:
-            self.v2.revoke_orphaned_leases()
+        if self.lessor.with_detached_keys:  # at most one lease, after a put
+            self.v2.revoke_orphaned_leases(StepBudget(self.step_work))
         return request_id, outcome
+
+    def _handler(self, field_number: int) -> Callable[[bytes], Outcome]:
+        return self._handlers.get(field_number) or self._user_request(field_number)
+
+    def _start(self, handler: Steps) -> Outcome:
+        """Run a handler's first step. Return its outcome, or `Unfinished` if more steps remain."""
+        steps = self._entry_steps(handler)
+        if not self.may_pause:
+            return finish(steps)
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value
+        self._set_unfinished(True)
+        return Unfinished(steps)
+
+    def _entry_steps(self, handler: Steps) -> Steps:
+        outcome: Outcome
+        try:
+            outcome = yield from handler
+        except REJECTIONS as rejection:
+            outcome = rejection.with_traceback(None)
+        except DecodeError as error:
+            raise UnreadableEntry(error) from None
+        if self.lessor.with_detached_keys:
+            budget = StepBudget(self.step_work)
+            while self.v2.revoke_orphaned_leases(budget):
+                yield
+        if self.is_unfinished:
+            self._set_unfinished(False)
+        return outcome
+
+    def _set_unfinished(self, is_unfinished: bool) -> None:
+        self.is_unfinished = self.lessor.is_entry_open = is_unfinished
+        self._backend.set_entry_open(is_unfinished)
+
+    def _padded(self, field_number: int, kind: type[Message], body: bytes) -> Steps:
+        """Decode a request with very many fields in steps, and apply its shortest encoding."""
+        request = yield from decode_steps(kind, body)
+        stepwise = self._stepwise_handlers.get(field_number)
+        if stepwise is None:
+            return self._handler(field_number)(request.encode())
+        return (yield from stepwise(request.encode()))
 
     def _bare(self, request: Request) -> tuple[int, Outcome]:
         """Apply a v2 request that was written to the log without an InternalRaftRequest wrapper."""
@@ -196,12 +289,12 @@ class Applier:
             return NoSpace()
         return outcome
 
-    def _delete_range(self, body: bytes) -> Outcome:
+    def _delete_range(self, body: bytes) -> Steps:
         self._reject_if_corrupt()
         request = DeleteRangeRequest.decode(body)
         if self._who is not None:
             self.access.check_delete(self._who, request)
-        return self.store.delete_range(request)
+        return (yield from self.store.delete_range_steps(request))
 
     def remember(self, request_id: int, body: bytes, request: TxnRequest) -> None:
         """Cache a decoded transaction that this member proposes, to avoid decoding it on apply.
@@ -218,21 +311,38 @@ class Applier:
             self._decoded_bytes = size
         self._decoded[request_id] = body, request
 
-    def _txn(self, request_id: int, body: bytes) -> Outcome:
+    def _txn(self, request_id: int, body: bytes) -> Steps:
         known = self._decoded.pop(request_id, None)
         if known is not None:
             self._decoded_bytes -= REMEMBERED_OVERHEAD_BYTES + len(known[0])
         self._reject_if_corrupt()
+        request = known[1] if known is not None and known[0] == body else None
+        if not is_light(TxnRequest, body):
+            return (yield from self._large_txn(body, request))
         puts = parse_puts(body)
-        if puts is not None:
+        if puts is not None and len(puts) <= self.step_work:
             return self._txn_of_puts(puts)
-        request = known[1] if known is not None and known[0] == body else TxnRequest.decode(body)
-        cost = txn_cost(request)
+        return (yield from self._decoded_txn(request or TxnRequest.decode(body)))
+
+    def _large_txn(self, body: bytes, request: TxnRequest | None) -> Steps:
+        """Apply a transaction that takes several steps to decode, and several steps to free."""
+        if request is None:
+            request = yield from decode_steps(TxnRequest, body)
+        outcome: Outcome
+        try:
+            outcome = yield from self._decoded_txn(request)
+        except REJECTIONS as rejection:
+            outcome = rejection.with_traceback(None)
+        yield from release_steps(request)
+        return outcome
+
+    def _decoded_txn(self, request: TxnRequest) -> Steps:
+        cost = yield from txn_cost_steps(request)
         if cost and self.alarms.nospace:
             raise NoSpace
         if self._who is not None:
-            self.access.check_txn(self._who, request)
-        outcome = self.store.txn(request)
+            yield from self.access.check_txn_steps(self._who, request)
+        outcome = yield from self.store.txn_steps(request)
         return self._charged(cost, outcome)
 
     def _txn_of_puts(self, puts: Puts) -> Outcome:
@@ -247,13 +357,13 @@ class Applier:
         self.store.compact(CompactionRequest.decode(body).revision)
         return self.store.revision
 
-    def _v2(self, body: bytes) -> Outcome:
+    def _v2(self, body: bytes) -> Steps:
         if self._who is not None:
             self.v2_access.check_write(self._who, body)
         self._reject_if_corrupt()
         if self.alarms.nospace and not is_removal(body):
             raise NoSpace
-        outcome = self.v2.apply(body, self.now_s)
+        outcome = yield from self.v2.apply_steps(body, self.now_s)
         cost = PUT_OVERHEAD_BYTES + len(body)
         if cost >= self._headroom_bytes and is_removal(body):
             return outcome
@@ -279,16 +389,20 @@ class Applier:
         ttl_s = self.lessor.grant(request.ID, request.TTL, self.now_s)
         return self._charged(LEASE_OVERHEAD_BYTES, (request.ID, ttl_s, self.store.revision))
 
-    def _lease_revoke(self, body: bytes) -> Outcome:
+    def _lease_revoke(self, body: bytes) -> Steps:
         self._reject_if_corrupt()
         request = LeaseRevokeRequest.decode(body)
         if self._who is not None:
             self.access.check_lease(self._who, request.ID)
+        budget = StepBudget(self.step_work)
         if request.ID in self.v2.expiries:
-            self.v2.end_lease(request.ID, self.membership.has_etcd)
-            return self.store.revision
-        keys = self.lessor.revoke(request.ID)
-        self.store.delete_keys(keys)
+            yield from self.v2.end_lease_steps(request.ID, self.membership.has_etcd, budget)
+        elif self.lessor.exists(request.ID):
+            # The lease and its keys disappear in the same step.
+            yield from self.store.delete_keys_steps(b"", b"", request.ID, budget)
+            self.lessor.revoke(request.ID)
+        else:
+            raise LeaseNotFound(request.ID)
         return self.store.revision
 
     def _lease_checkpoint(self, body: bytes) -> Outcome:
@@ -305,6 +419,11 @@ class Applier:
     def _authenticate(self, body: bytes, index: int) -> Outcome:
         request = InternalAuthenticateRequest.decode(body)
         return self.users.log_in(request.name, request.simple_token, index, self.now_s)
+
+    def _role_delete(self, body: bytes) -> Steps:
+        self._require_root()
+        yield from self.users.delete_role_steps(AuthRoleDeleteRequest.decode(body).role)
+        return None
 
     def _user_request(self, field_number: int) -> Callable[[bytes], Outcome]:
         change = CHANGES.get(field_number)

@@ -5,10 +5,12 @@ its more expensive branch. petcd compares the quota with the bytes in use rather
 so pages freed by compaction count as free without a defragmentation.
 """
 
+from collections.abc import Generator
 from typing import Final
 
 from petcd.wire.hot_txn import Puts
-from petcd.wire.kv import PutRequest, RequestOp, TxnRequest
+from petcd.wire.kv import PutRequest, TxnRequest
+from petcd.wire.stepwise import Pace, finish
 
 PUT_OVERHEAD_BYTES: Final = 256
 LEASE_OVERHEAD_BYTES: Final = 64
@@ -30,24 +32,29 @@ def txn_cost(request: TxnRequest) -> int:
     This is the cost of its success branch or its failure branch, whichever is higher. Nested
     transactions are included.
     """
-    return max(_branch_cost(request.success), _branch_cost(request.failure))
+    return finish(txn_cost_steps(request))
+
+
+def txn_cost_steps(request: TxnRequest, pace: Pace | None = None) -> Generator[None, None, int]:
+    """Compute `txn_cost` in short steps. `pace` is the work counter of an enclosing generator."""
+    pace = pace or Pace()
+    highest = 0
+    for branch in (request.success, request.failure):
+        cost = 0
+        for operation in branch:
+            if operation.request_put is not None:
+                cost += put_cost(operation.request_put)
+            elif operation.request_txn is not None:
+                cost += yield from txn_cost_steps(operation.request_txn, pace)
+            if pace.is_due():
+                yield
+        highest = max(highest, cost)
+    return highest
 
 
 def puts_cost(puts: Puts) -> int:
     """Return the bytes charged for a transaction that consists only of `puts`."""
     return sum([PUT_OVERHEAD_BYTES + len(key) + len(value) for key, value, _ in puts])
-
-
-def _branch_cost(operations: list[RequestOp]) -> int:
-    return sum(_operation_cost(operation) for operation in operations)
-
-
-def _operation_cost(operation: RequestOp) -> int:
-    if operation.request_put is not None:
-        return put_cost(operation.request_put)
-    if operation.request_txn is not None:
-        return txn_cost(operation.request_txn)
-    return 0
 
 
 class Quota:

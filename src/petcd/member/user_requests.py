@@ -2,13 +2,15 @@
 
 The constants are field numbers of InternalRaftRequest. The read-only requests (fields 1013, 1102,
 1106, 1107 and 1202), which etcd also writes to the log, have no handler. They change nothing, and
-only the member that proposed them needs their result.
+only the member that proposed them needs their result. The applier itself handles ROLE_DELETE, which
+takes several steps.
 """
 
 from collections.abc import Callable
 
 from petcd.auth import AuthStore
 from petcd.wire import auth as a
+from petcd.wire.codec import Message
 
 AUTH_ENABLE = 1000
 AUTH_DISABLE = 1011
@@ -22,6 +24,18 @@ ROLE_ADD = 1200
 ROLE_DELETE = 1201
 ROLE_GRANT_PERMISSION = 1203
 ROLE_REVOKE_PERMISSION = 1204
+# The message types of the requests that have fields.
+REQUEST_TYPES: dict[int, type[Message]] = {
+    USER_ADD: a.AuthUserAddRequest,
+    USER_DELETE: a.AuthUserDeleteRequest,
+    USER_CHANGE_PASSWORD: a.AuthUserChangePasswordRequest,
+    USER_GRANT_ROLE: a.AuthUserGrantRoleRequest,
+    USER_REVOKE_ROLE: a.AuthUserRevokeRoleRequest,
+    ROLE_ADD: a.AuthRoleAddRequest,
+    ROLE_DELETE: a.AuthRoleDeleteRequest,
+    ROLE_GRANT_PERMISSION: a.AuthRoleGrantPermissionRequest,
+    ROLE_REVOKE_PERMISSION: a.AuthRoleRevokePermissionRequest,
+}
 Change = Callable[[AuthStore, bytes], None]
 
 
@@ -56,7 +70,6 @@ CHANGES: dict[int, Change] = {
     USER_GRANT_ROLE: _grant_role,
     USER_REVOKE_ROLE: _revoke_role,
     ROLE_ADD: lambda users, body: users.add_role(a.AuthRoleAddRequest.decode(body).name),
-    ROLE_DELETE: lambda users, body: users.delete_role(a.AuthRoleDeleteRequest.decode(body).role),
     ROLE_GRANT_PERMISSION: _grant_permission,
     ROLE_REVOKE_PERMISSION: _revoke_permission,
 }

@@ -115,9 +115,10 @@ class Compactor:
     def step(self) -> bool:
         """Run the compaction for about 2 ms. Return False if no work is left.
 
-        While a read in progress still needs the rows to be deleted, this returns True without
-        making progress. If the backend raises an exception, every later call raises that exception
-        again. The compaction is then retried only after the member restarts.
+        While a read in progress still needs the rows to be deleted, or while a revision is partly
+        written, this returns True without making progress. If the backend raises an exception,
+        every later call raises that exception again. The compaction is then retried only after the
+        member restarts.
         """
         if self._failure is not None:
             raise self._failure
@@ -130,6 +131,8 @@ class Compactor:
     def _slice(self) -> bool:
         if not self.running:
             return False
+        if self._space.sub:
+            return True  # The backend cannot commit now, so deletes would only fill its buffer.
         if self._hashing is not None:
             self._hash_slice(self._hashing)
             return True

@@ -33,6 +33,9 @@ from petcd.wire.hot import decode_kv_key_meta
 
 # The number of rows to read between two yields. Processing one row takes up to 2 us.
 SLICE_ROWS: Final = 500
+# The keys that were written again are spread over this many sets, because resizing or freeing one
+# set of a million keys would block the event loop.
+_SETS: Final = 61
 
 
 class HashKV:
@@ -71,10 +74,13 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
     compacted, revision = job.compact_revision, job.revision
     crc: int = google_crc32c.extend(0, KEY_BUCKET)
     middle, high = main_bound(compacted + 1), main_bound(revision + 1)
-    rewritten: set[bytes] = set()
+    rewritten: list[set[bytes]] = [set() for _ in range(_SETS)]
+    any_rewritten = False
     if compacted > 0 and job.keeps_any:
         for rows in view.scan_chunks(KEY_BUCKET, middle, high, SLICE_ROWS):
-            rewritten.update(_rewritten(rows, compacted))
+            for key in _rewritten(rows, compacted):
+                rewritten[hash(key) % _SETS].add(key)
+                any_rewritten = True
             yield
     tombstone_at_compacted = main_bound(compacted)
     for rows in view.scan_chunks(KEY_BUCKET, b"", min(middle, high), SLICE_ROWS):
@@ -82,12 +88,15 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
         for row, kv in rows:
             if len(row) > ROW_BYTES and (job.keeps_any or row[:8] == tombstone_at_compacted):
                 continue
-            if rewritten and decode_kv_key_meta(kv)[0] in rewritten:
-                continue
+            if any_rewritten:
+                key = decode_kv_key_meta(kv)[0]
+                if key in rewritten[hash(key) % _SETS]:
+                    continue
             parts += (row, kv)
         crc = google_crc32c.extend(crc, b"".join(parts))
         yield
     for rows in view.scan_chunks(KEY_BUCKET, middle, high, SLICE_ROWS):
+        del rewritten[-1:]  # free the keys a little at a time
         crc = google_crc32c.extend(crc, b"".join([part for row in rows for part in row]))
         yield
     return crc

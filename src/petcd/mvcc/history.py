@@ -30,9 +30,11 @@ from petcd.wire.hot import decode_kv_key_meta
 CHUNK_ROWS: Final = 300
 
 
-def read_history(space: KeySpace, start: int, end: int, with_prev: bool) -> Iterator[Change]:
-    """Yield the changes with ``start <= revision < end``, in order."""
-    low, high = main_bound(start), main_bound(end)
+def read_history(
+    space: KeySpace, start: int, start_sub: int, end: int, with_prev: bool
+) -> Iterator[Change]:
+    """Yield the changes of completed revisions from (start, start_sub) to before ``end``."""
+    low, high = row_key(max(start, 0), start_sub), main_bound(min(end, space.revision + 1))
     for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, CHUNK_ROWS):
         for row, kv in rows:
             if kv:  # skip the empty row that `snapshot restore --bump-revision` writes

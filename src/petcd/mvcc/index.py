@@ -43,6 +43,7 @@ from itertools import islice
 from struct import Struct
 from typing import Final
 
+from petcd.mvcc.revision import SUB_END
 from petcd.mvcc.sorted_keys import SortedKeys
 from petcd.mvcc.turnover import Turnover
 
@@ -214,19 +215,24 @@ class KeyIndex:
 
     # ------------------------------------------------------------ reading
 
-    def at(self, key: bytes, revision: int) -> tuple[int, int] | None:
-        """Return the (main, sub) of the key's value at ``revision``, or None if it had none."""
+    def at(self, key: bytes, revision: int, sub_end: int = SUB_END) -> tuple[int, int] | None:
+        """Return the (main, sub) of the key's value at ``revision``, or None if it had none.
+
+        Changes of ``revision`` itself count only if their sub revision is below ``sub_end``.
+        """
         entry = self.live.get(key)
-        if entry is not None and entry[2] <= revision:
+        if entry is not None and (
+            entry[2] < revision or (entry[2] == revision and entry[3] < sub_end)
+        ):
             return entry[2], entry[3]
         records = self.history.get(key)
         if records is None:
             return None
-        n = _records_until(records, revision)
-        if n == 0:
-            return None
-        main, mark = _unpack_from(records, (n - 1) * RECORD_BYTES)
-        return None if mark & 1 else (main, mark >> 1)
+        for n in range(_records_until(records, revision) - 1, -1, -1):
+            main, mark = _unpack_from(records, n * RECORD_BYTES)
+            if main < revision or mark >> 1 < sub_end:
+                return None if mark & 1 else (main, mark >> 1)
+        return None
 
     def puts_of(self, key: bytes) -> list[int]:
         """Return the revisions of all puts of the key that compaction has not removed."""
@@ -262,10 +268,6 @@ class KeyIndex:
         high = ordered.rank(end) if end else len(ordered)
         low = ordered.rank(start) if start else 0
         return low, max(low, high)
-
-    def live_keys(self, start: bytes, end: bytes) -> list[bytes]:
-        """The live keys in [start, end), ascending."""
-        return self.ordered.first(start, end, len(self.ordered))
 
     def keys_in_memory(self, count: int) -> Iterator[list[bytes] | None]:
         """Yield all live keys in dict order, ``count`` at a time.

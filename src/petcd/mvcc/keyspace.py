@@ -10,16 +10,22 @@ Invariants:
 * For every revision (main, sub) in the index, current or older, the key bucket has a row.
 * ``lease_of[key]`` is the lease of the key's current value. Keys without a lease are absent.
 * ``revision`` is the newest completed revision. Writes in progress use main = revision + 1.
+* A revision with several changes is written by ``put_next`` and ``delete_next``, possibly over many
+  event-loop iterations, and is completed by ``publish``. Until then ``sub`` is not 0, and
+  ``index.live`` and ``index.ordered`` are ahead of ``revision``. Readers may use these two directly
+  only if ``is_newest`` says so, and must otherwise use ``index.at`` and ``following``.
 * Compaction removes only data that no read at ``compact_revision`` or at a revision in ``pins``
   needs. A read that spans several event-loop iterations adds its revision to ``pins``. It therefore
   finds every key's index record and row at that revision, regardless of later writes and
   compactions.
 
-The callers advance ``revision``, check requests and implement transactions.
+The callers check requests and implement transactions.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from heapq import merge
 from struct import Struct
 from typing import Final
 
@@ -31,13 +37,16 @@ from petcd.mvcc.revision import (
     DELETE,
     KEY_BUCKET,
     PUT,
+    SUB_END,
     SUB_ZERO,
-    TOMBSTONE,
     Change,
+    LargeRevision,
+    TombstoneRun,
     mod_revision_field,
     row_key,
-    tombstone_value,
 )
+from petcd.mvcc.sorted_keys import SortedKeys
+from petcd.mvcc.step_budget import STEP_WORK
 from petcd.wire.hot_puts import PairEncoder
 
 _pack_row: Final = Struct(">Q9s").pack
@@ -48,16 +57,17 @@ class Counts:
 
     ``puts`` and ``deletes`` include operations inside transactions. ``ranges`` counts only ranges
     inside transactions. ``txns`` counts transactions with more than one operation. ``put_bytes`` is
-    the total size of the keys and values put.
+    the total size of the keys and values put, and ``read_bytes`` is that of all range results.
     """
 
-    __slots__ = ("deletes", "put_bytes", "puts", "ranges", "txns")
+    __slots__ = ("deletes", "put_bytes", "puts", "ranges", "read_bytes", "txns")
 
     def __init__(self) -> None:
         self.puts = 0
         self.put_bytes = 0
         self.deletes = 0
         self.ranges = 0
+        self.read_bytes = 0
         self.txns = 0
 
 
@@ -65,7 +75,12 @@ class KeySpace:
     """The state of the key-value store: index, rows, lease attachments and pending changes."""
 
     __slots__ = (
+        "_deleted",
+        "_deleted_sorted",
         "_encoder",
+        "_first_key",
+        "_keys_before",
+        "_last_key",
         "backend",
         "changes",
         "compact_revision",
@@ -76,6 +91,8 @@ class KeySpace:
         "leases",
         "pins",
         "revision",
+        "step_work",
+        "sub",
     )
 
     def __init__(self, backend: Buckets, leases: LeaseBook) -> None:
@@ -90,12 +107,50 @@ class KeySpace:
         self.changes: list[Change] = []
         self.pins: list[int] = []
         self.counts = Counts()
+        # The work units per step of a large write (see `step_budget`). A revision with more changes
+        # than this is reported to watchers as a `LargeRevision`.
+        self.step_work = STEP_WORK
+        self.sub = 0  # the number of changes in the revision that is being written
         self._encoder = PairEncoder()
+        # While a revision is being written: the number of keys at `revision`, and which of these
+        # keys have been deleted. The deleted keys move from the list to the sorted set on demand.
+        self._keys_before = 0
+        self._first_key = self._last_key = b""  # the lowest and the highest changed key
+        self._deleted: list[bytes] = []
+        self._deleted_sorted: SortedKeys | None = None
 
     # ------------------------------------------------------------ writing
 
-    def put(self, key: bytes, value: bytes, lease: int, main: int, sub: int) -> None:
-        """Put a key at (main, sub). ``lease`` is an existing lease, or 0 for none."""
+    def put(self, key: bytes, value: bytes, lease: int) -> int:
+        """Put a key in a revision of its own, and return that revision.
+
+        ``lease`` is an existing lease, or 0 for none.
+        """
+        assert not self.sub, "put while another revision is being written"
+        main = self.revision + 1
+        self._put(key, value, lease, main, 0)
+        self.revision = main
+        return main
+
+    def put_next(self, key: bytes, value: bytes, lease: int) -> None:
+        """Put a key as the next change of the revision that is being written."""
+        self._include(key, key)
+        self._put(key, value, lease, self.revision + 1, self.sub)
+        self.sub += 1
+        if self.sub > self.step_work:
+            self.changes.pop()
+
+    def _include(self, first_key: bytes, last_key: bytes) -> None:
+        """Prepare the revision that is being written for changes between these two keys."""
+        if not self.sub:
+            self._keys_before = len(self.index.live)
+            self._first_key, self._last_key = first_key, last_key
+        if first_key < self._first_key:
+            self._first_key = first_key
+        if last_key > self._last_key:
+            self._last_key = last_key
+
+    def _put(self, key: bytes, value: bytes, lease: int, main: int, sub: int) -> None:
         index = self.index
         counts = self.counts
         counts.puts += 1
@@ -121,29 +176,90 @@ class KeySpace:
             self.hidden.written(key, main)
         self.changes.append(Change(main, sub, PUT, key, kv, prev))
 
-    def delete(self, keys: list[bytes], main: int, sub: int) -> None:
-        """Delete existing keys, which must be given in ascending order, at the revision ``main``.
+    def delete_next(self, keys: list[bytes]) -> None:
+        """Delete existing keys as the next changes of the revision that is being written.
 
-        The deletes get consecutive sub revisions, starting at ``sub``.
+        ``keys`` must be in ascending order and not empty. The caller must not modify the list
+        afterwards.
         """
         index = self.index
-        put_row = self.backend.put
-        changes = self.changes
-        row_start, mod_revision = main.to_bytes(8, "big") + b"_", mod_revision_field(main)
+        main, sub = self.revision + 1, self.sub
+        self._include(keys[0], keys[-1])
+        self.sub += len(keys)
+        self._write_tombstones(keys, main, sub)
         for key in keys:
             entry: Entry = index.live[key]
             index.add_tombstone(entry, main, sub)
-            tombstone = tombstone_value(key)
-            put_row(KEY_BUCKET, row_start + sub.to_bytes(8, "big") + TOMBSTONE, tombstone)
+            if entry[0] < main:
+                self._deleted.append(entry[4])
             if self.lease_of:
                 self._move_to_lease(key, 0)
             if self.hidden.revisions:
                 self.hidden.deleted(key, main)
-            prev_main = entry[2]
-            prev = (prev_main, entry[3]) if prev_main < main else index.at(key, main - 1)
-            changes.append(Change(main, sub, DELETE, key, tombstone + mod_revision, prev))
             sub += 1
         index.move_to_dead(keys)
+        if len(self._deleted) >= self.step_work:
+            self._sort_deleted()
+
+    def _write_tombstones(self, keys: list[bytes], main: int, sub: int) -> None:
+        """Write the rows and changes for deletes that have not been added to the index yet."""
+        run = TombstoneRun(keys, main=main, sub=sub)
+        is_large = self.sub > self.step_work
+        if is_large and len(keys) * 2 > self.step_work:
+            self.backend.put_run(KEY_BUCKET, run)
+            return
+        mod_revision = mod_revision_field(main)
+        for n, (row, tombstone) in enumerate(run.rows()):
+            self.backend.put(KEY_BUCKET, row, tombstone)
+            if not is_large:
+                key, kv = keys[n], tombstone + mod_revision
+                prev = self.index.at(key, main - 1)
+                self.changes.append(Change(main, sub + n, DELETE, key, kv, prev))
+
+    def publish(self) -> None:
+        """Complete the revision that is being written, if it has any changes."""
+        if not self.sub:
+            return
+        if self.sub > self.step_work:
+            del self.changes[self._completed_changes() :]
+            large = LargeRevision(
+                revision=self.revision + 1,
+                count=self.sub,
+                first_key=self._first_key,
+                last_key=self._last_key,
+            )
+            self.changes.append(large)
+        self.revision += 1
+        self.sub = 0
+        self._deleted.clear()
+        self._deleted_sorted = None
+
+    def take_changes(self) -> list[Change]:
+        """Remove and return the changes of the completed revisions."""
+        changes = self.changes
+        if not self.sub:
+            self.changes = []
+            return changes
+        count = self._completed_changes()
+        self.changes = changes[count:]
+        return changes[:count]
+
+    def _completed_changes(self) -> int:
+        """Return how many of ``changes`` belong to completed revisions."""
+        changes = self.changes
+        count = len(changes)
+        while count and changes[count - 1].revision > self.revision:
+            count -= 1
+        return count
+
+    def _sort_deleted(self) -> SortedKeys:
+        """Return the keys that exist at ``revision`` and that the next revision has deleted."""
+        if self._deleted_sorted is None:
+            self._deleted_sorted = SortedKeys()
+        self._deleted.sort()
+        self._deleted_sorted.add_all(self._deleted)
+        self._deleted.clear()
+        return self._deleted_sorted
 
     def _move_to_lease(self, key: bytes, lease: int) -> None:
         """Detach the key from its old lease and attach it to ``lease`` (0 for none)."""
@@ -156,6 +272,32 @@ class KeySpace:
             book.attach(lease, key)
 
     # ------------------------------------------------------------ reading
+
+    def is_newest(self, revision: int, sub_end: int = SUB_END) -> bool:
+        """Return whether the index's live keys are exactly the keys that a read sees.
+
+        The read sees the changes up to ``revision``, whose own changes end before ``sub_end``.
+        """
+        if self.sub:
+            return revision > self.revision and sub_end >= self.sub
+        return revision == self.revision and sub_end == SUB_END
+
+    def key_count(self) -> int:
+        """Return the number of keys at ``revision``."""
+        return self._keys_before if self.sub else len(self.index.live)
+
+    def following(self, start: bytes) -> Iterator[bytes]:
+        """Iterate over the keys at ``revision`` from ``start`` on, until the next write."""
+        if not self.sub:
+            return self.index.ordered.following(start)
+        return iter(merge(self._surviving(start), self._sort_deleted().following(start)))
+
+    def _surviving(self, start: bytes) -> Iterator[bytes]:
+        """Yield the live keys from ``start`` on that were created at or before ``revision``."""
+        live = self.index.live
+        for key in self.index.ordered.following(start):
+            if live[key][0] <= self.revision:
+                yield key
 
     def row(self, main: int, sub: int) -> bytes:
         """Return the encoded KeyValue stored at (main, sub), which must be in the index."""

@@ -19,3 +19,7 @@ class LeaseBook(Protocol):
     def detach(self, lease_id: int, key: bytes) -> None:
         """Detach the key from the lease, which must exist."""
         ...
+
+    def keys_from(self, lease_id: int, start: bytes, limit: int) -> list[bytes]:
+        """Return the lease's first ``limit`` keys from ``start`` on, in ascending order."""
+        ...

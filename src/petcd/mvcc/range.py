@@ -45,6 +45,7 @@ from typing import Final
 from petcd.mvcc.errors import Compacted, FutureRevision
 from petcd.mvcc.index import Entry
 from petcd.mvcc.keyspace import KeySpace
+from petcd.mvcc.revision import SUB_END
 from petcd.mvcc.validation import has_filters
 from petcd.mvcc.value_order import sort_by_value
 from petcd.slices import SLICE_BYTES
@@ -129,22 +130,15 @@ def range_steps(space: KeySpace, request: RangeRequest, current: int, framed: bo
         space.unpin(revision)
 
 
-def range_later(
-    space: KeySpace, request: RangeRequest, current: int, tag: bytes = RANGE_KVS
+def steps_within_revision(
+    space: KeySpace, request: RangeRequest, revision: int, sub_end: int, tag: bytes
 ) -> Steps:
-    """Read a range in time slices, prefixing each KeyValue with ``tag`` and its length.
+    """Read a range as it was before the change (revision, sub_end), in time slices.
 
-    The first ``next`` reads no values; it only protects the revision from compaction. The caller
-    can therefore start the generator now and finish the read later.
+    Each KeyValue is prefixed with ``tag`` and its length. The caller must protect the state before
+    ``revision`` from compaction until the read ends.
     """
-    revision = resolve_revision(request.revision, current, space.compact_revision)
-    space.pin(revision)
-    try:
-        steps = _Reader(space, request, revision, current, tag).steps()
-        yield
-        return (yield from steps)
-    finally:
-        space.unpin(revision)
+    return _Reader(space, request, revision, revision, tag, sub_end).steps()
 
 
 def pinned_range_steps(
@@ -158,23 +152,29 @@ def pinned_range_steps(
     return _Reader(space, request, revision, current, RANGE_KVS if framed else b"").steps()
 
 
-def walk(space: KeySpace, start: bytes, end: bytes, revision: int) -> Iterator[list[Entry]]:
+def walk(
+    space: KeySpace, start: bytes, end: bytes, revision: int, sub_end: int = SUB_END
+) -> Iterator[list[Entry]]:
     """Yield the index entries in [start, end) at ``revision``, ``SLICE_KEYS`` keys at a time.
 
     The caller must keep ``revision`` pinned against compaction. If a key was overwritten or deleted
     after ``revision``, its entry has 0 as create revision and version, because the index stores
     these fields only for current values.
     """
-    after = False
     while True:
-        keys = space.index.known_keys(start, end, SLICE_KEYS, after)
-        yield entries_at(space, keys, revision)
+        if space.is_newest(revision, sub_end):
+            keys = space.index.ordered.first(start, end, SLICE_KEYS)
+        else:
+            keys = space.index.known_keys(start, end, SLICE_KEYS, False)
+        yield entries_at(space, keys, revision, sub_end)
         if len(keys) < SLICE_KEYS:
             return
-        start, after = keys[-1], True
+        start = keys[-1] + b"\0"
 
 
-def entries_at(space: KeySpace, keys: list[bytes], revision: int) -> list[Entry]:
+def entries_at(
+    space: KeySpace, keys: list[bytes], revision: int, sub_end: int = SUB_END
+) -> list[Entry]:
     """Return the index entries of the given keys that exist at ``revision``.
 
     If a key was overwritten or deleted after ``revision``, its entry has 0 as create revision and
@@ -185,10 +185,12 @@ def entries_at(space: KeySpace, keys: list[bytes], revision: int) -> list[Entry]
     entries: list[Entry] = []
     for key in keys:
         entry = live.get(key)
-        if entry is not None and entry[2] <= revision:
+        if entry is not None and (
+            entry[2] < revision or (entry[2] == revision and entry[3] < sub_end)
+        ):
             entries.append(entry)
             continue
-        found = index.at(key, revision)
+        found = index.at(key, revision, sub_end)
         if found is not None:
             entries.append((0, 0, found[0], found[1], key))
     return entries
@@ -225,19 +227,28 @@ class _Reader:
         "_request",
         "_revision",
         "_space",
+        "_sub_end",
         "_tag",
     )
 
     def __init__(
-        self, space: KeySpace, request: RangeRequest, revision: int, current: int, tag: bytes
+        self,
+        space: KeySpace,
+        request: RangeRequest,
+        revision: int,
+        current: int,
+        tag: bytes,
+        sub_end: int = SUB_END,
     ) -> None:
         """`tag` is the protobuf tag to write, with a length, before each KeyValue in the result.
 
-        If `tag` is empty, the KeyValues get no tag or length.
+        If `tag` is empty, the KeyValues get no tag or length. The read sees only those changes of
+        `revision` whose sub revision is below `sub_end`.
         """
         self._space = space
         self._request = request
         self._revision = revision
+        self._sub_end = sub_end
         self._current = current
         self._tag = tag
         self._filtered = has_filters(request)
@@ -258,7 +269,7 @@ class _Reader:
 
         Such a read can use the index's list of current keys and needs no history.
         """
-        return self._revision == self._current >= self._space.revision
+        return self._space.is_newest(self._revision, self._sub_end)
 
     def _ranks(self) -> tuple[int, int]:
         request = self._request
@@ -284,7 +295,7 @@ class _Reader:
             if by_key and request.sort_order != SortOrder.DESCEND:
                 yield from self._in_key_order(wanted)
                 return self._result(wanted < count, count)
-        elif by_key and request.sort_order != SortOrder.DESCEND:
+        elif by_key and request.sort_order != SortOrder.DESCEND and self._sub_end == SUB_END:
             recent = yield from self._by_turnover()
             if recent is not None:
                 return recent
@@ -318,14 +329,14 @@ class _Reader:
 
     def _one_key(self) -> RangeResult:
         request, space = self._request, self._space
-        found = space.index.at(request.key, self._revision)
+        found = space.index.at(request.key, self._revision, self._sub_end)
         hidden = space.hidden
         if found is None or (hidden.revisions and hidden.has(request.key, found[0])):
             return self._result(False, 0)
         if request.count_only:
             return self._result(False, 1)
         entry = space.index.live.get(request.key)
-        if entry is None or entry[2] != found[0]:
+        if entry is None or entry[2] != found[0] or entry[3] != found[1]:
             entry = (0, 0, found[0], found[1], request.key)
         kv = kv_from_memory(space, entry) if request.keys_only else b""
         if not kv:
@@ -383,7 +394,8 @@ class _Reader:
     def _walk(self) -> Iterator[list[Entry]]:
         """Yield the range's visible entries, ``SLICE_KEYS`` keys at a time."""
         request, hidden = self._request, self._space.hidden
-        for entries in walk(self._space, request.key, open_end(request.range_end), self._revision):
+        end = open_end(request.range_end)
+        for entries in walk(self._space, request.key, end, self._revision, self._sub_end):
             if hidden.revisions:
                 yield [entry for entry in entries if not hidden.has(entry[4], entry[2])]
             else:

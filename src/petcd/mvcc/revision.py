@@ -14,6 +14,7 @@ Source: etcd's server/mvcc/revision.go and kvstore.go.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from struct import Struct
 from typing import Final
 
@@ -31,6 +32,11 @@ ROW_BYTES: Final = 17  # a tombstone's row key is one byte longer
 # Change types, as in mvccpb.Event.
 PUT: Final = 0
 DELETE: Final = 1
+# The type of a `LargeRevision`.
+LARGE: Final = -1
+# A sub revision above all real ones. A read that ends at this sub revision sees all changes of its
+# main revision.
+SUB_END: Final = 1 << 60
 
 
 class Change:
@@ -66,6 +72,69 @@ class Change:
     def __repr__(self) -> str:
         kind = "DELETE" if self.kind else "PUT"
         return f"Change({self.revision}.{self.sub} {kind} {self.key!r} prev={self.prev_revision})"
+
+
+class LargeRevision(Change):
+    """Replaces the changes of a revision that has too many changes to hold in memory.
+
+    ``Store.history`` reads the ``count`` changes of the revision. All changed keys are between
+    ``first_key`` and ``last_key``, inclusive.
+    """
+
+    __slots__ = ("count", "first_key", "last_key")
+
+    def __init__(self, *, revision: int, count: int, first_key: bytes, last_key: bytes) -> None:
+        super().__init__(revision, 0, LARGE, b"", b"", None)
+        self.count = count
+        self.first_key = first_key
+        self.last_key = last_key
+
+
+def split_at_large(changes: list[Change]) -> Iterator[list[Change] | LargeRevision]:
+    """Yield each `LargeRevision` in `changes`, and the lists of ordinary changes between them."""
+    start = 0
+    for position, change in enumerate(changes):
+        if change.kind == LARGE:
+            assert isinstance(change, LargeRevision), change
+            if start < position:
+                yield changes[start:position]
+            yield change
+            start = position + 1
+    if start < len(changes):
+        yield changes[start:] if start else changes
+
+
+class TombstoneRun:
+    """The tombstone rows of ``keys``, at consecutive sub revisions from (main, sub) on.
+
+    The run shares the keys with the index, so a row takes 8 bytes of memory instead of about 200.
+    Implements ``petcd.buckets.RowRun``.
+    """
+
+    __slots__ = ("_keys", "_start", "_sub")
+
+    def __init__(self, keys: list[bytes], *, main: int, sub: int) -> None:
+        self._keys = keys
+        self._start = main.to_bytes(8, "big") + b"_"
+        self._sub = sub
+
+    def __len__(self) -> int:
+        return len(self._keys)
+
+    def bounds(self) -> tuple[bytes, bytes]:
+        """Return the row keys of the first and the last tombstone."""
+        return self._row(0), self._row(len(self._keys) - 1)
+
+    def value_bytes(self) -> int:
+        """Return the approximate total length of the values."""
+        return sum([len(key) + 2 for key in self._keys])
+
+    def rows(self) -> list[tuple[bytes, bytes]]:
+        """Build the rows, in key order."""
+        return [(self._row(n), tombstone_value(key)) for n, key in enumerate(self._keys)]
+
+    def _row(self, n: int) -> bytes:
+        return self._start + (self._sub + n).to_bytes(8, "big") + TOMBSTONE
 
 
 def row_key(main: int, sub: int) -> bytes:

@@ -160,6 +160,15 @@ class SortedKeys:
         _remove(self._runs[n].in_order(), key)
         self._resize(n, -1)
 
+    def discard(self, key: bytes) -> None:
+        """Remove a key if it is in the set."""
+        n = bisect_right(self._bounds, key)
+        keys = self._runs[n].in_order()
+        at = bisect_left(keys, key)
+        if at < len(keys) and keys[at] == key:
+            del keys[at]
+            self._resize(n, -1)
+
     def remove_all(self, keys: list[bytes]) -> None:
         """Remove keys, given in ascending order, that are in the set."""
         at = 0

@@ -4,6 +4,7 @@
 
     Store (the interface)
       |-- txn        evaluates, checks and executes transactions
+      |-- delete     deletes ranges and the keys of leases, in steps
       |-- range      reads ranges, in time slices
       |-- compaction deletes old history, in time slices
       |-- hashing    HashKV
@@ -16,10 +17,12 @@ until they are compacted. The store does not cache values in memory.
 
 Invariants:
 
-* One Raft log entry corresponds to one call of ``put``, ``delete_range``, ``delete_keys``, ``txn``
-  or ``compact``. Results and errors depend only on the log, so they are identical on all members.
+* Each call of ``put`` or of a write generator (``..._steps``) creates at most one revision. Results
+  and errors depend only on the log, so they are identical on all members.
+* A write generator must run to its end before the next write starts. Its revision becomes visible
+  in its last step: until then, every read method returns the state at the previous revision.
 * A call that raises an exception has changed nothing.
-* All rows of one call are passed to the backend together, so they are committed atomically.
+* The caller must not commit the backend between the steps of a write.
 * ``take_changes`` returns each change exactly once, in order.
 
 The WAL and the backend provide durability. Clocks, lease expiry, permissions, watches and response
@@ -31,24 +34,30 @@ Source: etcd's server/mvcc and server/etcdserver/apply.go.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Iterator
+from itertools import islice
 from typing import TypeVar
 
 from petcd.buckets import Buckets
 from petcd.mvcc import txn
 from petcd.mvcc.compaction import Compactor, exists_any_steps
+from petcd.mvcc.delete import delete_steps, read_prev_kvs
 from petcd.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound, StoreReplaced
 from petcd.mvcc.hashing import HashJob, HashKV, hash_steps
 from petcd.mvcc.history import prev_kv, read_history
 from petcd.mvcc.keyspace import Counts, KeySpace
 from petcd.mvcc.lease_book import LeaseBook
 from petcd.mvcc.loading import attach_leases, load_steps
+from petcd.mvcc.pin import Pin
 from petcd.mvcc.range import RangeResult, Steps, range_now, range_steps
 from petcd.mvcc.range_chunk import RangeChunk, read_chunk
-from petcd.mvcc.revision import KEY_BUCKET, SUB_ZERO, Change, row_key
-from petcd.mvcc.txn_response import TxnReading, TxnResult, deleted_parts
+from petcd.mvcc.revision import KEY_BUCKET, SUB_END, SUB_ZERO, Change, row_key
+from petcd.mvcc.step_budget import StepBudget
+from petcd.mvcc.txn_response import DELETE_RESPONSE, TxnReading, TxnResult, Unread, deleted_parts
+from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import decode_kv_meta, kv_value
 from petcd.wire.hot_txn import Puts
 from petcd.wire.kv import DeleteRangeRequest, RangeRequest, TxnRequest
+from petcd.wire.stepwise import finish
 
 _T = TypeVar("_T")
 
@@ -68,7 +77,7 @@ class DeleteOutcome:
 
     ``revision`` is the store's revision after the delete. ``prevs`` holds the deleted KeyValues,
     encoded, if they were requested. If reading them would block the event loop for too long,
-    ``prevs`` is empty and ``unread`` is a generator that reads them later.
+    ``prevs`` is empty and ``unread`` reads them later.
     """
 
     __slots__ = ("deleted", "prevs", "revision", "unread")
@@ -77,7 +86,7 @@ class DeleteOutcome:
         self.revision = revision
         self.deleted = deleted
         self.prevs = prevs
-        self.unread: Steps | None = None
+        self.unread: Unread | None = None
 
 
 class Store:
@@ -109,7 +118,17 @@ class Store:
 
     def __len__(self) -> int:
         """Return the current number of keys."""
-        return len(self._live)
+        return self._space.key_count()
+
+    @property
+    def step_work(self) -> int:
+        """The work units per step of a large write (see `step_budget`)."""
+        return self._space.step_work
+
+    @step_work.setter
+    def step_work(self, units: int) -> None:
+        assert units > 0 and not self._space.sub, (units, self._space.sub)
+        self._space.step_work = units
 
     def load(self) -> Generator[int, None, None]:
         """Rebuild the store from the backend, yielding the number of rows read so far.
@@ -137,6 +156,8 @@ class Store:
         The caller must first replace the contents of this store's backend and lessor with the keys
         and leases of that other backend. Incremental reads in progress fail with StoreReplaced.
         """
+        assert not self._space.sub, "keyspace replaced while a revision is being written"
+        space.step_work = self._space.step_work
         space.backend = self._space.backend
         space.counts = self._space.counts
         attach_leases(space)
@@ -162,17 +183,20 @@ class Store:
         return self._space.counts
 
     def take_changes(self) -> list[Change]:
-        """Return the changes since the last call, in revision order."""
-        space = self._space
-        changes = space.changes
-        if changes:
-            space.changes = []
-        return changes
+        """Return the changes of the revisions completed since the last call, in order.
+
+        A revision with more than `step_work` changes appears as a single `LargeRevision`.
+        """
+        return self._space.take_changes()
 
     # ------------------------------------------------------------ reads
 
     def get(self, key: bytes) -> bytes | None:
         """Return the key's encoded KeyValue at the current revision, or None if it is absent."""
+        space = self._space
+        if space.sub:
+            found = space.index.at(key, space.revision)
+            return None if found is None else space.row(found[0], found[1])
         entry = self._live.get(key)
         if entry is None:
             return None
@@ -182,11 +206,15 @@ class Store:
 
     def has(self, key: bytes) -> bool:
         """Return whether the key currently exists."""
-        return key in self._live
+        space = self._space
+        return space.index.at(key, space.revision) is not None if space.sub else key in self._live
 
     def hides(self, key: bytes) -> bool:
         """Return whether the key's current value is hidden from v3 clients (see `hidden_rows`)."""
-        return self._space.hidden.has_live(key)
+        space = self._space
+        if space.sub:
+            return space.hidden.has(key, self.modified_at(key, space.revision))
+        return space.hidden.has_live(key)
 
     def shown(self, changes: list[Change]) -> list[Change]:
         """Return the changes that are visible to v3 watchers."""
@@ -213,16 +241,19 @@ class Store:
 
     def any_below(self, prefix: bytes) -> bool:
         """Return whether any key starts with ``prefix``, which must not be empty."""
-        first = self._space.index.ordered.first(prefix, b"", 1)
+        first = self.keys_from(prefix, b"", 1)
         return bool(first) and first[0].startswith(prefix)
 
     def keys_below(self, prefix: bytes) -> list[bytes]:
         """Return the sorted keys that start with ``prefix``, whose last byte must be below 255."""
-        return self._space.index.live_keys(prefix, prefix[:-1] + bytes((prefix[-1] + 1,)))
+        return self.keys_from(prefix, prefix[:-1] + bytes((prefix[-1] + 1,)), len(self))
 
     def keys_from(self, start: bytes, end: bytes, limit: int) -> list[bytes]:
         """Return the first ``limit`` keys in [start, end). An empty ``end`` is unbounded."""
-        return self._space.index.ordered.first(start, end, limit)
+        space = self._space
+        if space.sub:
+            return [key for key in islice(space.following(start), limit) if not end or key < end]
+        return space.index.ordered.first(start, end, limit)
 
     def keys_in_memory(self, count: int) -> Iterator[list[bytes] | None]:
         """Yield all keys, ``count`` at a time, in arbitrary order, which is faster than key order.
@@ -232,10 +263,13 @@ class Store:
         """
         space = self._space
         for keys in space.index.keys_in_memory(count):
+            if space.sub or self._space is not space:
+                break
             yield keys
-            if self._space is not space:
-                yield None
+            if keys is None:
                 return
+        if space.sub or self._space is not space:
+            yield None
 
     def first_level(self, prefix: bytes, start: bytes, limit: int) -> list[bytes]:
         """Return the first ``limit`` keys of one directory level, from ``start`` on.
@@ -243,11 +277,11 @@ class Store:
         ``prefix`` names the directory and must end with a slash. The result contains the keys under
         ``prefix`` that have no further slash, and the first key of each subdirectory.
         """
-        ordered, size = self._space.index.ordered, len(prefix)
+        size = len(prefix)
         found: list[bytes] = []
         end = prefix[:-1] + b"0"
         while start and len(found) < limit:
-            keys = ordered.following(start)
+            keys = self._space.following(start)
             start = b""
             for key in keys:
                 if key >= end:
@@ -294,35 +328,32 @@ class Store:
         """
         return prev_kv(self._space, change)
 
-    def prev_revision(self, change: Change) -> tuple[int, int] | None:
-        """Return the (main, sub) revision of the key's value before ``change``, or None if absent.
+    def row_of(self, key: bytes, revision: int) -> tuple[int, int] | None:
+        """Return the (main, sub) of the key's value at ``revision``, or None if it had none.
 
-        Use this for changes that ``history`` returned with ``with_prev=False``, which lack that
-        revision.
+        ``revision`` must not have been compacted. `kv_at` reads the value.
         """
-        return self._space.index.at(change.key, change.revision - 1)
+        return self._space.index.at(key, revision)
 
     def history(
-        self, start_revision: int, end_revision: int, with_prev: bool = True
+        self, start_revision: int, end_revision: int, with_prev: bool = True, start_sub: int = 0
     ) -> Iterator[Change]:
         """Yield the changes with ``start_revision <= revision < end_revision``, in order.
 
+        Revisions that are completed after the first ``next`` are not included.
         Rows are read in chunks, so writes may happen between two ``next`` calls. Compacted changes
         are skipped without an error. After each pause, the caller must therefore check that its
         next revision is not below ``compact_revision``. If ``with_prev`` is false, every
-        ``prev_revision`` is None, which saves an index lookup per change.
+        ``prev_revision`` is None, which saves an index lookup per change. ``start_sub`` skips that
+        many changes of ``start_revision``.
         """
-        return read_history(self._space, start_revision, end_revision, with_prev)
+        return read_history(self._space, start_revision, start_sub, end_revision, with_prev)
 
     # ------------------------------------------------------------ writes
 
     def put_plain(self, key: bytes, value: bytes) -> int:
         """Apply a put without a lease or options and return its revision. This is the hot path."""
-        space = self._space
-        main = space.revision + 1
-        space.put(key, value, 0, main, 0)
-        space.revision = main
-        return main
+        return self._space.put(key, value, 0)
 
     def put(
         self,
@@ -346,11 +377,8 @@ class Store:
                 value = kv_value(prev)
             if prev is not None and ignore_lease:
                 lease = decode_kv_meta(prev)[3]
-        main = space.revision + 1
         is_shown = prev_kv and not space.hidden.has_live(key)
-        space.put(key, value, lease, main, 0)
-        space.revision = main
-        return PutOutcome(main, prev if is_shown else None)
+        return PutOutcome(space.put(key, value, lease), prev if is_shown else None)
 
     def hide(self, keys: Iterable[bytes]) -> None:
         """Hide the current values of ``keys`` from v3 clients.
@@ -365,16 +393,32 @@ class Store:
         self._space.hidden.hide_loaded(self._space.index, key, revision)
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteOutcome:
-        """Apply a delete. The revision does not advance if no key matches."""
-        space = self._space
-        keys = txn.deleted_keys(space, request.key, request.range_end)
-        shown = space.shown(keys)
-        prevs = txn.read_prev_kvs(space, shown) if request.prev_kv else []
-        later = txn.defer_prev_kvs(space, request) if prevs is None else None
+        """Run `delete_range_steps` to completion without yielding."""
+        return finish(self.delete_range_steps(request))
+
+    def delete_range_steps(
+        self, request: DeleteRangeRequest
+    ) -> Generator[None, None, DeleteOutcome]:
+        """Apply a delete in steps. The revision does not advance if no key matches."""
+        space, key, range_end = self._space, request.key, request.range_end
+        assert not space.sub, "delete while another revision is being written"
+        prevs = read_prev_kvs(space, key, range_end, SLICE_BYTES) if request.prev_kv else []
+        outcome = DeleteOutcome(0, 0, prevs or [])
+        if prevs is None:
+            outcome.unread = Unread(
+                DELETE_RESPONSE,
+                main=space.revision + 1,
+                space=space,
+                request=RangeRequest(key=key, range_end=range_end),
+                revision=space.revision,
+                sub_end=SUB_END,
+                pin=Pin(space.pins, space.revision),
+            )
         space.counts.deletes += 1
-        self._delete(keys)
-        outcome = DeleteOutcome(space.revision, len(shown), prevs or [])
-        outcome.unread = later
+        budget = StepBudget(space.step_work)
+        outcome.deleted = yield from delete_steps(space, key, range_end, 0, budget)
+        space.publish()
+        outcome.revision = space.revision
         return outcome
 
     def delete_response_steps(self, outcome: DeleteOutcome) -> Generator[None, None, TxnReading]:
@@ -386,32 +430,34 @@ class Store:
         assert outcome.unread is not None
         return self._while_current(_read_deleted(outcome.revision, outcome.unread))
 
-    def delete_keys(self, keys: Iterable[bytes]) -> int:
-        """Delete the given keys in key order under one revision, as a lease revocation does.
+    def delete_keys_steps(
+        self, key: bytes, range_end: bytes, lease: int, budget: StepBudget
+    ) -> Generator[None, None, None]:
+        """Delete a range and the keys of ``lease`` in key order, under one revision.
 
-        Keys that do not exist are ignored. Returns the store's new revision.
+        ``key`` and ``range_end`` select nothing if both are empty, and ``lease`` may be 0.
         """
-        found = sorted(key for key in set(keys) if key in self._live)
-        self._space.counts.deletes += len(found)
-        self._delete(found)
-        return self._space.revision
-
-    def _delete(self, keys: list[bytes]) -> None:
         space = self._space
-        if keys:
-            space.delete(keys, space.revision + 1, 0)
-            space.revision += 1
+        assert not space.sub, "delete while another revision is being written"
+        yield from delete_steps(space, key, range_end, lease, budget)
+        space.counts.deletes += space.sub
+        space.publish()
 
     def txn(self, request: TxnRequest) -> TxnResult:
-        """Apply a validated transaction.
+        """Run `txn_steps` to completion without yielding."""
+        return finish(self.txn_steps(request))
+
+    def txn_steps(self, request: TxnRequest) -> Generator[None, None, TxnResult]:
+        """Apply a validated transaction in steps.
 
         May raise KeyNotFound, LeaseNotFound, FutureRevision or Compacted, in which case nothing has
         changed.
         """
-        return txn.execute(self._space, request)
+        assert not self._space.sub, "transaction while another revision is being written"
+        return txn.execute_steps(self._space, request)
 
     def txn_of_puts(self, puts: Puts) -> TxnResult:
-        """Apply a transaction that consists only of puts. May raise LeaseNotFound."""
+        """Apply a transaction that consists only of a few puts. May raise LeaseNotFound."""
         return txn.execute_puts(self._space, puts)
 
     def txn_response_steps(self, result: TxnResult) -> Generator[None, None, TxnReading]:
@@ -526,16 +572,9 @@ class Store:
 
     def hash_kv(self, revision: int) -> tuple[HashKV, int]:
         """Run ``hash_kv_steps`` to completion without yielding."""
-        steps = self.hash_kv_steps(revision)
-        while True:
-            try:
-                next(steps)
-            except StopIteration as done:
-                result: tuple[HashKV, int] = done.value
-                return result
+        return finish(self.hash_kv_steps(revision))
 
 
-def _read_deleted(revision: int, unread: Steps) -> Generator[None, None, TxnReading]:
-    yield  # applying the delete has already used up the current time slice
-    found = yield from unread
+def _read_deleted(revision: int, unread: Unread) -> Generator[None, None, TxnReading]:
+    found = yield from unread.read_steps()
     return TxnReading(revision, deleted_parts(found))

@@ -4,9 +4,10 @@
       responses      a Piece
         range        bytes, or an Unread until `steps` has read the range
         delete       bytes, or an Unread until `steps` has read the previous values
+        put          bytes, or an Unread until `steps` has read the previous value
         txn          a nested TxnResponse
 
-A transaction is applied without yielding to the event loop, but its response can be as large as the
+No other write can run while a transaction is applied, but its response can be as large as the
 store. Only short reads therefore happen while it is applied. For longer reads, the revision is
 protected from compaction and the data is read later in time slices. Only the member that received
 the request performs these deferred reads; the other members discard the response.
@@ -16,35 +17,84 @@ The ``txn`` module decides which reads can be deferred.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from typing import Final
 
-from petcd.mvcc.range import RangeResult, Steps
+from petcd.mvcc.keyspace import KeySpace
+from petcd.mvcc.pin import Pin
+from petcd.mvcc.range import RANGE_KVS, RangeResult, Steps, steps_within_revision
 from petcd.wire.hot import range_response
-from petcd.wire.kv import TxnResponse
+from petcd.wire.kv import RangeRequest, TxnResponse
+from petcd.wire.stepwise import finish
 from petcd.wire.varint import uvarint
 
 _HEADER: Final = b"\x0a"
 _HEADER_REVISION: Final = b"\x18"
 _DELETED: Final = b"\x10"
+_PUT_PREV_KV: Final = b"\x12"
+_DELETE_PREV_KVS: Final = b"\x1a"
+# The protobuf tag of TxnResponse.responses, and the tags of ResponseOp's fields 1 to 3.
+RESPONSES: Final = b"\x1a"
+RANGE_RESPONSE: Final = b"\x0a"
+PUT_RESPONSE: Final = b"\x12"
+DELETE_RESPONSE: Final = b"\x1a"
+# The parts of an embedded message of up to this size are concatenated, so that a response to many
+# operations does not consist of very many tiny parts.
+_JOINED_BYTES_MAX: Final = 32 << 10
 
 
 class Unread:
-    """A range read that is deferred until after the transaction has been applied.
+    """The response to one operation, whose read is deferred until the write has been applied.
 
-    The revision to read is protected from compaction until the read finishes or this object is
-    garbage-collected. `parts` builds the response from the header and the result of the read.
+    `kind` is RANGE_RESPONSE, PUT_RESPONSE or DELETE_RESPONSE, and `main` is the revision in the
+    response's header. The read sees the state before the change (revision, sub_end). `pin` protects
+    that state from compaction until the read has finished or this object is discarded.
     """
 
-    __slots__ = ("found", "header", "parts", "steps")
+    __slots__ = ("_kind", "_main", "_pin", "_request", "_revision", "_space", "_sub_end")
 
     def __init__(
-        self, header: bytes, steps: Steps, parts: Callable[[bytes, RangeResult], list[bytes]]
+        self,
+        kind: bytes,
+        *,
+        main: int,
+        space: KeySpace,
+        request: RangeRequest,
+        revision: int,
+        sub_end: int,
+        pin: Pin,
     ) -> None:
-        self.header = header
-        self.steps = steps
-        self.parts = parts
-        self.found: RangeResult | None = None
+        self._kind = kind
+        self._main = main
+        self._space = space
+        self._request = request
+        self._revision = revision
+        self._sub_end = sub_end
+        self._pin: Pin | None = pin
+
+    def read_steps(self) -> Steps:
+        """Read the key-value pairs, each with its protobuf tag and length. Call this only once."""
+        tag = RANGE_KVS if self._kind == RANGE_RESPONSE else _PUT_PREV_KV
+        if self._kind == DELETE_RESPONSE:
+            tag = _DELETE_PREV_KVS
+        assert self._pin is not None, "a deferred read ran twice"
+        yield  # the write, or the previous read, has used up the current time slice
+        space, request = self._space, self._request
+        found = yield from steps_within_revision(space, request, self._revision, self._sub_end, tag)
+        self._pin = None
+        return found
+
+    def response_steps(self) -> Generator[None, None, list[bytes]]:
+        """Read the key-value pairs, and return the parts of an element of TxnResponse.responses."""
+        found = yield from self.read_steps()
+        header = _HEADER_REVISION + uvarint(self._main)
+        if self._kind == RANGE_RESPONSE:
+            parts = range_parts(header, found)
+        elif self._kind == DELETE_RESPONSE:
+            parts = [field(_HEADER, header), *deleted_parts(found)]
+        else:
+            parts = [field(_HEADER, header), *found.kvs]
+        return _embedded(RESPONSES, _embedded(self._kind, parts))
 
 
 class Message:
@@ -86,28 +136,30 @@ def range_parts(header: bytes, found: RangeResult) -> list[bytes]:
     return [range_response(header, [], found.more, found.count), *found.kvs]
 
 
-def delete_parts(header: bytes, found: RangeResult) -> list[bytes]:
-    """Return the parts of an encoded DeleteRangeResponse.
-
-    ``found.kvs`` holds the previous values, each with its protobuf tag and length.
-    """
-    return [field(_HEADER, header), *deleted_parts(found)]
-
-
 def deleted_parts(found: RangeResult) -> list[bytes]:
     """Return the parts of an encoded DeleteRangeResponse, without the header."""
     return [_DELETED + uvarint(found.count), *found.kvs]
 
 
-def _parts(piece: Piece) -> list[bytes]:
-    """Encode a piece whose deferred reads have all completed."""
+def _embedded(tag: bytes, parts: list[bytes]) -> list[bytes]:
+    """Return the parts of a length-delimited field that contains `parts`."""
+    size = sum(map(len, parts))
+    parts = [tag + uvarint(size), *parts]
+    return [b"".join(parts)] if size <= _JOINED_BYTES_MAX else parts
+
+
+def _parts_steps(piece: Piece) -> Generator[None, None, list[bytes]]:
+    """Complete the deferred reads of a piece, and return its encoded parts. Empties the piece."""
     if isinstance(piece, bytes):
         return [piece]
     if isinstance(piece, Unread):
-        assert piece.found is not None, "response encoded before its ranges were read"
-        return piece.parts(piece.header, piece.found)
-    parts = [part for inner in piece.pieces for part in _parts(inner)]
-    return [piece.tag + uvarint(sum(map(len, parts))), *parts] if piece.tag else parts
+        return (yield from piece.response_steps())
+    parts: list[bytes] = []
+    piece.pieces.reverse()
+    while piece.pieces:
+        inner = yield from _parts_steps(piece.pieces.pop())
+        parts += inner
+    return _embedded(piece.tag, parts) if piece.tag else parts
 
 
 class TxnReading:
@@ -133,38 +185,32 @@ class TxnReading:
 class TxnResult:
     """The result of a transaction.
 
-    ``revision`` is the store's revision after the transaction. ``unread`` lists the reads that were
-    too large to perform while the transaction was applied. `steps` performs them to complete the
-    response.
+    ``revision`` is the store's revision after the transaction. ``unread`` is true if some reads
+    were too large to perform while the transaction was applied. `steps` performs these reads to
+    complete the response.
     """
 
-    __slots__ = ("_response", "revision", "succeeded", "unread")
+    __slots__ = ("_parts", "_response", "revision", "succeeded", "unread")
 
-    def __init__(
-        self, revision: int, succeeded: bool, response: Piece, unread: list[Unread]
-    ) -> None:
+    def __init__(self, revision: int, succeeded: bool, response: Piece) -> None:
         self.revision = revision
         self.succeeded = succeeded
-        self.unread = unread
+        self.unread = not isinstance(response, bytes)
         self._response = response
+        self._parts: list[bytes] = []
 
     def steps(self) -> Generator[None, None, TxnReading]:
         """Complete the deferred reads, in time slices."""
-        for each in self.unread:
-            # Yield before each read, because applying the transaction, or the previous read, has
-            # used up the current time slice.
-            yield
-            each.found = yield from each.steps
-        self.unread = []
-        return TxnReading(self.revision, _parts(self._response))
+        if not self._parts:
+            self._parts = yield from _parts_steps(self._response)
+            self.unread = False
+        return TxnReading(self.revision, self._parts)
 
     def encode(self, header: bytes) -> bytes:
         """Encode the TxnResponse with this header, completing deferred reads without yielding."""
         if isinstance(self._response, bytes):
             return field(_HEADER, header) + self._response
-        for _ in self.steps():
-            pass
-        return b"".join([field(_HEADER, header), *_parts(self._response)])
+        return b"".join(finish(self.steps()).with_header(header))
 
     def response(self) -> TxnResponse:
         """Return the decoded TxnResponse. In its header, only the `revision` field is set."""

@@ -3,7 +3,7 @@
 from petcd.api.v2.listings import SWEEP_INTERVAL_S, Listings
 from petcd.member.v2 import V2View
 from petcd.member.v2.watch import V2Watchers
-from petcd.mvcc.revision import Change
+from petcd.mvcc.revision import Change, LargeRevision, split_at_large
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.server.loop_and_clocks import Loop
 from petcd.server.sliced_work import SlicedWork
@@ -33,9 +33,15 @@ class ChangeListeners:
         The caller must pass the changes in revision order, and all changes of a revision in one
         call.
         """
-        self.listings.forget(changes)
-        self._hub.notify(changes)
-        self.v2.notify(changes)
+        for part in split_at_large(changes):
+            if isinstance(part, LargeRevision):
+                self.listings.forget_all(part.revision)
+                self._hub.skip_to(part.revision)
+                self.v2.notify_large(part)
+            else:
+                self.listings.forget(part)
+                self._hub.notify(part)
+                self.v2.notify(part)
 
     def skip_to(self, revision: int) -> None:
         """Report that installing a snapshot has moved the store to `revision`."""

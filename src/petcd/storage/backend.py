@@ -80,6 +80,10 @@ class Backend(Buckets, Protocol):
     def pending(self) -> int:
         """The number of puts and deletes since the last ``begin_commit``."""
 
+    @property
+    def is_entry_open(self) -> bool:
+        """Whether a Raft entry is partly applied, so that no commit may begin."""
+
     def pending_bytes(self) -> int:
         """Estimate the file space needed by pending writes, including a commit in progress."""
         ...

@@ -44,7 +44,7 @@ from typing import Any, Final
 import lmdb
 
 from petcd.buckets import CHUNK_ROWS, Row
-from petcd.slices import SLICE_BYTES, take_slice
+from petcd.slices import take_slice
 from petcd.storage import long_keys
 from petcd.storage.backend import BUCKETS, KEY_BYTES_MAX, NAMED, Batch
 from petcd.storage.errors import (
@@ -55,7 +55,7 @@ from petcd.storage.errors import (
     StorageFailed,
 )
 from petcd.storage.files import FILE_MODE, sync_directory
-from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice
+from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
 # Map sizes, tried in order. The smaller ones are for processes with limited address space.
@@ -416,25 +416,18 @@ def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s
 
     Sleeps for `sleep_s` after every `rows` rows, so that the event loop can take the GIL.
     """
-    for part in _slices(sorted(overlay.deletes), rows):
+    deletes = iter(overlay.deletes)
+    # Sorting all deletes at once would hold the GIL for too long.
+    while part := sorted(islice(deletes, rows)):
         for key in part:
             txn.delete(key, b"", database)
         time.sleep(sleep_s)
-    keys = overlay.sorted_keys()
-    if not keys:
-        return
     cursor = txn.cursor(database)
-    append = not cursor.last() or cursor.key() < keys[0]
-    puts = zip(keys, map(overlay.puts.__getitem__, keys), strict=True)
-    may_be_large = overlay.row_bytes * rows > SLICE_BYTES * len(keys)
-    while pairs := _next_rows(puts, rows, may_be_large)[0]:
-        consumed, added = cursor.putmulti(pairs, append=append)
+    last = cursor.key() if cursor.last() else b""
+    for pairs in written_rows(overlay, rows):
+        consumed, added = cursor.putmulti(pairs, append=last < pairs[0][0])
         assert consumed == added == len(pairs), f"{added} of {len(pairs)} rows written"
         time.sleep(sleep_s)
-
-
-def _slices(keys: list[bytes], size: int) -> Iterable[list[bytes]]:
-    return (keys[start : start + size] for start in range(0, len(keys), size))
 
 
 def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator[Row] | None:

@@ -14,7 +14,7 @@ from petcd.buckets import CHUNK_ROWS, Row
 from petcd.slices import take_slice
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.errors import BackendBusy
-from petcd.storage.overlay import ROW_BYTES, RowSlice
+from petcd.storage.overlay import ROW_BYTES, RowSlice, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
 
@@ -35,7 +35,7 @@ class MemoryStore:
             rows = self.buckets[bucket]
             for key in overlay.deletes:
                 self._forget(rows.pop(key, None))
-            for key, value in overlay.puts.items():
+            for key, value in flatten(written_rows(overlay, CHUNK_ROWS)):
                 self._forget(rows.get(key))
                 rows[key] = value
                 self.row_bytes += len(value) + ROW_BYTES

@@ -3,7 +3,8 @@
 An overlay holds the latest value of each key that was put, and the set of deleted keys. A key that
 appears both as put and as deleted was put after it was deleted, so deletes are always applied
 before puts. Keys that arrive in ascending order (revisions) stay sorted at no cost. Other keys are
-sorted on demand.
+sorted on demand. The rows of a large delete are held in compact runs (`RowRun`) instead. A run's
+rows are new, so a delete of one of their keys is always later than the run.
 
 ``merge`` applies overlays to one chunk of stored rows. It reads a limited number of rows from the
 storage and from each overlay, so memory use is bounded by the chunk size. A source that reaches the
@@ -14,9 +15,11 @@ of any source, and the next chunk starts at that key.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from petcd.buckets import RowRun
 from petcd.slices import SLICE_BYTES, take_slice
 
 Row = tuple[bytes, bytes]
@@ -33,7 +36,7 @@ class Overlay:
     """The uncommitted puts and deletes of one bucket. `row_bytes` estimates how many bytes the puts
     will occupy in the database file."""
 
-    __slots__ = ("_keys", "deletes", "last", "ordered", "puts", "row_bytes")
+    __slots__ = ("_keys", "_run_lasts", "deletes", "last", "ordered", "puts", "row_bytes", "runs")
 
     def __init__(self) -> None:
         self.puts: dict[bytes, bytes] = {}
@@ -44,6 +47,23 @@ class Overlay:
         # The keys of `puts`, sorted. Recently added keys may be missing until `sorted_keys` is
         # called.
         self._keys: list[bytes] = []
+        self.runs: list[RowRun] = []  # in key order
+        self._run_lasts: list[bytes] = []  # the last key of each run
+
+    def add_run(self, run: RowRun) -> None:
+        """Add rows whose keys are above all keys of the bucket."""
+        first, last = run.bounds()
+        assert first > self.last, (first, self.last)
+        self.runs.append(run)
+        self._run_lasts.append(last)
+        self.last = last
+
+    def get_from_runs(self, key: bytes) -> bytes | None:
+        """Return the value that a run holds for `key`, or None. Deletes are ignored."""
+        n = bisect_left(self._run_lasts, key)
+        if n == len(self.runs) or key < self.runs[n].bounds()[0]:
+            return None
+        return dict(self.runs[n].rows()).get(key)
 
     def put_below(self, key: bytes) -> None:
         """Prepare for a put of a `key` that is not greater than `self.last`.
@@ -71,7 +91,24 @@ class Overlay:
         return keys
 
     def rows(self, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """Return up to `limit` puts with ``start <= key < end``, in key order."""
+        """Return up to `limit` written rows with ``start <= key < end``, in key order."""
+        n = bisect_left(self._run_lasts, start)
+        if n == len(self.runs):
+            return self._put_rows(start, end, limit)
+        first, last = self.runs[n].bounds()
+        if end is not None and end <= first:
+            return self._put_rows(start, end, limit)
+        if start < first:
+            rows, follows = self._put_rows(start, first, limit)
+            if rows:
+                return rows, follows or first
+        rows = self.runs[n].rows()
+        if start > first or self.deletes or (end is not None and end <= last):
+            stop = last + b"\0" if end is None else end
+            rows = [row for row in rows if start <= row[0] < stop and row[0] not in self.deletes]
+        return (rows, last + b"\0") if len(rows) <= limit else (rows[:limit], rows[limit][0])
+
+    def _put_rows(self, start: bytes, end: bytes | None, limit: int) -> RowSlice:
         if not self.puts or start > self.last:
             return [], None
         keys, puts = self.sorted_keys(), self.puts
@@ -81,6 +118,15 @@ class Overlay:
         if self.row_bytes > SLICE_BYTES:
             rows, _ = take_slice(iter(rows), limit)
         return rows, keys[first + len(rows)] if first + len(rows) < last else None
+
+
+def written_rows(overlay: Overlay, limit: int) -> Iterator[list[Row]]:
+    """Yield all rows that `overlay` writes, in key order, up to `limit` rows at a time."""
+    follows: bytes | None = b""
+    while follows is not None:
+        rows, follows = overlay.rows(follows, None, limit)
+        if rows:
+            yield rows
 
 
 def merge(

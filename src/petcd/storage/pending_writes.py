@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from petcd.buckets import CHUNK_ROWS, Row
+from petcd.buckets import CHUNK_ROWS, Row, RowRun
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, merge
 
@@ -31,7 +31,9 @@ class PendingWrites:
     serves reads from that buffer and the stored rows. It also implements `begin_commit` and
     `end_commit`."""
 
-    __slots__ = ("_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "pending")
+    __slots__ = (
+        "_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "is_entry_open", "pending",
+    )  # fmt: skip
 
     def __init__(self) -> None:
         self._active = {name: Overlay() for name in BUCKETS}
@@ -40,6 +42,7 @@ class PendingWrites:
         # The estimated file space needed by the puts in `_active` and by the puts in `_batch`.
         self._active_bytes = self._batch_bytes = 0
         self._held = False  # Whether commits are suspended.
+        self.is_entry_open = False
         self.pending = 0
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
@@ -50,6 +53,8 @@ class PendingWrites:
             return value
         if overlay.deletes and key in overlay.deletes:
             return None
+        if overlay.runs and (value := overlay.get_from_runs(key)) is not None:
+            return value
         batch = self._batch
         if batch is not None:
             below = batch.overlays.get(bucket)
@@ -59,6 +64,8 @@ class PendingWrites:
                     return value
                 if key in below.deletes:
                     return None
+                if below.runs and (value := below.get_from_runs(key)) is not None:
+                    return value
         return self.stored_get(bucket, key)
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
@@ -73,6 +80,16 @@ class PendingWrites:
         overlay.row_bytes += size
         self._active_bytes += size
         self.pending += 1
+
+    def put_run(self, bucket: bytes, run: RowRun) -> None:
+        """Buffer rows whose keys are above all keys of the bucket, without building the rows."""
+        self._active[bucket].add_run(run)
+        self._active_bytes += run.value_bytes() + ROW_BYTES * len(run)
+        self.pending += len(run)
+
+    def set_entry_open(self, is_open: bool) -> None:
+        """Report whether a Raft entry is partly applied. No commit may begin meanwhile."""
+        self.is_entry_open = is_open
 
     def delete(self, bucket: bytes, key: bytes) -> None:
         """Buffer a delete."""
@@ -96,12 +113,13 @@ class PendingWrites:
 
         Returns None if there are none, commits are suspended, or another commit is in progress.
         """
+        assert not self.is_entry_open, "commit while a Raft entry is partly applied"
         if not self.pending or self._held or self._batch is not None:
             return None
         used = {
             name: overlay
             for name, overlay in self._active.items()
-            if overlay.puts or overlay.deletes
+            if overlay.puts or overlay.deletes or overlay.runs
         }
         for name, overlay in used.items():
             # Sort the keys now. During the commit two threads share the overlay, so neither may
@@ -136,6 +154,7 @@ class PendingWrites:
         """Discard all uncommitted writes."""
         self._active = {name: Overlay() for name in BUCKETS}
         self._batch = None
+        self.is_entry_open = False
         self.pending = self._active_bytes = 0
 
     def write_commit(self, batch: Batch) -> None:
@@ -163,7 +182,7 @@ class PendingWrites:
             if self._batch is not None and bucket in self._batch.overlays:
                 overlays.append(self._batch.overlays[bucket])
             active = self._active[bucket]
-            if active.puts or active.deletes:
+            if active.puts or active.deletes or active.runs:
                 overlays.append(active)
             stored = self.stored_rows(bucket, follows, end, rows)
             chunk, follows = merge(stored, overlays, follows, end, rows)

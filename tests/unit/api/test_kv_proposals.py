@@ -8,7 +8,7 @@ from petcd.api.v3.kv import KvService
 from petcd.client.errors import RESPONSE_LOST_PREFIX
 from petcd.mvcc.errors import Compacted, StoreReplaced
 from petcd.mvcc.store import DeleteOutcome
-from petcd.mvcc.txn_response import TxnResult
+from petcd.mvcc.txn_response import Message, TxnResult
 from petcd.wire.hot import parse_internal
 from petcd.wire.kv import (
     CompactionRequest,
@@ -118,7 +118,7 @@ def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_re
     host.delete_response_steps = host.txn_response_steps = lambda outcome: None
     host.drive = lambda steps, done, call: done(call, StoreReplaced())
     if method == "txn":
-        host.outcome = TxnResult(2, True, b"", [object()])
+        host.outcome = TxnResult(2, True, Message(b"", []))
         request = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"k"))])
     else:
         host.outcome = DeleteOutcome(2, 1, [])

@@ -46,7 +46,11 @@ def users() -> AuthStore:
 
 @pytest.fixture
 def rules(users: AuthStore) -> AccessRules:
-    return AccessRules(users, lambda lease_id: LEASES.get(lease_id, ()))
+
+    def keys_from(lease_id: int, start: bytes, limit: int) -> list[bytes]:
+        return sorted(key for key in LEASES.get(lease_id, ()) if key >= start)[:limit]
+
+    return AccessRules(users, keys_from)
 
 
 def read(key: bytes, end: bytes = b"") -> RequestOp:

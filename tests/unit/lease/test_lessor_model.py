@@ -44,7 +44,8 @@ class Compared:
         if lease_id not in self.known:
             expect(LeaseNotFound, self.lessor.revoke, lease_id)
             return
-        assert self.lessor.revoke(lease_id) == sorted(self.known.pop(lease_id).keys)
+        assert self.lessor.keys(lease_id) == sorted(self.known.pop(lease_id).keys)
+        self.lessor.revoke(lease_id)
 
     def do_attach(self, lease_id: int, number: int) -> None:
         key = b"%d" % number

@@ -94,7 +94,7 @@ def test_an_entry_changes_what_its_user_may_change(secured, field, request_, ref
     assert not isinstance(outcome, e.AuthError)
 
 
-@pytest.mark.parametrize("field", CHANGES)
+@pytest.mark.parametrize("field", [*CHANGES, ROLE_DELETE])
 def test_users_are_changed_by_root_alone(secured, field):
     secured.member.applier.users.revision += 1  # root's identity may be older
     for user, refusal in (("", e.UserNameEmpty), ("ann", e.PermissionDenied)):

@@ -10,6 +10,7 @@ from typing import Any
 import google_crc32c
 import pytest
 
+from petcd.mvcc.step_budget import StepBudget
 from petcd.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.wire.header import ResponseHeader
@@ -47,6 +48,9 @@ class Leases:
     def detach(self, lease_id: int, key: bytes) -> None:
         self.keys[lease_id].remove(key)
 
+    def keys_from(self, lease_id: int, start: bytes, limit: int) -> list[bytes]:
+        return sorted(key for key in self.keys[lease_id] if key >= start)[:limit]
+
 
 class OpenedStore(Store):
     """A loaded store over a backend in memory, with its parts at hand."""
@@ -69,6 +73,11 @@ class OpenedStore(Store):
         """Compact and drop the rows."""
         self.compact(revision)
         for _ in self.compaction_steps():
+            pass
+
+    def delete_keys_of(self, lease: int) -> None:
+        """Delete the keys of a lease, as its revocation does."""
+        for _ in self.delete_keys_steps(b"", b"", lease, StepBudget(self.step_work)):
             pass
 
     def reopened(self) -> "OpenedStore":

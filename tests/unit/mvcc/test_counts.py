@@ -27,9 +27,9 @@ def test_operations_inside_of_a_transaction_count_and_so_does_one_with_several(s
 
 
 def test_each_key_of_a_lease_counts_as_a_delete(store):
-    store.put_plain(b"a", b"")
-    store.put_plain(b"b", b"")
-    store.delete_keys([b"a", b"b", b"gone before"])
+    store.put(b"a", b"", 7)
+    store.put(b"b", b"", 7)
+    store.delete_keys_of(7)
     assert store.counts.deletes == 2
 
 

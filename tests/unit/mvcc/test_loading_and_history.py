@@ -187,7 +187,7 @@ def test_history_may_pause_while_writes_go_on(written, monkeypatch):
     first = next(changes)
     written.put_plain(b"a", b"later")
     written.put_plain(b"a", b"too late")
-    assert [first.revision, *(c.revision for c in changes)] == [2, 3, 4, 5, 6, 7, 7, 8]
+    assert [first.revision, *(c.revision for c in changes)] == [2, 3, 4, 5, 6, 7, 7]
 
 
 def test_delete_is_told_with_key_and_mod_revision_only(written):

@@ -130,19 +130,20 @@ def test_delete_of_many_keys_at_once_keeps_the_order_lists_right(store):
 
 def test_delete_of_many_scattered_keys_leaves_those_between(store):
     keys = [b"%04d" % i for i in range(300)]
-    for key in keys:
-        store.put_plain(key, b"")
-    store.delete_keys(keys[::2])
+    for number, key in enumerate(keys):
+        store.put(key, b"", 0 if number % 2 else 7)
+    store.delete_keys_of(7)
     assert [kv.key for kv in store.pairs(b"\0", b"\0")] == keys[1::2]
     assert [kv.key for kv in store.pairs(b"\0", b"\0", revision=301)] == keys
 
 
-def test_delete_keys_skips_missing_ones_and_sorts(store):
-    store.put_plain(b"b", b"")
-    store.put_plain(b"a", b"")
-    assert store.delete_keys([b"b", b"x", b"a", b"b"]) == 4
+def test_the_keys_of_a_lease_are_deleted_in_key_order(store):
+    store.put(b"b", b"", 7)
+    store.put(b"a", b"", 7)
+    store.delete_keys_of(7)
     assert [c.key for c in store.take_changes()][2:] == [b"a", b"b"]
-    assert store.delete_keys([b"a"]) == 4
+    store.delete_keys_of(7)
+    assert store.revision == 4
 
 
 def test_changes_are_handed_out_once(store):

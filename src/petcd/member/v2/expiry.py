@@ -11,6 +11,7 @@ expiration times expire in the order of their lease IDs.
 """
 
 import heapq
+from collections.abc import Iterator
 from typing import Final
 
 # The high bits of v2 lease IDs ("v2" in ASCII). The low bits are the revision at which the node was
@@ -42,7 +43,7 @@ class Expiries:
     __slots__ = ("_heap", "_of")
 
     def __init__(self) -> None:
-        self._of: dict[int, int] = {}
+        self._of: dict[int, tuple[int, bytes]] = {}  # lease ID -> (expiration, the node's key)
         self._heap: list[tuple[int, int]] = []
 
     def __contains__(self, lease_id: int) -> bool:
@@ -51,16 +52,20 @@ class Expiries:
     def __len__(self) -> int:
         return len(self._of)
 
-    def add(self, lease_id: int, expiration_ns: int) -> None:
-        """Start tracking a lease."""
-        self._of[lease_id] = expiration_ns
+    def add(self, lease_id: int, expiration_ns: int, key: bytes) -> None:
+        """Start tracking the lease of the node with the store key `key`."""
+        self._of[lease_id] = expiration_ns, key
         heapq.heappush(self._heap, (expiration_ns, lease_id))
+
+    def key_of(self, lease_id: int) -> bytes:
+        """Return the store key of the node for which a tracked lease was granted."""
+        return self._of[lease_id][1]
 
     def discard(self, lease_id: int) -> None:
         """Stop tracking a lease."""
         self._of.pop(lease_id, None)
         if len(self._heap) > 2 * len(self._of) + 64:
-            self._heap = [(time_ns, lease) for lease, time_ns in self._of.items()]
+            self._heap = [(time_ns, lease) for lease, (time_ns, _) in self._of.items()]
             heapq.heapify(self._heap)
 
     def clear(self) -> None:
@@ -75,16 +80,24 @@ class Expiries:
             heapq.heappop(heap)
         return heap[0][0] if heap else None
 
-    def due(self, cutoff_ns: int) -> list[int]:
-        """Return the leases that have expired by `cutoff_ns`, earliest first."""
-        found = sorted((time_ns, lease) for lease, time_ns in self._of.items())
-        return [lease for time_ns, lease in found if time_ns <= cutoff_ns]
+    def due(self, cutoff_ns: int) -> Iterator[int]:
+        """Yield the leases that have expired by `cutoff_ns`, earliest first.
 
-    def pop_due(self, cutoff_ns: int) -> int | None:
-        """Remove and return the earliest lease that has expired by `cutoff_ns`, or None."""
+        The tracked leases must not change during the iteration.
+        """
+        self.next_ns()
+        heap = self._heap
+        frontier = [(heap[0], 0)] if heap else []
+        while frontier:
+            (time_ns, lease_id), position = heapq.heappop(frontier)
+            if time_ns > cutoff_ns:
+                return
+            if lease_id in self._of:
+                yield lease_id
+            for child in range(2 * position + 1, min(2 * position + 3, len(heap))):
+                heapq.heappush(frontier, (heap[child], child))
+
+    def first_due(self, cutoff_ns: int) -> int | None:
+        """Return the earliest lease that has expired by `cutoff_ns`, or None."""
         next_ns = self.next_ns()
-        if next_ns is None or next_ns > cutoff_ns:
-            return None
-        lease_id = heapq.heappop(self._heap)[1]
-        del self._of[lease_id]
-        return lease_id
+        return None if next_ns is None or next_ns > cutoff_ns else self._heap[0][1]

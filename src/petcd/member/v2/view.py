@@ -27,7 +27,7 @@ The view does not handle HTTP, check permissions or read a clock. Source: etcd 3
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import Final
 
 from petcd.buckets import Buckets
@@ -47,6 +47,7 @@ from petcd.member.v2.markers import note_old_markers
 from petcd.member.v2.nodes import Event, Node
 from petcd.member.v2.notes import Note, Notes
 from petcd.member.v2.stats import StoreStats
+from petcd.mvcc.step_budget import StepBudget
 from petcd.mvcc.store import Store
 from petcd.wire.hot import decode_kv
 from petcd.wire.kv import (
@@ -59,12 +60,15 @@ from petcd.wire.kv import (
     TxnRequest,
 )
 from petcd.wire.lease import LeaseRevokeRequest
+from petcd.wire.stepwise import finish
 from petcd.wire.v2hot import parse_plain_set
 from petcd.wire.v2request import Request
 
 # The error message for a v2 request with an unsupported method. `apply` returns the error instead
 # of raising it, so that every member rejects the Raft entry and keeps running.
 _UNKNOWN_METHOD: Final = "v2 method {} is not served"
+# The work units of revoking one lease or expiring one node, apart from deleting keys.
+_LEASE_WORK: Final = 8
 
 
 class V2View:
@@ -99,7 +103,7 @@ class V2View:
                 continue
             _, _, modified, _, _, lease = decode_kv(kv)
             if modified == revision and self._lessor.exists(lease):
-                self.expiries.add(lease, note.expiration_ns)
+                self.expiries.add(lease, note.expiration_ns, note.key)
 
     def trim_step(self) -> bool:
         """Spend a few milliseconds deleting the v2 metadata of compacted revisions.
@@ -179,7 +183,11 @@ class V2View:
     # -- applying -----------------------------------------------------------------------------
 
     def apply(self, body: bytes, now_s: float) -> object:
-        """Apply an encoded v2 Request. Return its Event, or None for a SYNC request.
+        """Run `apply_steps` to completion without yielding."""
+        return finish(self.apply_steps(body, now_s))
+
+    def apply_steps(self, body: bytes, now_s: float) -> Generator[None, None, object]:
+        """Apply an encoded v2 Request in steps. Return its Event, or None for a SYNC request.
 
         An unsupported path or method returns a ValueError as the result. `now_s` is the monotonic
         time from which the leader computes the expiry of a new lease; it does not affect replicated
@@ -191,7 +199,7 @@ class V2View:
             return self._counted_set(plain[0], plain[1])
         request = Request.decode(body)
         if request.Method == "SYNC":
-            self._sync(request.Time)
+            yield from self._sync(request.Time)
             return None
         path = path_in_log(request.Path)
         if path is None:
@@ -201,7 +209,8 @@ class V2View:
         if request.Method == "POST":
             return self.stats.counted("create", lambda: self._post(path, request))
         if request.Method == "DELETE":
-            return self._delete_or_compare(path, request)
+            action, prev = self._check_delete_or_compare(path, request)
+            return (yield from self._remove(action, prev, 0, StepBudget(self.store.step_work)))
         return ValueError(_UNKNOWN_METHOD.format(request.Method))
 
     def _counted_set(self, path: bytes, value: bytes) -> Event:
@@ -224,12 +233,13 @@ class V2View:
             return counted("update", lambda: self._update(path, request))
         return counted("sets", lambda: self._set(path, request))
 
-    def _delete_or_compare(self, path: bytes, request: Request) -> Event:
+    def _check_delete_or_compare(self, path: bytes, request: Request) -> tuple[str, Node]:
+        """Return the action and the node of a delete request. Raises V2Rejected."""
+        counted = self.stats.counted
         if request.PrevIndex or request.PrevValue:
-            return self.stats.counted(
-                "compareAndDelete", lambda: self._compare_and_delete(path, request)
-            )
-        return self.stats.counted("delete", lambda: self._delete(path, request))
+            prev = counted("compareAndDelete", lambda: self._check_compared_delete(path, request))
+            return nodes.COMPARE_AND_DELETE, prev
+        return nodes.DELETE, counted("delete", lambda: self._check_delete(path, request))
 
     # -- set and create -----------------------------------------------------------------------
 
@@ -304,7 +314,7 @@ class V2View:
             if not self.store.has(marker)
         ]
         note = Note(action, path, is_dir, 0, expiration_ns, refresh)
-        lease = self._grant(revision, expiration_ns, requested_ns)
+        lease = self._grant(note, revision, requested_ns)
         puts.append((note.key, b"" if is_dir else value, lease))
         self._write([path] if is_dir and prev is not None else [], puts, note)
         node = Node(path, None if is_dir else value, is_dir, revision, revision, expiration_ns)
@@ -348,7 +358,7 @@ class V2View:
         expiration_ns = _expiration(request)
         revision = self.store.revision + 1
         note = Note(action, path, is_dir, prev.created, expiration_ns, bool(request.Refresh))
-        lease = self._grant(revision, expiration_ns, request.Time)
+        lease = self._grant(note, revision, request.Time)
         self._write([], [(note.key, b"" if is_dir else value, lease)], note)
         created = prev.created
         node = Node(path, None if is_dir else value, is_dir, revision, created, expiration_ns)
@@ -356,52 +366,65 @@ class V2View:
 
     # -- delete and expire --------------------------------------------------------------------
 
-    def _delete(self, path: bytes, request: Request) -> Event:
+    def _check_delete(self, path: bytes, request: Request) -> Node:
         self._check_not_root(path)
         prev = self.node(path)
-        if not prev.is_dir:
-            return self._remove(nodes.DELETE, prev)
-        if not (request.Dir or request.Recursive):
+        if not prev.is_dir or request.Recursive:
+            return prev
+        if not request.Dir:
             raise NotAFile(paths.text_of(path), self.store.revision)
-        if not request.Recursive and self._keys_below(path) != [path + b"/"]:
+        if self.store.keys_from(path + b"/", path + b"0", 2) != [path + b"/"]:
             raise DirectoryNotEmpty(paths.text_of(path), self.store.revision)
-        return self._remove(nodes.DELETE, prev)
+        return prev
 
-    def _compare_and_delete(self, path: bytes, request: Request) -> Event:
+    def _check_compared_delete(self, path: bytes, request: Request) -> Node:
         prev = self.node(path)
         if prev.is_dir:
             cause = "" if path == paths.ROOT else paths.text_of(path)
             raise NotAFile(cause, self.store.revision)
         self._compare(prev, request)
-        return self._remove(nodes.COMPARE_AND_DELETE, prev)
+        return prev
 
-    def _remove(self, action: str, prev: Node, more_keys: tuple[bytes, ...] = ()) -> Event:
-        """Delete a file, or a directory recursively, from the store."""
+    def _remove(
+        self, action: str, prev: Node, lease: int, budget: StepBudget
+    ) -> Generator[None, None, Event]:
+        """Delete a file, or a directory recursively, together with all keys of `lease`."""
         path, is_dir = prev.path, prev.is_dir
-        keys = self._keys_below(path) if is_dir else [path]
-        revision = self.store.delete_keys([*keys, *more_keys])
+        key, range_end = (path + b"/", path + b"0") if is_dir else (path, b"")
+        yield from self.store.delete_keys_steps(key, range_end, lease, budget)
+        revision = self.store.revision
         self.notes.put(revision, Note(action, path, is_dir, prev.created))
         return Event(action, Node(path, None, is_dir, revision, prev.created), prev, revision)
 
-    def _keys_below(self, path: bytes) -> list[bytes]:
-        """Return all keys in a directory, starting with the directory's own key if it has one."""
-        return self.store.keys_below(path + b"/")
+    def _sync(self, cutoff_ns: int) -> Generator[None, None, None]:
+        """Expire the nodes that are due by `cutoff_ns`, earliest first, one per revision."""
+        budget = StepBudget(self.store.step_work)
+        while (lease := self.expiries.first_due(cutoff_ns)) is not None:
+            yield from self.end_lease_steps(lease, False, budget)
+            while self.revoke_orphaned_leases(budget):
+                yield
+            if budget.spend(_LEASE_WORK):
+                yield
 
-    def _sync(self, cutoff_ns: int) -> None:
-        """Expire the nodes that are due by `cutoff_ns`, earliest first."""
-        while (lease := self.expiries.pop_due(cutoff_ns)) is not None:
-            self._expire(lease)
-            self.revoke_orphaned_leases()
-
-    def end_lease(self, lease: int, own_keys_only: bool) -> None:
-        """Apply a LeaseRevoke of a v2 node's lease: the node and its children expire now.
+    def end_lease_steps(
+        self, lease: int, own_keys_only: bool, budget: StepBudget
+    ) -> Generator[None, None, None]:
+        """Revoke a v2 node's lease and delete the node, so that v2 watchers see one `expire` event.
 
         If `own_keys_only` is true, only the keys attached to the lease are deleted, and a
-        directory's children remain. etcd members apply the entry in that way, so a cluster with
+        directory's children remain. etcd members apply a LeaseRevoke in that way, so a cluster with
         etcd members needs this option to stay consistent.
         """
+        if self._lessor.exists(lease):
+            own = self._owned_key(lease)
+            kv = self.store.get(own) if own else None
+            if kv is None or (own_keys_only and own.endswith(b"/")):
+                yield from self.store.delete_keys_steps(b"", b"", lease, budget)
+            else:
+                yield from self._remove(nodes.EXPIRE, self.node_of(kv), lease, budget)
+                self.stats.expire_count += 1
+            self._lessor.revoke(lease)
         self.expiries.discard(lease)
-        self._expire(lease, own_keys_only)
 
     def expiry_requests_for_etcd(self, cutoff_ns: int) -> Iterator[TxnRequest | LeaseRevokeRequest]:
         """Yield v3 requests that delete the v2 nodes that have expired by `cutoff_ns`.
@@ -411,54 +434,41 @@ class V2View:
         requests are idempotent.
         """
         for lease in self.expiries.due(cutoff_ns):
-            for key in self._owned_keys(lease):
-                if key.endswith(b"/"):
-                    is_same = Compare(
-                        target=CompareTarget.LEASE, result=CompareResult.EQUAL, key=key, lease=lease
-                    )
-                    all_below = DeleteRangeRequest(key=key, range_end=key[:-1] + b"0")
-                    ops = [RequestOp(request_delete_range=all_below)]
-                    yield TxnRequest(compare=[is_same], success=ops)
+            key = self._owned_key(lease)
+            if key.endswith(b"/"):
+                is_same = Compare(
+                    target=CompareTarget.LEASE, result=CompareResult.EQUAL, key=key, lease=lease
+                )
+                all_below = DeleteRangeRequest(key=key, range_end=key[:-1] + b"0")
+                ops = [RequestOp(request_delete_range=all_below)]
+                yield TxnRequest(compare=[is_same], success=ops)
             yield LeaseRevokeRequest(ID=lease)
 
-    def revoke_orphaned_leases(self) -> None:
+    def revoke_orphaned_leases(self, budget: StepBudget) -> bool:
         """Revoke the v2 leases whose node was deleted or overwritten. Call after each change.
 
-        If v3 clients have attached other keys to such a lease, it is not revoked. It becomes an
+        Returns True if `budget` ran out, and the caller must then yield and call again. If v3
+        clients have attached other keys to such a lease, the lease is not revoked. It becomes an
         ordinary v3 lease and expires normally.
         """
-        with_detached_keys = sorted(self._lessor.with_detached_keys)
-        self._lessor.with_detached_keys.clear()
-        for lease in with_detached_keys:
-            if lease not in self.expiries or self._owned_keys(lease):
-                continue
-            self.expiries.discard(lease)
-            if not self._lessor.keys(lease):
-                self._lessor.revoke(lease)
+        candidates = self._lessor.with_detached_keys
+        while candidates:
+            lease, cost = candidates.pop(), 1
+            if lease in self.expiries:
+                cost = _LEASE_WORK
+                if not self._owned_key(lease):
+                    self.expiries.discard(lease)
+                    if not self._lessor.keys_from(lease, b"", 1):
+                        self._lessor.revoke(lease)
+            if budget.spend(cost) and candidates:
+                return True
+        candidates.clear()  # release the set's table, which does not shrink by itself
+        return False
 
-    def _expire(self, lease: int, own_keys_only: bool = False) -> None:
-        """Revoke a v2 node's lease and delete the node, so that v2 watchers see one `expire` event.
-
-        The caller must already have removed the lease from `expiries`.
-        """
-        if not self._lessor.exists(lease):
-            return
-        own = self._owned_keys(lease)
-        keys = self._lessor.revoke(lease)
-        if not own or (own_keys_only and own[0].endswith(b"/")):
-            self.store.delete_keys(keys)
-            return
-        kv = self.store.get(own[0])
-        assert kv is not None, own
-        self._remove(nodes.EXPIRE, self.node_of(kv), tuple(keys))
-        self.stats.expire_count += 1
-
-    def _owned_keys(self, lease: int) -> list[bytes]:
-        """Return the keys that the v2 API attached to `lease`.
-
-        Keys that v3 clients attached to the same lease are excluded.
-        """
-        return [key for key in self._lessor.keys(lease) if self._own_lease(key) == lease]
+    def _owned_key(self, lease: int) -> bytes:
+        """Return the key for which the v2 API granted `lease`, or b"" if the node is gone."""
+        key = self.expiries.key_of(lease)
+        return key if self._own_lease(key) == lease else b""
 
     # -- helpers -----------------------------------------------------------------------------------
 
@@ -483,8 +493,9 @@ class V2View:
         note = self.notes.get(modified) if lease else None
         return lease if note is not None and note.key == key and note.expiration_ns > 0 else 0
 
-    def _grant(self, revision: int, expiration_ns: int, requested_ns: int) -> int:
+    def _grant(self, note: Note, revision: int, requested_ns: int) -> int:
         """Grant a lease for a node written at `revision`. Return 0 if the node does not expire."""
+        expiration_ns = note.expiration_ns
         if not expiration_ns:
             return 0
         lease = LEASE_BASE | revision
@@ -492,7 +503,7 @@ class V2View:
         while self._lessor.exists(lease):
             lease += 1 << 40
         self._lessor.grant(lease, lease_ttl_s(expiration_ns, requested_ns), self._now_s)
-        self.expiries.add(lease, expiration_ns)
+        self.expiries.add(lease, expiration_ns, note.key)
         return lease
 
     def _write(

@@ -28,8 +28,8 @@ history).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from itertools import groupby
+from collections.abc import Callable, Generator, Iterator
+from itertools import chain, groupby, islice
 from operator import attrgetter
 from typing import Final
 
@@ -39,13 +39,14 @@ from petcd.member.v2.errors import HistoryCleared
 from petcd.member.v2.nodes import Event, Node
 from petcd.member.v2.notes import REMOVALS, Note
 from petcd.member.v2.view import V2View
-from petcd.mvcc.revision import DELETE, Change
-from petcd.slices import SLICE_BYTES
+from petcd.mvcc.revision import DELETE, Change, LargeRevision
 from petcd.wire.hot import decode_kv
+from petcd.wire.stepwise import ITEM_BYTES, STEP_ITEMS, Pace
 
 # The number of past changes that one `catch_up_step` reads for a lagging watcher. Each change takes
 # 10 to 20 us.
 SLICE_CHANGES: Final = 150
+_CHANGE_ITEMS: Final = STEP_ITEMS // SLICE_CHANGES + 1
 
 _revision_of: Final = attrgetter("revision")
 
@@ -60,7 +61,7 @@ class V2Watch:
     """
 
     __slots__ = (
-        *("deliver", "ended", "history", "history_end", "next_revision"),
+        *("deliver", "ended", "history", "next_revision"),
         *("path", "recursive", "stream", "told", "who"),
     )
 
@@ -87,8 +88,7 @@ class V2Watch:
         # event's revision, so that its next poll can skip them. It is 0 if that revision cannot
         # have more events for this watcher.
         self.told = told
-        self.history: Iterator[tuple[int, Iterator[Change]]] | None = None
-        self.history_end = 0  # The revision at which `history` ends, exclusive.
+        self.history: Iterator[None] | None = None  # The catch-up that is in progress.
         self.who = NOBODY  # The user whose permissions apply.
 
     def wants(self, path: bytes, directory_gone: bool) -> bool:
@@ -102,10 +102,6 @@ class V2Watch:
         if self.recursive and paths.is_below(path, watched):
             return not paths.is_hidden_from(watched, path)
         return directory_gone and paths.is_below(watched, path)
-
-    def may_want(self, change: Change) -> bool:
-        """A fast prefilter: False means that this change produces no event for the watcher."""
-        return change.kind == DELETE or change.key.startswith(self.path)
 
 
 class V2Watchers:
@@ -197,15 +193,42 @@ class V2Watchers:
         for revision, group in groupby(changes, _revision_of):
             of_revision = list(group)
             several = len(of_revision) > 1
-            for path, change, note in self._event_sources(revision, of_revision):
-                watches = self._watching(path, _directory_gone(note))
-                wanting = [w for w in watches if w.next_revision <= revision]
-                if wanting:
-                    event = self._event(path, revision, of_revision, change, note)
-                    for watch in wanting:
-                        if not watch.ended:
-                            watch.told = int(several and note is None and watch.recursive)
-                            self._deliver(watch, event)
+            note = self._view.notes.get(revision)
+            if note is not None:
+                if not note.refresh:
+                    self._notify_one(note.path, of_revision[0], note, False)
+                continue
+            for change in of_revision:
+                if paths.is_shown(change.key):
+                    self._notify_one(change.key, change, None, several)
+
+    def _notify_one(self, path: bytes, change: Change, note: Note | None, several: bool) -> None:
+        """Deliver one event to the caught-up watchers. `several`: the revision may have more."""
+        watches = self._watching(path, _directory_gone(note))
+        wanting = [watch for watch in watches if watch.next_revision <= change.revision]
+        if not wanting:
+            return
+        event = self._noted_event(change.revision, note) if note else self._plain_event(change)
+        for watch in wanting:
+            if not watch.ended:
+                watch.told = int(several and watch.recursive and not watch.stream)
+                self._deliver(watch, event)
+
+    def notify_large(self, large: LargeRevision) -> None:
+        """Handle a revision that has too many changes for `notify`.
+
+        The watchers whose keys the revision may have changed read its events from history.
+        """
+        note = self._view.notes.get(large.revision)
+        if note is None:
+            for path in list(self._live):
+                if path <= large.last_key and large.first_key[: len(path)] <= path:
+                    self._fall_behind(path)
+        self._notified = large.revision
+        if note is not None and not note.refresh:
+            self._notify_one(note.path, large, note, False)
+        if self._behind:
+            self._signal()
 
     def skip_to(self, revision: int) -> None:
         """Handle a snapshot installation, which moved the store to `revision` without calling
@@ -213,16 +236,20 @@ class V2Watchers:
 
         All watchers catch up from history. A watcher whose revisions were compacted is closed.
         """
-        for there in self._live.values():
-            for watch in there:
-                watch.next_revision = max(watch.next_revision, self._notified + 1)
-                self._behind[watch] = None
-        self._live.clear()
+        for path in list(self._live):
+            self._fall_behind(path)
         for watch in self._behind:
             watch.history = None
         self._notified = max(self._notified, revision)
         if self._behind:
             self._signal()
+
+    def _fall_behind(self, path: bytes) -> None:
+        """Make the caught-up watchers of `path` read all later revisions from history."""
+        for watch in self._live.pop(path):
+            if watch.next_revision <= self._notified:
+                watch.next_revision, watch.told = self._notified + 1, 0
+            self._behind[watch] = None
 
     def _watching(self, path: bytes, directory_gone: bool) -> list[V2Watch]:
         """Return the caught-up watches that should receive an event on `path`."""
@@ -261,94 +288,98 @@ class V2Watchers:
 
     def _read(self, watch: V2Watch) -> None:
         if watch.history is None:
-            watch.history_end = self._notified + 1
-            changes = self._store.history(watch.next_revision, watch.history_end, False)
-            watch.history = groupby(changes, _revision_of)
-        count = size = 0
-        for revision, group in watch.history:
-            changes_of = list(group)
-            count += len(changes_of)
-            size += sum([len(change.kv) for change in changes_of])
-            if any(watch.may_want(change) for change in changes_of):
-                self._offer(watch, revision, changes_of)
-            if watch.ended:
-                return
-            watch.next_revision, watch.told = revision + 1, 0
-            if count >= SLICE_CHANGES or size >= SLICE_BYTES:
-                return
+            watch.history = self._history_steps(watch)
+        for _ in watch.history:
+            return
         watch.history = None
-        # Never move `next_revision` back: the watch may have been created for a future revision.
-        watch.next_revision = max(watch.next_revision, watch.history_end)
-        if watch.next_revision > self._notified:
+        if not watch.ended and watch.next_revision > self._notified:
             del self._behind[watch]
             self._live.setdefault(watch.path, {})[watch] = None
 
-    def _offer(self, watch: V2Watch, revision: int, changes: list[Change]) -> None:
-        several, known, count = len(changes) > 1, watch.told, 0
-        for path, change, note in self._event_sources(revision, changes):
-            if watch.wants(path, _directory_gone(note)):
-                count += 1
-                if count <= known:
-                    continue
-                watch.told = count if several and note is None and watch.recursive else 0
-                self._deliver(watch, self._event(path, revision, changes, change, note))
+    def _history_steps(self, watch: V2Watch) -> Generator[None, None, None]:
+        """Deliver a watcher's events up to the last notified revision, or until it closes.
+
+        The watcher's `next_revision` and `told` are accurate at every yield, so the generator can
+        be replaced with a new one at any time.
+        """
+        end, pace = self._notified + 1, Pace()
+        while watch.next_revision < end:
+            history = self._store.history(watch.next_revision, end, False)
+            for revision, group in groupby(history, _revision_of):
+                if revision > watch.next_revision:
+                    watch.next_revision, watch.told = revision, 0
+                is_read = yield from self._offer_steps(watch, revision, group, pace)
                 if watch.ended:
                     return
+                watch.next_revision, watch.told = revision + 1, 0
+                if not is_read:
+                    break
+            else:
+                # Never move `next_revision` back: the watch may be for a future revision.
+                watch.next_revision = max(watch.next_revision, end)
+
+    def _offer_steps(
+        self, watch: V2Watch, revision: int, group: Iterator[Change], pace: Pace
+    ) -> Generator[None, None, bool]:
+        """Deliver the events of one revision. Return False if some changes were left unread."""
+        head = list(islice(group, 2))
+        several, note = len(head) > 1, self._view.notes.get(revision)
+        known, count = watch.told, 0
+        if note is not None:
+            # The revision has one event, however many keys were deleted with a directory.
+            head += islice(group, SLICE_CHANGES)
+            if not note.refresh and not known and watch.wants(note.path, _directory_gone(note)):
+                watch.told = int(watch.stream)
+                self._deliver(watch, self._noted_event(revision, note))
+            if pace.is_due(_CHANGE_ITEMS * len(head) + len(head[-1].kv) // ITEM_BYTES):
+                yield
+            return len(head) <= SLICE_CHANGES
+        for change in chain(head, group):
+            key = change.key
+            if key.startswith(watch.path) and paths.is_shown(key) and watch.wants(key, False):
+                count += 1
+                if count > known:
+                    watch.told = count if watch.stream or (several and watch.recursive) else 0
+                    self._deliver(watch, self._plain_event(change))
+            if watch.ended:
+                break
+            if pace.is_due(_CHANGE_ITEMS + len(change.kv) // ITEM_BYTES):
+                yield
+        return True
 
     # -- events -------------------------------------------------------------------------------
 
-    def _event_sources(
-        self, revision: int, changes: list[Change]
-    ) -> Iterator[tuple[bytes, Change | None, Note | None]]:
-        """Yield (path, change, note) for each v2 event of one revision.
+    def _plain_event(self, change: Change) -> Event:
+        """Return the event of a change in a revision without v2 metadata."""
+        path, revision = change.key, change.revision
+        prev = self._node_at(change.prev_revision or self._store.row_of(path, revision - 1))
+        if change.kind == DELETE:
+            node = Node(path, None, False, revision, prev.created if prev is not None else 0)
+            return Event(nodes.DELETE, node, prev, revision)
+        value = decode_kv(change.kv)[4]
+        return Event(nodes.SET, Node(path, value, False, revision, revision), prev, revision)
 
-        `change` is the store's change to the node's own key, or None if that key did not change.
-        `note` is the revision's v2 metadata, or None if the revision has none.
-        """
-        note = self._view.notes.get(revision)
-        if note is not None:
-            if not note.refresh:
-                key = note.key
-                yield note.path, next((c for c in changes if c.key == key), None), note
-            return
-        for change in changes:
-            if paths.is_shown(change.key):
-                yield change.key, change, None
-
-    def _event(
-        self,
-        path: bytes,
-        revision: int,
-        changes: list[Change],
-        change: Change | None,
-        note: Note | None,
-    ) -> Event:
-        if note is None:
-            assert change is not None, revision
-            prev = self._before(change)
-            if change.kind == DELETE:
-                created = prev.created if prev is not None else 0
-                node = Node(path, None, False, revision, created)
-                return Event(nodes.DELETE, node, prev, revision)
-            value = decode_kv(change.kv)[4]
-            return Event(nodes.SET, Node(path, value, False, revision, revision), prev, revision)
-        prev = None if change is None or note.action == nodes.CREATE else self._before(change)
+    def _noted_event(self, revision: int, note: Note) -> Event:
+        """Return the only event of a revision with the v2 metadata `note`."""
+        path, store = note.path, self._store
+        prev = None
+        if note.action != nodes.CREATE:
+            prev = self._node_at(store.row_of(note.key, revision - 1))
         if prev is None and note.is_dir and note.action == nodes.SET:
-            file = next((c for c in changes if c.key == path), None)
-            prev = None if file is None else self._before(file)
+            prev = self._node_at(store.row_of(path, revision - 1))
         elif prev is None and note.is_dir and note.action != nodes.CREATE:
             prev = Node(path, None, True, 0, 0)
         if note.action in REMOVALS:
             node = Node(path, None, note.is_dir, revision, note.created)
             return Event(note.action, node, prev, revision)
-        put = None if note.is_dir or change is None else decode_kv(change.kv)[4]
-        created = note.created or revision
-        node = Node(path, put, note.is_dir, revision, created, note.expiration_ns)
+        row = None if note.is_dir else store.row_of(path, revision)
+        kv = None if row is None else store.kv_at(*row)
+        put = None if kv is None else decode_kv(kv)[4]
+        node = Node(path, put, note.is_dir, revision, note.created or revision, note.expiration_ns)
         return Event(note.action, node, prev, revision)
 
-    def _before(self, change: Change) -> Node | None:
-        """Return the node at a change's key before the change, or None if there was none."""
-        row = change.prev_revision or self._store.prev_revision(change)
+    def _node_at(self, row: tuple[int, int] | None) -> Node | None:
+        """Return the node that was put at the (main, sub) revision `row`, if there is one."""
         kv = None if row is None else self._store.kv_at(*row)
         return None if kv is None else self._view.node_of(kv)
 
