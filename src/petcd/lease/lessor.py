@@ -35,6 +35,7 @@ replaced.
 Source: the semantics follow etcd 3.5's lessor; the data structures are petcd's own.
 """
 
+from collections.abc import Generator
 from typing import NamedTuple
 
 from petcd.buckets import Buckets
@@ -50,6 +51,7 @@ from petcd.lease.errors import (
 from petcd.lease.spread import ExpirySpread
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import StoredLease
+from petcd.wire.stepwise import finish, sort_steps
 
 BUCKET = b"lease"
 
@@ -351,10 +353,28 @@ class Lessor:
 
     def leases(self) -> list[int]:
         """Return all lease IDs, sorted by expiry on the primary and by ID on other members."""
-        if not self._primary:
-            return sorted(self._leases)
-        self._assign_expiries(len(self._without_expiry))
-        return sorted(self._leases, key=lambda i: (self._leases[i].expiry_s, i))
+        return finish(self.leases_steps())
+
+    def leases_steps(self) -> Generator[None, None, list[int]]:
+        """Return the result of `leases` in steps, for the leases that exist at the first step."""
+        ids = list(self._leases)
+        by_expiry: list[tuple[float, int]] = []
+        is_primary = self._primary
+        while ids:
+            for lease_id in reversed(ids[-EXAMINED_MAX:]):
+                lease = self._with_expiry(lease_id) if is_primary and self._primary else None
+                by_expiry.append((0.0 if lease is None else lease.expiry_s, lease_id))
+            del ids[-EXAMINED_MAX:]
+            if ids:
+                yield
+        by_expiry = yield from sort_steps(by_expiry)
+        while by_expiry:
+            ids += [lease_id for _, lease_id in reversed(by_expiry[-EXAMINED_MAX:])]
+            del by_expiry[-EXAMINED_MAX:]
+            if by_expiry:
+                yield
+        ids.reverse()
+        return ids
 
     def expired(self, now_s: float, limit: int) -> list[int]:
         """Return up to `limit` expired leases to propose for revocation, earliest first.

@@ -50,6 +50,8 @@ from petcd.mvcc.step_budget import STEP_WORK
 from petcd.wire.hot_puts import PairEncoder
 
 _pack_row: Final = Struct(">Q9s").pack
+# Watchers get the changes of a revision as a list if they amount to at most this many steps.
+LISTED_STEPS: Final = 4
 
 
 class Counts:
@@ -107,8 +109,7 @@ class KeySpace:
         self.changes: list[Change] = []
         self.pins: list[int] = []
         self.counts = Counts()
-        # The work units per step of a large write (see `step_budget`). A revision with more changes
-        # than this is reported to watchers as a `LargeRevision`.
+        # The work units per step of a large write (see `step_budget`).
         self.step_work = STEP_WORK
         self.sub = 0  # the number of changes in the revision that is being written
         self._encoder = PairEncoder()
@@ -137,8 +138,12 @@ class KeySpace:
         self._include(key, key)
         self._put(key, value, lease, self.revision + 1, self.sub)
         self.sub += 1
-        if self.sub > self.step_work:
+        if self._is_large():
             self.changes.pop()
+
+    def _is_large(self) -> bool:
+        """Whether the revision that is being written will be reported as a `LargeRevision`."""
+        return self.sub > LISTED_STEPS * self.step_work
 
     def _include(self, first_key: bytes, last_key: bytes) -> None:
         """Prepare the revision that is being written for changes between these two keys."""
@@ -204,7 +209,7 @@ class KeySpace:
     def _write_tombstones(self, keys: list[bytes], main: int, sub: int) -> None:
         """Write the rows and changes for deletes that have not been added to the index yet."""
         run = TombstoneRun(keys, main=main, sub=sub)
-        is_large = self.sub > self.step_work
+        is_large = self._is_large()
         if is_large and len(keys) * 2 > self.step_work:
             self.backend.put_run(KEY_BUCKET, run)
             return
@@ -220,7 +225,7 @@ class KeySpace:
         """Complete the revision that is being written, if it has any changes."""
         if not self.sub:
             return
-        if self.sub > self.step_work:
+        if self._is_large():
             del self.changes[self._completed_changes() :]
             large = LargeRevision(
                 revision=self.revision + 1,

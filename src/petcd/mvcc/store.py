@@ -185,7 +185,7 @@ class Store:
     def take_changes(self) -> list[Change]:
         """Return the changes of the revisions completed since the last call, in order.
 
-        A revision with more than `step_work` changes appears as a single `LargeRevision`.
+        A revision with very many changes appears as a single `LargeRevision`.
         """
         return self._space.take_changes()
 

@@ -281,7 +281,7 @@ class History:
             expected = self.model.txn(request)
         except self.failure as refused:
             with pytest.raises(MvccError) as caught:
-                next(steps)
+                list(steps)
             assert type(caught.value).__name__ == str(refused)
             return
 
