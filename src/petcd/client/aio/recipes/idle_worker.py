@@ -2,7 +2,8 @@
 
 A worker first watches the queue itself. If it is woken in vain, or stays idle, it waits in the
 semaphore `NAME/waiters`, and watches the queue again when it has a seat. A busy worker therefore
-writes nothing extra, and a job wakes a bounded number of workers.
+writes nothing extra, and a job wakes a bounded number of workers. A worker that found all seats
+taken joins the semaphore immediately the next time it is idle.
 
 `petcd.client.blocking.recipes.idle_worker` is generated from this file.
 """
@@ -35,13 +36,17 @@ polling an empty queue writes nothing."""
 class IdleWorker:
     """The waits of one pull. The caller must call `leave` however the pull ends."""
 
-    def __init__(self, context: RecipeContext[Any], name: str, wait: Wait) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], name: str, wait: Wait, *, is_crowded: bool
+    ) -> None:
         waiters = to_bytes(f"{name}/waiters")
         self._context = context
         self._wait = wait
         self._queue = LockQueue(waiters, waiters, SEATS)
         self._waiter: Waiter | None = None
-        self._has_watched = False
+        self.is_crowded = is_crowded
+        """Whether all seats were taken when the worker last joined the semaphore."""
+        self._has_watched = is_crowded
         self._can_join = True
 
     async def wait_for(self, watch: Watch[Event[Any]], wanted: Wanted) -> None:
@@ -65,6 +70,7 @@ class IdleWorker:
         try:
             with suppress(WaitOver):  # The caller reads the queue once more before it gives up.
                 await self._waiter.take(TTL_S)
+            self.is_crowded = self._waiter.was_blocked
         except (e.PermissionDenied, e.ResourceExhausted):
             self._can_join = False
             await self.leave()

@@ -180,7 +180,7 @@ class Queue(Generic[V]):
         self._pulls = Waits(context)
         self._cleanups: dict[Signal, Owner] = {}
         """An event for the end of each cleanup that runs in the background."""
-        self._is_closed = False
+        self._is_closed = self._is_crowded = False
 
     # -- pushing -----------------------------------------------------------------------------------
 
@@ -266,13 +266,14 @@ class Queue(Generic[V]):
         return await self._pull(Wait(self._context, timeout))
 
     async def _pull(self, wait: Wait, *, is_iterating: bool = False) -> Job[V] | None:
-        idle, job = IdleWorker(self._context, self._name, wait), None
+        idle, job = IdleWorker(self._context, self._name, wait, is_crowded=self._is_crowded), None
         sent: Sent = []
         try:
             self._pulls.add(wait)
             if not (is_iterating and self._is_closed):
                 with suppress(WaitOver):
                     job = await self._wait_for_job(wait, idle, sent)
+            self._is_crowded = idle.is_crowded
             await idle.leave()
             if wait.is_ended:
                 job = None
@@ -321,7 +322,7 @@ class Queue(Generic[V]):
             job = await self._claim(free[int(self._context.io.random() * choices)], sent, until)
             if job is None:
                 conflicts += 1
-                await self._context.back_off(conflicts - 1, started, until)
+                await self._context.back_off(conflicts // 2, started, until)
             elif job.attempts <= self._attempts_max:
                 return job
             else:

@@ -35,6 +35,7 @@ T = TypeVar("T")
 V = TypeVar("V")
 PAUSE_S = 0.1
 """Delay before retrying a request that failed after the channel's own retries."""
+BACKOFF_GROWTH = 4
 BACKOFF_MAX_S = 0.5
 """The longest pause after a write lost a race against another client."""
 
@@ -174,11 +175,13 @@ class RecipeContext(Generic[V]):
     def back_off(self, conflicts: int, started: float, until: float) -> None:
         """Pause after losing `conflicts` races in a row. The last attempt began at `started`.
 
-        The pause is random, and its limit doubles with each conflict. The unit is the duration of
+        The pause is random, and its limit grows with each conflict. The unit is the duration of
         the attempt, so the pause suits both a local and a distant cluster.
         """
         now = self.io.now()
-        limit_s = min((now - started) * 2 ** min(conflicts, 16), BACKOFF_MAX_S, (until - now) / 2)
+        limit_s = min(
+            (now - started) * BACKOFF_GROWTH ** min(conflicts, 16), BACKOFF_MAX_S, (until - now) / 2
+        )
         self.io.sleep(self.io.random() * limit_s)
 
     def start(self, work: Callable[[], object]) -> Signal:

@@ -79,6 +79,7 @@ class Waiter:
         self.wait = wait
         self.ownership: Ownership | None = None
         self.owner = Owner()
+        self.was_blocked = False
         self._context = context
         self._queue = queue
         self._value = value
@@ -124,6 +125,7 @@ class Waiter:
                 if lease.lost:  # `_lost` may have run before there was an ownership to notify.
                     self.ownership = None
                 return self.ownership
+            self.was_blocked = True
             self._wait_for(found)
             self.wait.check()
         return None
