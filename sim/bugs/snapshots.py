@@ -98,7 +98,7 @@ def _tombstone_dropped_at_the_compaction() -> list[Patch]:
         if records is not None and len(records) == RECORD_BYTES and key not in self.live:
             main, mark = (int.from_bytes(records[at : at + 8], "big") for at in (0, 8))
             if main == revision and mark & 1:
-                del self.history[key]
+                self.history.pop(key)
                 self.dead.remove(key)
                 dropped.append((main, mark >> 1, True))
         return dropped

@@ -2,9 +2,9 @@
 
 Values stay in the backend. The index maps keys to revisions::
 
-    live     dict  key -> (create, version, main, sub, key)     the key's current version
+    live     map   key -> (create, version, main, sub, key)     the key's current version
     ordered  sorted list of the live keys                       range lookups by rank
-    history  dict  key -> bytearray of 16-byte records          older revisions, ascending
+    history  map   key -> bytearray of 16-byte records          older revisions, ascending
     dead     sorted list of deleted keys that still have history
     turnover recently created and deleted keys                  ranges at recent revisions
 
@@ -43,6 +43,7 @@ from itertools import islice
 from struct import Struct
 from typing import Final
 
+from petcd.mvcc.key_map import KeyMap
 from petcd.mvcc.revision import SUB_END
 from petcd.mvcc.sorted_keys import SortedKeys
 from petcd.mvcc.turnover import Turnover
@@ -107,9 +108,9 @@ class KeyIndex:
     __slots__ = ("dead", "history", "live", "ordered", "superseded", "tombstones", "turnover")
 
     def __init__(self) -> None:
-        self.live: dict[bytes, Entry] = {}
+        self.live: KeyMap[Entry] = KeyMap()
         self.ordered = SortedKeys()
-        self.history: dict[bytes, bytearray] = {}
+        self.history: KeyMap[bytearray] = KeyMap()
         self.dead = SortedKeys()
         self.superseded = RevisionQueue()
         self.tombstones = RevisionQueue()
@@ -154,7 +155,7 @@ class KeyIndex:
     def add_tombstone(self, entry: Entry, main: int, sub: int) -> None:
         """Add a tombstone for a live key. The caller must then call ``move_to_dead``."""
         key = entry[4]
-        del self.live[key]
+        self.live.pop(key)
         two_records = _pack_two(entry[2], entry[3] << 1, main, sub << 1 | 1)
         records = self.history.get(key)
         if records is None:
@@ -189,7 +190,7 @@ class KeyIndex:
         if entry is not None:
             self.add_tombstone(entry, main, sub)
             return
-        self.history.setdefault(key, bytearray()).extend(_pack(main, sub << 1 | 1))
+        self.history[key] = (self.history.get(key) or bytearray()) + _pack(main, sub << 1 | 1)
         self.tombstones.push(main, key)
 
     def finish_load(self) -> None:
@@ -236,7 +237,7 @@ class KeyIndex:
 
     def puts_of(self, key: bytes) -> list[int]:
         """Return the revisions of all puts of the key that compaction has not removed."""
-        records = self.history.get(key, b"")
+        records = self.history.get(key) or bytearray()
         found = []
         for i in range(0, len(records), RECORD_BYTES):
             main, mark = _unpack_from(records, i)
@@ -270,21 +271,16 @@ class KeyIndex:
         return low, max(low, high)
 
     def keys_in_memory(self, count: int) -> Iterator[list[bytes] | None]:
-        """Yield all live keys in dict order, ``count`` at a time.
+        """Yield all live keys in arbitrary order, ``count`` at a time.
 
         If keys are created or deleted during the iteration, yield None and stop.
 
-        Dict order is faster than sorted order. It roughly matches the order of the keys in memory,
-        so the CPU can prefetch them, whereas in sorted order nearly every key is a cache miss. A
-        dict iterator detects a change of size, but not an equal number of insertions and deletions,
-        so this method also checks for new tombstones.
+        This order is faster than sorted order, because no keys have to be compared. The iteration
+        ends if the number of keys changes or a new tombstone appears.
         """
-        keys, newest = iter(self.live), self.tombstones.newest()
-        while self.tombstones.newest() == newest:
-            try:
-                chunk = list(islice(keys, count))
-            except RuntimeError:
-                break
+        keys, newest, size = iter(self.live), self.tombstones.newest(), len(self.live)
+        while self.tombstones.newest() == newest and len(self.live) == size:
+            chunk = list(islice(keys, count))
             if not chunk:
                 return
             yield chunk
@@ -332,7 +328,7 @@ class KeyIndex:
         if n * RECORD_BYTES < len(records):
             del records[: n * RECORD_BYTES]
         else:
-            del self.history[key]
+            self.history.pop(key)
             if entry is None:
                 self.dead.remove(key)
         return dropped

@@ -32,6 +32,7 @@ from typing import Final
 from petcd.buckets import Buckets
 from petcd.mvcc.hidden_rows import HiddenRows
 from petcd.mvcc.index import Entry, KeyIndex
+from petcd.mvcc.key_map import KeyMap
 from petcd.mvcc.lease_book import LeaseBook
 from petcd.mvcc.revision import (
     DELETE,
@@ -105,7 +106,7 @@ class KeySpace:
         self.revision = 1  # the revision of an empty store
         # -1 until the first compaction. Clients see this value in HashKV responses.
         self.compact_revision = -1
-        self.lease_of: dict[bytes, int] = {}
+        self.lease_of: KeyMap[int] = KeyMap()
         self.changes: list[Change] = []
         self.pins: list[int] = []
         self.counts = Counts()
@@ -175,7 +176,7 @@ class KeySpace:
             prev = (prev_main, prev_sub) if prev_main < main else index.at(key, main - 1)
         row = _pack_row(main, SUB_ZERO) if sub == 0 else row_key(main, sub)
         self.backend.put(KEY_BUCKET, row, kv)
-        if lease or self.lease_of:
+        if lease or self.lease_of.size:
             self._move_to_lease(key, lease)
         if self.hidden.revisions:
             self.hidden.written(key, main)
@@ -197,7 +198,7 @@ class KeySpace:
             index.add_tombstone(entry, main, sub)
             if entry[0] < main:
                 self._deleted.append(entry[4])
-            if self.lease_of:
+            if self.lease_of.size:
                 self._move_to_lease(key, 0)
             if self.hidden.revisions:
                 self.hidden.deleted(key, main)
@@ -268,7 +269,7 @@ class KeySpace:
 
     def _move_to_lease(self, key: bytes, lease: int) -> None:
         """Detach the key from its old lease and attach it to ``lease`` (0 for none)."""
-        old = self.lease_of.pop(key, 0)
+        old = self.lease_of.pop(key)
         book = self.leases
         if old and book.exists(old):
             book.detach(old, key)
@@ -286,6 +287,11 @@ class KeySpace:
         if self.sub:
             return revision > self.revision and sub_end >= self.sub
         return revision == self.revision and sub_end == SUB_END
+
+    def is_current(self, entry: Entry) -> bool:
+        """Return whether an index entry is complete and describes its key's live value."""
+        live = self.index.live.get(entry[4])
+        return live is not None and entry[1] > 0 and live[2] == entry[2] and live[3] == entry[3]
 
     def key_count(self) -> int:
         """Return the number of keys at ``revision``."""

@@ -68,7 +68,8 @@ def load_steps(space: KeySpace, time_sliced: bool = False) -> Generator[int, Non
 
 def attach_leases(space: KeySpace) -> None:
     """Attach the loaded keys to their leases."""
-    for key, lease in space.lease_of.items():
+    for key in space.lease_of:
+        lease = space.lease_of[key]
         if space.leases.exists(lease):
             space.leases.attach(lease, key)
 
@@ -95,8 +96,8 @@ def _load_rows(space: KeySpace, rows: list[tuple[bytes, bytes]]) -> None:
                 index.load_put(key, main, sub, create, version)
         if lease:
             lease_of[key] = lease
-        elif lease_of:
-            lease_of.pop(key, None)
+        elif lease_of.size:
+            lease_of.pop(key)
     space.revision = main
 
 

@@ -203,9 +203,9 @@ def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
     fields.
     """
     create, version, main, _, key = entry
-    if space.index.live.get(key) is not entry:
+    if not space.is_current(entry):
         return b""
-    return encode_kv(key, create, main, version, b"", space.lease_of.get(key, 0))
+    return encode_kv(key, create, main, version, b"", space.lease_of.get(key) or 0)
 
 
 class _Reader:

@@ -259,7 +259,7 @@ class _Run:
         if request.ignore_value:
             value = kv_value(space.current(key) or b"")
         if request.ignore_lease:
-            lease = space.lease_of.get(key, 0)
+            lease = space.lease_of.get(key) or 0
         space.put_next(key, value, lease)
         return response
 

@@ -95,8 +95,8 @@ class Planner:
             holds = _relates(compare.result, 0, _operand(compare))
             return holds and target != CompareTarget.VALUE, 1
         create, version, main, sub, key = entry
-        lease, cost = space.lease_of.get(key, 0), 1
-        if target == CompareTarget.VALUE or space.index.live.get(key) is not entry:
+        lease, cost = space.lease_of.get(key) or 0, 1
+        if target == CompareTarget.VALUE or not space.is_current(entry):
             kv = space.row(main, sub)
             cost += len(kv) // UNIT_BYTES
             if target == CompareTarget.VALUE:

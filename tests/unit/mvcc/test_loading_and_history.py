@@ -23,6 +23,10 @@ def fields(change):
     return (*when, change.key, change.kv, change.prev_revision)
 
 
+def contents(key_map):
+    return {key: key_map[key] for key in key_map}
+
+
 @pytest.fixture
 def written(store):
     """Puts, overwrites, a delete, a new life, a transaction and leases."""
@@ -46,8 +50,8 @@ def test_restart_brings_everything_back(written, rows, monkeypatch):
     assert again.revision == written.revision == 7
     assert again.leases.keys == written.leases.keys == {7: {b"a"}, 8: {b"c", b"d"}}
     ours, theirs = again._space.index, written._space.index
-    assert ours.live == theirs.live
-    assert ours.history == theirs.history
+    assert contents(ours.live) == contents(theirs.live)
+    assert contents(ours.history) == contents(theirs.history)
     assert list(ours.ordered) == list(theirs.ordered)
     assert list(ours.dead) == list(theirs.dead)
     assert list(ours.superseded._mains) == list(theirs.superseded._mains)
@@ -115,7 +119,8 @@ def test_a_store_becomes_what_it_read_from_another_backend(written, keys, monkey
     other.adopt(space)
     again = written.restarted()
     for name in ("live", "history"):
-        assert getattr(other._space.index, name) == getattr(again._space.index, name)
+        ours, theirs = getattr(other._space.index, name), getattr(again._space.index, name)
+        assert contents(ours) == contents(theirs)
     for name in ("ordered", "dead"):
         assert list(getattr(other._space.index, name)) == list(getattr(again._space.index, name))
     assert other.revision == again.revision and other.leases.keys == again.leases.keys

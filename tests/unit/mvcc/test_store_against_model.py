@@ -13,7 +13,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from petcd.mvcc import compaction, hashing, turnover, value_order
+from petcd.mvcc import compaction, delete, hashing, keyspace, turnover, value_order
 from petcd.mvcc import range as ranges
 from petcd.mvcc import txn as txns
 from petcd.mvcc.errors import MvccError
@@ -395,6 +395,9 @@ def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ranges, "SLICE_KEYS", 2)
     monkeypatch.setattr(turnover, "RECORDS_MAX", 6)
     monkeypatch.setattr(txns, "SLICE_KEYS", 2)
+    monkeypatch.setattr(delete, "SLICE_KEYS", 2)
+    monkeypatch.setattr(keyspace, "STEP_WORK", 2)
+    monkeypatch.setattr(keyspace, "LISTED_STEPS", 10**6)
     monkeypatch.setattr(value_order, "SLICE_VALUES", 2)
     monkeypatch.setattr(hashing, "SLICE_ROWS", 2)
     monkeypatch.setattr(compaction, "SLICE_WORK", 2)

@@ -23,6 +23,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
+        "delete", "key_map", "step_budget", "txn_plan",
         "watch_events", "watch_groups", "watch_hub", "watch_ranges", "watch_stream",
     ),
     "storage": (
@@ -65,7 +66,7 @@ HOT: dict[str, tuple[str, ...]] = {
 HOTTEST: dict[str, tuple[str, ...]] = {
     "wire": ("varint", "hot", "hot_responses", "hot_puts", "hot_client"),
     "raft": ("sizes",),
-    "mvcc": ("revision", "index", "keyspace", "store"),
+    "mvcc": ("revision", "index", "key_map", "keyspace", "store"),
     "storage": ("wal_record", "pending_writes"),
     "transport/http1": ("responder",),
     "transport/http2": ("server", "responses", "stream", "call"),

@@ -1,0 +1,57 @@
+"""A dictionary of keys that never stops the event loop to resize itself.
+
+A Python dict that outgrows its table rehashes all its entries at once, which takes over 100 ms at a
+million keys. This map spreads its keys over many dicts, each of which resizes on its own.
+
+The iteration order is arbitrary and differs between processes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+from typing import Final, Generic, TypeVar
+
+_V = TypeVar("_V")
+
+# A prime, so that the choice of a dict is independent of the hash bits that the dict uses.
+SHARDS: Final = 127
+# Keeps the arithmetic on a hash within a machine word.
+_HASH_MASK: Final = (1 << 28) - 1
+
+
+class KeyMap(Generic[_V]):
+    """Maps keys to values, which must not be None. `size` is the number of keys."""
+
+    def __init__(self) -> None:
+        self._shards: list[dict[bytes, _V]] = [{} for _ in range(SHARDS)]
+        self.size = 0
+
+    def __len__(self) -> int:
+        return self.size
+
+    def __iter__(self) -> Iterator[bytes]:
+        return chain.from_iterable(self._shards)
+
+    def __contains__(self, key: bytes) -> bool:
+        return key in self._shards[(hash(key) & _HASH_MASK) % SHARDS]
+
+    def __getitem__(self, key: bytes) -> _V:
+        return self._shards[(hash(key) & _HASH_MASK) % SHARDS][key]
+
+    def __setitem__(self, key: bytes, value: _V) -> None:
+        shard = self._shards[(hash(key) & _HASH_MASK) % SHARDS]
+        self.size -= len(shard)
+        shard[key] = value
+        self.size += len(shard)
+
+    def get(self, key: bytes) -> _V | None:
+        """Return the key's value, or None if the key is absent."""
+        return self._shards[(hash(key) & _HASH_MASK) % SHARDS].get(key)
+
+    def pop(self, key: bytes) -> _V | None:
+        """Remove the key and return its value, or return None if the key is absent."""
+        value = self._shards[(hash(key) & _HASH_MASK) % SHARDS].pop(key, None)
+        if value is not None:
+            self.size -= 1
+        return value
