@@ -99,6 +99,8 @@ class Run:
     async def cycle(self, fault: Fault) -> Cycle:
         stand, recorder = self.stand, self.recorder
         before = await self.traffic_alone()
+        if fault.large_entry:
+            await self.load.send_large_entry()
         recorder.note(fault.name)
         answered, begin = recorder.answered, time.monotonic()
         to = await fault.harm(stand)

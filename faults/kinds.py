@@ -24,6 +24,7 @@ class Fault(NamedTuple):
     harm: Callable[[Stand], Awaitable[str]]
     seconds: tuple[float, float]  # it lasts so long, at least and at most
     majority: bool = True  # whether a connected majority is left
+    large_entry: bool = False  # whether it starts while the members apply a large entry
 
 
 async def leader_or_any(stand: Stand) -> Server:
@@ -61,6 +62,14 @@ async def kill_follower(stand: Stand) -> str:
 
 async def kill_all(stand: Stand) -> str:
     for member in stand.members:
+        stand.kill(member)
+    return "all"
+
+
+async def kill_while_applying(stand: Stand) -> str:
+    """Kill the members one after another, at different points of a large entry."""
+    for member in stand.chance.sample(stand.members, len(stand.members)):
+        await stand.sleep(0.003, 0.012)
         stand.kill(member)
     return "all"
 
@@ -265,6 +274,7 @@ FAULTS = (
     Fault("kill the leader", kill_leader, (1.0, 3.0)),
     Fault("kill a follower", kill_follower, (0.5, 2.0)),
     Fault("kill all", kill_all, (0.1, 0.5), majority=False),
+    Fault("kill while applying", kill_while_applying, (0.1, 0.5), False, large_entry=True),
     Fault("vanish", vanish, (0.1, 2.0)),
     Fault("kill while starting", kill_while_starting, (0.1, 0.5)),
     Fault("pause the leader", pause_leader, (0.5, 3.5)),

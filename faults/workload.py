@@ -7,6 +7,7 @@
 | leases | grants a lease, attaches keys, then revokes the lease or lets it expire |
 | watchers | watch all keys from the first revision, and resume after a disconnect |
 | compaction | every few seconds, compacts all but the last 1,000 revisions |
+| large entry | before some faults, deletes thousands of keys or revokes their lease |
 
 Each client has one request in flight and pauses after it, which keeps the total load near
 `PER_SECOND`. That rate is high enough to overlap every fault, and low enough for two cores and the
@@ -45,6 +46,11 @@ SILENCE_S = 5.0  # a watcher that hears nothing for so long tries another member
 SETTLE_TIMEOUT_S = 30.0
 POLL_S = 0.02
 FAILURES = (OSError, GrpcError, TimeoutError)
+# Deleting this many keys takes 20 steps or more, and tens of milliseconds.
+BULK_KEYS = 6_400
+BULK = (b"bulk/", b"bulk0")
+TXN_OPERATIONS = 128
+BULK_COUNTS = 20
 EVERYTHING = (b"\0", b"\0")
 
 
@@ -65,6 +71,7 @@ class Workload:
         self.listeners: list[asyncio.Task[None]] = []
         self.values = 0
         self.leases = 0
+        self.large_entries = 0
         self.revision = 1  # the newest that any client has seen
         clients = KEY_CLIENTS + GUARD_CLIENTS + LEASE_CLIENTS
         self.pause_s = clients / per_second
@@ -76,6 +83,24 @@ class Workload:
         loops.append(Client(self, 90).run(compaction))
         self.writers = [asyncio.ensure_future(loop) for loop in loops]
         self.listeners = [asyncio.ensure_future(watcher.run()) for watcher in self.watchers]
+
+    async def send_large_entry(self) -> None:
+        """Write BULK_KEYS keys, and return as soon as a request that removes them is on its way.
+
+        Revocations and deletes alternate. A second client counts the keys meanwhile.
+        """
+        self.large_entries += 1
+        writer, reader = Client(self, 91), Client(self, 92)
+        lease = 1_000_000 * writer.number + self.large_entries
+        removal = h.Revoke(lease) if self.large_entries % 2 else h.Delete(*BULK)
+        count = h.Range(*BULK, serializable=True, count_only=True)
+        with contextlib.suppress(*FAILURES):
+            await writer.ask(h.Grant(lease, LEASE_TTL_S))
+            for first in range(0, BULK_KEYS, TXN_OPERATIONS):
+                names = [b"bulk/%05d" % n for n in range(first, first + TXN_OPERATIONS)]
+                await writer.ask(h.Txn((), tuple(h.Put(k, self.value(), lease) for k in names)))
+        for client, requests in ((writer, [removal]), (reader, [count] * BULK_COUNTS)):
+            self.writers.append(asyncio.ensure_future(client.ask_all(requests)))
 
     async def end(self) -> None:
         """Raises what ended a client before its time."""
@@ -148,6 +173,13 @@ class Client:
             number, connection = await somewhere(self.workload, self.chance)
             self.session = Session(self.workload.recorder, self.number, number, connection)
         return await self.session.ask(request, ANSWER_TIMEOUT_S)
+
+    async def ask_all(self, requests: list[Any]) -> None:
+        """Send the requests in order, until one fails, and then disconnect."""
+        with contextlib.suppress(*FAILURES):
+            for request in requests:
+                await self.ask(request)
+        self.leave()
 
     def leave(self) -> None:
         if self.session is not None:
