@@ -45,7 +45,9 @@ def transaction(applier: Applier) -> Entry:
     ops = [RequestOp(request_put=PutRequest(key=key, ignore_value=True)) for key in KEYS]
     ops.insert(1, RequestOp(request_range=RangeRequest(key=b"/", range_end=b"0")))
     ops.append(RequestOp(request_delete_range=DeleteRangeRequest(key=b"/", range_end=b"\0")))
-    nested = [RequestOp(request_txn=TxnRequest(success=ops[n : n + 30])) for n in range(0, 1530, 30)]
+    nested = [
+        RequestOp(request_txn=TxnRequest(success=ops[n : n + 30])) for n in range(0, 1530, 30)
+    ]
     compares = [Compare(key=key, version=1) for key in KEYS[:400]]
     return apply.TXN, TxnRequest(
         compare=[*compares, Compare(key=b"/", range_end=b"0", version=1)], success=nested
@@ -62,7 +64,7 @@ def v2_directory_delete(applier: Applier) -> Entry:
 def v2_expiry(applier: Applier) -> Entry:
     """The directory /d expires with its children, and then the files of /e expire one by one."""
     v2_directory_delete(applier)
-    for path in ("/1/d", *(f"/1/e/{number}" for number in range(200))):
+    for path in ("/1/d", *(f"/1/e/{number}" for number in range(230))):
         is_dir = path == "/1/d"
         put = Request(Method="PUT", Path=path, Dir=is_dir, PrevExist=is_dir, Expiration=NOW_NS + 1)
         applier.v2.apply(put.encode(), 0.0)

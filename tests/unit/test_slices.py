@@ -62,6 +62,7 @@ from petcd.wire.kv import (
 )
 from petcd.wire.v2request import Request
 from petcd.wire.watch import FilterType, WatchCreateRequest
+from tests.support.large_entries import ENTRIES, entry_steps
 
 SOURCE = Path(petcd.__file__).parent
 # Bytes of a value, and how many are written; every key is written twice.
@@ -228,6 +229,15 @@ def deleting_in_a_txn(world: World) -> Iterator[object]:
     yield from world.store.txn_response_steps(result)
 
 
+def applying(name: str) -> Work:
+    """Apply a large entry. The values of these entries are short, so one length is enough."""
+
+    def apply(world: World) -> Iterator[object]:
+        return entry_steps(name) if len(world.store) > 1_000 else iter(())
+
+    return apply
+
+
 def writing_json(world: World) -> Iterator[object]:
     """A transaction that has read everything."""
     pairs = world.store.range(RangeRequest(**EVERYTHING)).kvs
@@ -278,6 +288,21 @@ def watching_by_v2(world: World) -> Iterator[object]:
     watchers = V2Watchers(world.view, lambda: None)
     watchers.add(b"/", True, True, 2, lambda event: None)
     return while_true(watchers.catch_up_step)
+
+
+def watching_directories_by_v2(world: World) -> Iterator[object]:
+    since = world.store.revision + 1
+    for number in range(NOTES):
+        world.view.apply(Request(Method="PUT", Path=f"/1/dir{number}", Dir=True).encode(), 0.0)
+    watchers = V2Watchers(world.view, lambda: None)
+    watchers.add(b"/", True, True, since, lambda event: None)
+    return while_true(watchers.catch_up_step)
+
+
+def sorting_leases(world: World) -> Iterator[object]:
+    for lease_id in range(1, 1_100):
+        world.lessor.grant(lease_id, 60, 0.0)
+    return world.lessor.leases_steps()
 
 
 def listing(recursive: bool) -> Work:
@@ -458,12 +483,15 @@ WORK: dict[str, Work] = {
     "transaction that writes and reads": writing_and_reading_in_a_txn,
     "delete that shows what was there": deleting,
     "transaction that shows what it deletes": deleting_in_a_txn,
+    **{f"applying {name}": applying(name) for name in ENTRIES},
     "answer in JSON": writing_json,
     "watch": watching(),
     "watch with the pairs before": watching(prev_kv=True),
     "watch in fragments": watching(fragment=True),
     "watch of a lock": watching_for_a_lock,
     "watch by API 2": watching_by_v2,
+    "watch of directories by API 2": watching_directories_by_v2,
+    "sorting leases": sorting_leases,
     "listing by API 2": listing(recursive=False),
     "recursive listing by API 2": listing(recursive=True),
     "compaction": compacting,
@@ -557,4 +585,4 @@ def test_all_work_in_slices_is_measured(measured: Callable[[str, int], Meter]) -
             passed |= measured(work, length).passed
     passed |= {(file, function, 0) for file, function, _ in passed}
     missing = [pause for pause in pauses() if pause not in passed]
-    assert not missing, "add a row to WORK that runs them"
+    assert not missing, f"add a row to WORK that runs {missing}"

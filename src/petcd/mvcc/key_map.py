@@ -41,9 +41,9 @@ class KeyMap(Generic[_V]):
 
     def __setitem__(self, key: bytes, value: _V) -> None:
         shard = self._shards[(hash(key) & _HASH_MASK) % SHARDS]
-        self.size -= len(shard)
+        if key not in shard:
+            self.size += 1
         shard[key] = value
-        self.size += len(shard)
 
     def get(self, key: bytes) -> _V | None:
         """Return the key's value, or None if the key is absent."""

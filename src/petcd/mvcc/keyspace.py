@@ -52,7 +52,7 @@ from petcd.wire.hot_puts import PairEncoder
 
 _pack_row: Final = Struct(">Q9s").pack
 # Watchers get the changes of a revision as a list if they amount to at most this many steps.
-LISTED_STEPS: Final = 4
+LISTED_STEPS: Final = 6
 
 
 class Counts:

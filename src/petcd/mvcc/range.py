@@ -54,7 +54,7 @@ from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
 
 # The number of keys to read between two yields. Reading one key takes 2 to 4 us.
-SLICE_KEYS: Final = 500
+SLICE_KEYS: Final = 350
 # The protobuf tag of RangeResponse.kvs.
 RANGE_KVS: Final = b"\x12"
 

@@ -1,6 +1,6 @@
 """Limits the work that one step of a large write does before the event loop runs again.
 
-Work is measured in units. One unit is the cost of deleting one key: 2 to 5 microseconds.
+Work is measured in units. One unit is the cost of deleting one key: 3 to 8 microseconds.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 # The default number of work units per step.
-STEP_WORK: Final = 300
+STEP_WORK: Final = 200
 # Reading, copying or writing this many bytes costs one unit.
 UNIT_BYTES: Final = 1024
 

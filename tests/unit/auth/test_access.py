@@ -219,3 +219,16 @@ def test_only_the_role_root_manages(rules: AccessRules, users: AuthStore) -> Non
         rules.check_root(Identity("ann", users.revision))
     with pytest.raises(e.UserNotFound):
         rules.check_root(Identity("bob", users.revision))
+
+
+@pytest.mark.parametrize(("last", "allowed"), [(b"c", True), (b"d", False), (b"zz", True)])
+def test_checking_a_lease_looks_at_one_key_per_granted_range(users, last, allowed) -> None:
+    keys, starts = [*(b"b%04d" % number for number in range(1000)), last], []
+
+    def keys_from(lease_id: int, start: bytes, limit: int) -> list[bytes]:
+        starts.append(start)
+        return [key for key in keys if key >= start][:limit]
+
+    rules = AccessRules(users, keys_from)
+    assert is_allowed(rules.check_lease, Identity("ann", users.revision), 1) == allowed
+    assert len(starts) == 2

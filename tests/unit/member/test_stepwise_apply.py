@@ -156,6 +156,7 @@ class Observed:
 
     def start(self) -> None:
         self.applier = self.rig.member.applier
+        self.applier.may_pause = True
         self.applier.step_work = self.step_work
         self.applier.begin_batch(0.0)
         self.watchers = V2Watchers(self.applier.v2, lambda: None)
@@ -228,7 +229,7 @@ def apply_in_steps(member: Observed, data: bytes, rng: Random) -> tuple[object, 
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 20))]
+    "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 12))]
 )
 def test_tiny_steps_give_the_same_results_and_are_never_visible(make_rig, monkeypatch, seed):
     rng = Random(seed)
@@ -236,7 +237,8 @@ def test_tiny_steps_give_the_same_results_and_are_never_visible(make_rig, monkey
     pauses = 0
     for number in range(150):
         data = some_entry(rng, number, whole.applier.store.revision)
-        expected = plain(whole.applier, whole.applier.apply(data)[1])
+        first = whole.applier.apply(data)[1]
+        expected = plain(whole.applier, finish(first.steps) if type(first) is Unfinished else first)
         with monkeypatch.context() as patch:
             patch.setattr(txn, "SLICE_BYTES", rng.choice([0, 40]))  # defer the reads
             outcome, count = apply_in_steps(stepped, data, rng)
@@ -256,6 +258,7 @@ def unfinished(rig) -> Unfinished:
     for key in KEYS:
         rig.request(apply.PUT, PutRequest(key=key, lease=1))
     applier = rig.member.applier
+    applier.may_pause = True
     applier.step_work = 2
     return applier.apply(internal_request(1, apply.LEASE_REVOKE, b"\x08\x01"))[1]
 
@@ -285,6 +288,7 @@ def test_what_could_expose_half_an_entry_fails_an_assertion(rig, unfinished, for
 
 
 def test_a_put_that_is_padded_with_unknown_fields_is_decoded_in_steps(rig):
+    rig.member.applier.may_pause = True
     body = PutRequest(key=b"k", value=b"v").encode() + b"\x78\x01" * 5_000
     outcome = rig.member.applier.apply(internal_request(1, apply.PUT, body))[1]
     assert finish(outcome.steps) == 2

@@ -460,7 +460,7 @@ class V2View:
                     self.expiries.discard(lease)
                     if not self._lessor.keys_from(lease, b"", 1):
                         self._lessor.revoke(lease)
-            if budget.spend(cost) and candidates:
+            if budget.spend(cost):
                 return True
         candidates.clear()  # release the set's table, which does not shrink by itself
         return False
