@@ -11,11 +11,14 @@ callbacks of the event loop. They never queue here, and wait for at most one ite
 
 Work starts inline, without queueing, while its priority has budget left. Queued work is ordered by
 virtual time, as in fair queueing (Demers, Keshav and Shenker, 1989): the `Share` that has used the
-least time runs next, and a share that was idle has a bounded credit.
+least time runs next, and a share that was idle has a bounded credit. With hundreds of busy shares,
+one round of fair turns is long. Up to half of the time therefore goes to the express queue, which
+holds the shares that have just got work, ordered by the typical duration of their steps. A client
+that sends one small request at a time thus waits for one iteration instead of one round.
 
 Invariants:
 
-* A share is in its lane's heap exactly when the share has work ready and is not running.
+* A share is queued in its lane exactly when the share has work ready and is not running.
 * `done` is called exactly once for each task, unless the event loop stops first.
 * The scheduler reads time only from its stopwatch. If the stopwatch does not advance during a step,
   as in the simulator, each priority runs one step per iteration.
@@ -27,7 +30,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Generator
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from typing import Any, Final, Protocol
 
 RAFT: Final = 0
@@ -41,8 +44,13 @@ that starts inline has a second budget of the same size."""
 STEP_S: Final = 0.001
 """The time after which `Scheduler.is_step_over` tells a step to return."""
 CREDIT_S: Final = 0.004
-"""How far the virtual time of an idle share may lag. A new share starts with half of this credit,
-so that a burst of new connections does not delay a quiet connection that is already open."""
+"""How far the virtual time of a share may be behind or ahead of its lane's. A new share starts with
+half of this credit."""
+_NEW_TYPICAL_S: Final = 0.0001
+"""The assumed duration of a new share's steps."""
+_OUTLIER_FACTOR: Final = 8.0
+"""A step counts toward a share's typical duration with at most this multiple of that duration,
+because the operating system or the garbage collector may have interrupted the step."""
 BACKGROUND_FRACTION: Final = 0.2
 """While clients are queued, background work gets this fraction of the time that clients get."""
 INTERLEAVED_TASKS_MAX: Final = 16
@@ -213,6 +221,8 @@ class Share:
         "io",
         "is_queued",
         "lane",
+        "ticket",
+        "typical_s",
         "used_s",
         "waiting",
     )
@@ -220,7 +230,9 @@ class Share:
     def __init__(self, lane: Lane) -> None:
         self.lane = lane
         self.used_s = lane.virtual_s - CREDIT_S / 2
-        self.is_queued = False
+        self.typical_s = _NEW_TYPICAL_S  # the moving average of the duration of its steps
+        self.ticket = 0  # identifies the share's valid entries in the lane's queues
+        self.is_queued = False  # or running
         self.io: Job | None = None
         self.waiting: dict[Task, None] = {}
         self._ready: deque[Work] = deque()
@@ -274,32 +286,91 @@ class Share:
             self.push(work)
 
 
-class Lane:
-    """The shares of one priority, ordered by the virtual time that they have used."""
+Entry = tuple[float, int, Share]  # sort key, ticket, share
 
-    __slots__ = ("_pushed", "budget_s", "heap", "inline_s", "scheduler", "virtual_s")
+
+class Lane:
+    """The shares of one priority. `queued` of them wait for their turn.
+
+    A waiting share is in the fair queue, and may be in the express queue too. When the share leaves
+    one queue, its entry in the other queue becomes invalid and is skipped later.
+    """
+
+    __slots__ = (
+        "_express",
+        "_fair",
+        "_tickets",
+        "budget_s",
+        "express_lead_s",
+        "inline_s",
+        "queued",
+        "scheduler",
+        "typical_s",
+        "virtual_s",
+    )
 
     def __init__(self, scheduler: Scheduler, budget_s: float) -> None:
         self.scheduler = scheduler
         self.budget_s = budget_s
-        self.heap: list[tuple[float, int, Share]] = []
+        self.queued = 0
+        self.express_lead_s = 0.0  # how much more time the express queue got than the fair queue
         self.inline_s = 0.0  # time spent on inline work since the scheduler last ran its queues
+        self.typical_s = 0.0  # the moving average of the typical durations of the shares that ran
         self.virtual_s = 0.0  # the time that a share has used if it always had work
-        self._pushed = 0
+        self._fair: list[Entry] = []
+        self._express: list[Entry] = []
+        self._tickets = 0
 
-    def push(self, share: Share) -> None:
+    def push(self, share: Share, was_idle: bool = True) -> None:
         """Queue a share that has work, unless the share is already queued or running."""
-        if not share.is_queued:
-            share.is_queued = True
-            share.used_s = max(share.used_s, self.virtual_s - CREDIT_S)
-            self._pushed += 1
-            heappush(self.heap, (share.used_s, self._pushed, share))
-            self.scheduler.wake()
+        if share.is_queued:
+            return
+        share.is_queued = True
+        share.used_s = max(share.used_s, self.virtual_s - CREDIT_S)
+        self.queued += 1
+        self._tickets += 1
+        share.ticket = self._tickets
+        self._add(self._fair, share.used_s, share)
+        if was_idle:
+            self._add(self._express, share.typical_s, share)
+        self.scheduler.wake()
+
+    def _add(self, queue: list[Entry], key: float, share: Share) -> None:
+        if len(queue) > 2 * self.queued:
+            queue[:] = [entry for entry in queue if entry[1] == entry[2].ticket]
+            heapify(queue)
+        heappush(queue, (key, share.ticket, share))
+
+    def pop(self, is_express: bool) -> Share | None:
+        """Remove and return the first share of the express queue or of the fair queue, if any."""
+        queue = self._express if is_express else self._fair
+        while queue:
+            _, ticket, share = heappop(queue)
+            if ticket == share.ticket:
+                share.ticket = 0
+                self.queued -= 1
+                if not self.queued:
+                    self._fair.clear()
+                    self._express.clear()
+                return share
+        return None
 
     def charge(self, share: Share, took_s: float) -> None:
         """Add the duration of a step to the virtual time of `share` and of the lane."""
-        share.used_s = max(share.used_s, self.virtual_s - CREDIT_S) + took_s
-        self.virtual_s += took_s / (len(self.heap) + 1)
+        used_s = max(share.used_s, self.virtual_s - CREDIT_S) + took_s
+        self.virtual_s += took_s / (self.queued + 1)
+        share.used_s = min(used_s, self.virtual_s + CREDIT_S)
+        if took_s > 0:
+            share.typical_s += (
+                min(took_s, share.typical_s * _OUTLIER_FACTOR) - share.typical_s
+            ) / 8
+            self.typical_s += (share.typical_s - self.typical_s) / 8
+
+    def is_light(self, share: Share) -> bool:
+        """Whether `share` is idle and its steps are much shorter than the others'. A light share
+        may run inline after the others have used up the budget."""
+        is_short = 2 * share.typical_s < self.typical_s
+        return is_short and not share.is_queued and self.inline_s < 3 * self.budget_s
 
 
 def _ignore_long_step(name: str, caller: object, took_s: float) -> None:
@@ -399,14 +470,16 @@ class Scheduler:
         """Whether `share` may run a step now, between `begin_step` and `end_inline_step`. While
         other work is queued, only a share that has used less than its fair part may do so."""
         lane = share.lane
-        if self.is_in_step or lane.inline_s >= lane.budget_s:
+        if self.is_in_step:
             return False
-        return not lane.heap or (share.used_s <= lane.virtual_s and not share.is_queued)
+        is_fair = not lane.queued or (share.used_s <= lane.virtual_s and not share.is_queued)
+        return (is_fair and lane.inline_s < lane.budget_s) or lane.is_light(share)
 
     def admits_output(self, share: Share) -> bool:
         """Like `admits`, for writing responses. Output has twice the budget, so that the input of
         an iteration cannot use up the time for the responses."""
-        return not self.is_in_step and share.lane.inline_s < 2 * share.lane.budget_s
+        lane = share.lane
+        return not self.is_in_step and (lane.inline_s < 2 * lane.budget_s or lane.is_light(share))
 
     def begin_step(self) -> None:
         """Start measuring a step."""
@@ -443,7 +516,7 @@ class Scheduler:
             self._run_lane(raft)
             self._run_lane(urgent)
             clients_s = self._run_lane(clients)
-            if not clients.heap or not background.heap:
+            if not clients.queued or not background.queued:
                 self._background_credit_s = 0.0
                 self._run_lane(background)
             else:
@@ -454,16 +527,22 @@ class Scheduler:
             self._is_awake = False
             for lane in self._lanes:
                 lane.inline_s = 0.0
-                if lane.heap:
+                if lane.queued:
                     self.wake()
 
     def _run_lane(self, lane: Lane) -> float:
         """Run queued steps until the lane's budget is used. Return the time that they took."""
         spent_s = 0.0
-        while lane.heap and spent_s < lane.budget_s:
-            took_s = self._run_next(heappop(lane.heap)[2])
+        while lane.queued and spent_s < lane.budget_s:
+            share = lane.pop(is_express=True) if lane.express_lead_s <= 0 else None
+            sign = -1.0 if share is None else 1.0
+            share = share or lane.pop(is_express=False)
+            assert share is not None, lane.queued
+            took_s = self._run_next(share)
             if took_s <= 0:
+                lane.express_lead_s = sign * STEP_S  # the queues alternate
                 break
+            lane.express_lead_s = max(-STEP_S, min(lane.express_lead_s + sign * took_s, STEP_S))
             spent_s += took_s
         return spent_s
 
@@ -481,7 +560,7 @@ class Scheduler:
                 took_s = self._end_step(share, work.name, work.caller)
             share.is_queued = False
             if share.has_work:
-                share.lane.push(share)
+                share.lane.push(share, was_idle=False)
         return took_s
 
 

@@ -143,6 +143,24 @@ def test_a_quiet_connection_goes_before_200_busy_connections(bench: Bench) -> No
         bench.iterate(10)
 
 
+def test_small_requests_overtake_busy_connections_even_beyond_their_fair_share(
+    bench: Bench,
+) -> None:
+    """The client uses 2 % of the time, where 0.5 % is fair. One of its steps is interrupted."""
+    client = bench.connection()
+    for _ in range(50):
+        bench.run("warm-up", 1, 0.00005, caller=client)
+        bench.iterate()
+    for _ in range(200):
+        bench.run("busy", caller=bench.connection())
+    for number in range(2000):
+        client.share.lane.inline_s = 1.0  # no inline budget is left
+        bench.run(str(number), 1, 0.02 if number == 100 else 0.00005, caller=client)
+        bench.iterate()
+        assert str(number) in bench.outcomes
+    assert bench.ran.count("busy") >= 3000
+
+
 def test_a_series_of_new_connections_does_not_starve_an_old_connection(bench: Bench) -> None:
     bench.run("old", caller=bench.connection())
     for _ in range(300):
