@@ -16,7 +16,7 @@ import petcd
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.watches import Watch
-from petcd.wire.kv import RangeResponse
+from petcd.wire.kv import RangeResponse, TxnResponse
 
 pytestmark = pytest.mark.real_etcd
 SMALL = 6
@@ -40,6 +40,9 @@ def cost(monkeypatch) -> Cost:
         counted.update(requests=1, kilobytes=(len(request) + len(response)) / 1000)
         if path == methods.RANGE:
             counted.update(counted_keys=RangeResponse.decode(response).count)
+        elif path == methods.TXN and "in_transactions" in counted:
+            ranges = [each.response_range for each in TxnResponse.decode(response).responses]
+            counted.update(in_transactions=sum(each.count for each in ranges if each))
         return response
 
     def counting_take(self, update) -> None:
@@ -155,6 +158,28 @@ def test_a_write_does_not_count_the_backlog(endpoint: str, cost: Cost, kind: str
         return size
 
     assert_flat(cost, measure)
+
+
+def test_a_pull_counts_only_the_front_of_the_backlog(
+    endpoint: str, cost: Cost, monkeypatch
+) -> None:
+    monkeypatch.setattr("petcd.client.aio.recipes.backlog.WINDOW_JOBS", 25)
+
+    async def measure(size: int) -> int:
+        async with clients(endpoint, 1) as (client,), client.queue(f"long-{size}") as queue:
+            await asyncio.gather(*[queue.push(str(number)) for number in range(10 * size)])
+            cost.clear()
+            cost["in_transactions"] = 0
+            held = await queue.pull()
+            for number in range(1, 60):  # This crosses the end of the window twice.
+                async with await queue.pull(timeout=0) as job:
+                    assert job.value == str(number)
+            await queue.push("urgent", priority=0)
+            assert (await queue.pull()).value == "urgent" and await held.again()
+            assert (await queue.pull()).value == "0"
+        return 60
+
+    assert_flat(cost, measure, floor=30)
 
 
 def test_concurrent_calls_of_a_client_share_transactions(endpoint: str, cost: Cost) -> None:

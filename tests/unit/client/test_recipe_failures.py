@@ -238,6 +238,12 @@ def test_a_singleton_resigns_only_after_its_task_has_ended(petcd_client: petcd.C
     assert task.join(20) and petcd_client.election("cron").leader() is None
 
 
+def test_a_singleton_can_be_stopped_by_its_own_task(petcd_client: petcd.Client) -> None:
+    task = petcd_client.singleton("cron", lambda leadership: task.stop())
+    task.start()
+    assert task.join(20) and petcd_client.election("cron").leader() is None
+
+
 def test_a_singleton_cancels_its_task_before_its_lease_can_expire(
     petcd_server: petcd.Server,
 ) -> None:

@@ -11,7 +11,7 @@
   barrier, double_barrier        barriers
   counter                        an atomic counter
   queue, topic                   job queues and publish/subscribe
-  job_keys, idle_worker          how a queue counts deliveries, and how its workers wait
+  backlog, job_keys, idle_worker how a queue finds jobs, counts deliveries and lets workers wait
   batching, key_count            combined writes, and size limits without counting keys
   writer                         idempotent transactions
   waiting                        the timeout of a call that waits, and ending the call early

@@ -34,6 +34,7 @@ from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes import job_keys
+from petcd.client.aio.recipes.backlog import EXTRA_CANDIDATES, Backlog
 from petcd.client.aio.recipes.batching import BATCH_CALLS
 from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext, check_limits
 from petcd.client.aio.recipes.idle_worker import IdleWorker
@@ -49,12 +50,6 @@ from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
 V = TypeVar("V")
 
 PRIORITY, PRIORITY_MAX = 5, 999
-EXTRA_CANDIDATES = 8
-"""How many jobs a worker reads on its first attempt to find an unclaimed job.
-
-If all of them are claimed, the worker reads further pages of jobs. The size of those pages is
-`EXTRA_CANDIDATES` plus the number of claimed jobs in the queue.
-"""
 Sent = list[tuple[AsyncLease, str, str]]
 """The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
 
@@ -173,6 +168,7 @@ class Queue(Generic[V]):
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
         self.writer = Writer(context, name, ttl)
+        self._backlog = Backlog(context, jobs=self._jobs, claims=self._claims)
         self._count = KeyCount(context, self._jobs, BATCH_CALLS)
         self._batcher = context.batcher(name, "push", max_jobs, max_age)
         self._searching = context.io.lock()
@@ -332,26 +328,7 @@ class Queue(Generic[V]):
             sent.clear()
 
     async def _free(self, until: float) -> tuple[list[KeyValue[bytes]], int]:
-        """Return the unclaimed jobs nearest the front of the queue (keys only), and a revision.
-
-        If there are no unclaimed jobs, the caller must watch for changes after that revision.
-        """
-        start, limit, since = self._jobs, EXTRA_CANDIDATES, 0
-        while True:
-            claims = Get(prefix=self._claims, keys_only=True)
-            jobs = Get(start=start, end=self._jobs[:-1] + "0", keys_only=True, limit=limit)
-            call = txn.transaction(self._context.raw, Txn([], [claims, jobs]))
-            result = await self._context.send(call, until)
-            # Return the revision of the first page, not the last. A job that is added between two
-            # pages may sort before the later page's start key, and only a watch from the earlier
-            # revision finds that job.
-            since = since or result.revision
-            claimed, page = result.responses
-            taken = {kv.key.removeprefix(self._claims) for kv in claimed}
-            free = [kv for kv in page if kv.key.removeprefix(self._jobs) not in taken]
-            if free or not page.more:
-                return free, since
-            start, limit = page[-1].key + "\0", len(taken) + EXTRA_CANDIDATES
+        return await self._backlog.free(until)
 
     async def _claim(self, found: KeyValue[bytes], sent: Sent, until: float) -> Job[V] | None:
         """Claim the job `found`. Return None if another worker was faster or the job has expired.

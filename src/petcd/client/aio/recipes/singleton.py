@@ -94,6 +94,8 @@ class _Candidacy:
         self.finished = context.io.event()
         self.error: e.ClientError | None = None
         self.leadership: Leadership | None = None
+        self.runner: object = None
+        """The thread or asyncio task that is running the singleton's task."""
         self._context = context
         self._queue = queue
         self._ttl = ttl
@@ -156,6 +158,7 @@ class _Candidacy:
 
     async def _run_task(self, leadership: Leadership) -> None:
         try:
+            self.runner = self._context.io.caller()
             await call_back(self._task, leadership)
         except BaseException as error:
             self._has_failed = isinstance(error, Exception) or not leadership.is_over
@@ -163,6 +166,8 @@ class _Candidacy:
             if not isinstance(error, Exception):
                 raise
             LOGGER.exception("singleton %r: the task failed; resigning", self._name)
+        finally:
+            self.runner = None
 
 
 class Singleton:
@@ -222,10 +227,11 @@ class Singleton:
             raise
 
     async def stop(self, timeout: float | None = None) -> bool:
-        """Stop the task, wait for it to end, and resign. The task itself must pass `timeout=0`.
+        """Stop the task, wait for it to end, and resign.
 
         Args:
-            timeout: Seconds to wait for the task. `None` waits forever.
+            timeout: Seconds to wait for the task. `None` waits forever. A call from the task itself
+                does not wait.
 
         Returns:
             `True` if the task has ended, `False` if the timeout expired first. The process then
@@ -240,6 +246,8 @@ class Singleton:
             except BaseException:  # A signal handler raised an exception.
                 candidacy.stop()
                 raise
+            if candidacy.runner is not None and candidacy.runner == self._context.io.caller():
+                return False
         return await self.join(timeout)
 
     async def join(self, timeout: float | None = None) -> bool:
