@@ -1,6 +1,6 @@
 """At ten times the size, an operation of a recipe costs at most twice as much.
 
-The tests count requests, bytes, watch events and the keys that the server counts, not time.
+The tests count requests, bytes, watch responses and the keys that the server counts, not time.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ def cost(monkeypatch) -> Cost:
         return response
 
     def counting_take(self, update) -> None:
-        counted.update(events=len(update.events or ()))
+        counted.update(wake_ups=bool(update.events))
         take(self, update)
 
     monkeypatch.setattr(Channel, "unary", counting_unary)
@@ -85,7 +85,7 @@ def assert_flat(
         assert large[what] <= 2 * max(small.get(what, 0), floor), (what, small, large)
 
 
-@pytest.mark.parametrize("seats", [1, 3])
+@pytest.mark.parametrize("seats", [1, 3, 5])
 def test_a_release_wakes_few_waiters(endpoint: str, cost: Cost, seats: int) -> None:
     async def measure(size: int) -> int:
         name = f"semaphore-{seats}-{size}"

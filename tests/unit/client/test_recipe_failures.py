@@ -69,6 +69,26 @@ def test_a_wait_raises_an_error_that_no_retry_can_fix(petcd_server: petcd.Server
     asyncio.run(main())
 
 
+def test_a_proclamation_is_retried_only_while_the_leadership_lasts(
+    petcd_server: petcd.Server,
+) -> None:
+    async def main() -> None:
+        async with WatchedClient(petcd_server) as ann, ann.election("e") as election:
+            await election.campaign("a")
+            failures = []
+
+            async def be_away(call: Call, send: Send) -> object:
+                failures.append(call)
+                if len(failures) == 3:
+                    election._ownership.lease._session.deadline = 0.0
+                raise errors.Unavailable("away")
+
+            ann.calls.hook, ann.calls.timeout_s = be_away, 0.01
+            assert not await asyncio.wait_for(election.proclaim("b"), 20) and len(failures) >= 3
+
+    asyncio.run(main())
+
+
 def test_cancelled_pulls_change_neither_attempts_nor_order(petcd_server: petcd.Server) -> None:
     async def main() -> None:
         async with WatchedClient(petcd_server) as ann, ann.queue("q", attempts=2) as queue:
@@ -161,12 +181,12 @@ def test_a_counter_that_was_dropped_renews_no_lease(petcd_client: petcd.Client) 
 def test_a_semaphore_sees_waiters_whose_leases_are_from_several_members(
     petcd_client: petcd.Client,
 ) -> None:
-    keys = [f"s/{member}{0:012}" for member in "1f"]
+    keys = [f"s/{member}{number:012}" for member in "1f" for number in range(3)]
     with ThreadPoolExecutor(1) as threads:
         for freed in keys:
             for key in keys:
                 petcd_client.put(key, "")
-            semaphore = petcd_client.semaphore("s", 2)
+            semaphore = petcd_client.semaphore("s", len(keys))
             acquiring = threads.submit(semaphore.acquire, 30)
             while not petcd_client._watches._feeds:
                 threading.Event().wait(0.01)

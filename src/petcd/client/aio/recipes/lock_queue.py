@@ -43,6 +43,8 @@ TTL_S = 10
 SEQUENCE_DIGITS = 12
 """The last hex digits of a lease ID increase with each grant. The other digits identify the member
 that granted the lease."""
+SINGLE_KEYS_MAX = 4
+"""A waiter that is blocked by at most this many keys watches each key separately."""
 RANGES_MAX = 7
 """The most watches that one waiter opens: one per member of a large cluster."""
 
@@ -156,8 +158,11 @@ def _ranges(keys: list[bytes]) -> list[tuple[bytes, bytes]]:
     """Return the first and last key of a few ranges that cover the sorted waiter keys `keys`.
 
     Waiters that are adjacent in the queue have adjacent keys if the same member granted their
-    leases, so one range per member contains few other waiters.
+    leases and they did not join at the same moment. One range per member therefore usually contains
+    few other waiters.
     """
+    if len(keys) <= SINGLE_KEYS_MAX:
+        return [(key, key) for key in keys]
     groups = [list(group) for _, group in groupby(keys, lambda key: key[:-SEQUENCE_DIGITS])]
     return [(each[0], each[-1]) for each in (groups if len(groups) <= RANGES_MAX else [keys])]
 

@@ -15,7 +15,7 @@ from typing import Generic, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
-from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.context import PAUSE_S, RecipeContext
 from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.requests import lock_queue, txn
@@ -94,6 +94,8 @@ class Election(Holder, Generic[V]):
     def proclaim(self, value: V | str | bytes) -> bool:
         """Change the leader's value without a new election.
 
+        During a cluster outage, the call retries for as long as the leadership can be valid.
+
         Args:
             value: The new value for observers to see.
 
@@ -102,9 +104,9 @@ class Election(Holder, Generic[V]):
 
         Raises:
             RuntimeError: This candidate was not elected, or has resigned.
-            ClientError: The change could not be confirmed within the client's timeout.
+            ClientError: The request failed permanently.
         """
-        ownership, until = self._held(), self._context.deadline(None)
+        ownership = self._held()
         if ownership.lease.is_inherited:
             return False
         data = self._context.view.codec.encode(value)
@@ -116,9 +118,14 @@ class Election(Holder, Generic[V]):
                 [Key(ownership.key).revision == ownership.revision], [put], [Get(ownership.key)]
             )
             try:
-                done = self._context.send(txn.transaction(self._context.raw, change), until)
+                done = self._context.send(txn.transaction(self._context.raw, change))
             except e.NotFound:  # The lease has expired.
                 return False
+            except e.TRANSIENT:
+                if ownership.lost:
+                    return False
+                self._context.io.sleep(PAUSE_S)
+                continue
             if done.succeeded:
                 ownership.revision = done.revision
                 return True
