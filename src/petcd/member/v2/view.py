@@ -67,7 +67,7 @@ from petcd.wire.v2request import Request
 # The error message for a v2 request with an unsupported method. `apply` returns the error instead
 # of raising it, so that every member rejects the Raft entry and keeps running.
 _UNKNOWN_METHOD: Final = "v2 method {} is not served"
-# The work units of revoking one lease or expiring one node, apart from deleting keys.
+# The work units for one lease that has lost a key. This covers the expiry of the lease's node.
 _LEASE_WORK: Final = 8
 
 
@@ -403,8 +403,6 @@ class V2View:
             yield from self.end_lease_steps(lease, False, budget)
             while self.revoke_orphaned_leases(budget):
                 yield
-            if budget.spend(_LEASE_WORK):
-                yield
 
     def end_lease_steps(
         self, lease: int, own_keys_only: bool, budget: StepBudget
@@ -453,14 +451,12 @@ class V2View:
         """
         candidates = self._lessor.with_detached_keys
         while candidates:
-            lease, cost = candidates.pop(), 1
-            if lease in self.expiries:
-                cost = _LEASE_WORK
-                if not self._owned_key(lease):
-                    self.expiries.discard(lease)
-                    if not self._lessor.keys_from(lease, b"", 1):
-                        self._lessor.revoke(lease)
-            if budget.spend(cost):
+            lease = candidates.pop()
+            if lease in self.expiries and not self._owned_key(lease):
+                self.expiries.discard(lease)
+                if not self._lessor.keys_from(lease, b"", 1):
+                    self._lessor.revoke(lease)
+            if budget.spend(_LEASE_WORK):
                 return True
         candidates.clear()  # release the set's table, which does not shrink by itself
         return False
