@@ -401,6 +401,7 @@ class Applier:
             # The lease and its keys disappear in the same step.
             yield from self.store.delete_keys_steps(b"", b"", request.ID, budget)
             self.lessor.revoke(request.ID)
+            self.lessor.with_detached_keys.discard(request.ID)
         else:
             raise LeaseNotFound(request.ID)
         return self.store.revision
