@@ -13,7 +13,7 @@ Work starts inline, without queueing, while its priority has budget left. Queued
 virtual time, as in fair queueing (Demers, Keshav and Shenker, 1989): the `Share` that has used the
 least time runs next, and a share that was idle has a bounded credit. With hundreds of busy shares,
 one round of fair turns is long. Up to half of the time therefore goes to the express queue, which
-holds the shares that have just got work, ordered by the typical duration of their steps. A client
+holds the shares that have just got work, ordered by the typical cost of their input. A client
 that sends one small request at a time thus waits for one iteration instead of one round.
 
 Invariants:
@@ -47,10 +47,10 @@ CREDIT_S: Final = 0.004
 """How far the virtual time of a share may be behind or ahead of its lane's. A new share starts with
 half of this credit."""
 _NEW_TYPICAL_S: Final = 0.0001
-"""The assumed duration of a new share's steps."""
-_OUTLIER_FACTOR: Final = 8.0
-"""A step counts toward a share's typical duration with at most this multiple of that duration,
-because the operating system or the garbage collector may have interrupted the step."""
+"""The assumed cost of a new share's input."""
+_OUTLIER_FACTOR: Final = 4.0
+"""One input counts toward a share's typical cost with at most this multiple of that cost, because
+the operating system or the garbage collector may have interrupted a step."""
 BACKGROUND_FRACTION: Final = 0.2
 """While clients are queued, background work gets this fraction of the time that clients get."""
 INTERLEAVED_TASKS_MAX: Final = 16
@@ -221,6 +221,7 @@ class Share:
         "io",
         "is_queued",
         "lane",
+        "since_input_s",
         "ticket",
         "typical_s",
         "used_s",
@@ -230,7 +231,8 @@ class Share:
     def __init__(self, lane: Lane) -> None:
         self.lane = lane
         self.used_s = lane.virtual_s - CREDIT_S / 2
-        self.typical_s = _NEW_TYPICAL_S  # the moving average of the duration of its steps
+        self.typical_s = _NEW_TYPICAL_S  # the moving average of the cost of one input
+        self.since_input_s = 0.0  # the time used since the last input arrived
         self.ticket = 0  # identifies the share's valid entries in the lane's queues
         self.is_queued = False  # or running
         self.io: Job | None = None
@@ -251,6 +253,13 @@ class Share:
     def is_step_over(self) -> bool:
         """Whether the scheduler's running step has used its time."""
         return self.lane.scheduler.is_step_over()
+
+    def input_arrived(self) -> None:
+        """Record that the client sent more. All steps since the previous call count as the cost of
+        the previous input."""
+        cost_s, self.since_input_s = self.since_input_s, 0.0
+        if cost_s > 0:
+            self.typical_s += (min(cost_s, self.typical_s * _OUTLIER_FACTOR) - self.typical_s) / 8
 
     def push(self, work: Work) -> None:
         """Queue work whose next step is ready to run."""
@@ -315,7 +324,7 @@ class Lane:
         self.queued = 0
         self.express_lead_s = 0.0  # how much more time the express queue got than the fair queue
         self.inline_s = 0.0  # time spent on inline work since the scheduler last ran its queues
-        self.typical_s = 0.0  # the moving average of the typical durations of the shares that ran
+        self.typical_s = 0.0  # the moving average of the typical costs of the shares that ran
         self.virtual_s = 0.0  # the time that a share has used if it always had work
         self._fair: list[Entry] = []
         self._express: list[Entry] = []
@@ -327,6 +336,8 @@ class Lane:
             return
         share.is_queued = True
         share.used_s = max(share.used_s, self.virtual_s - CREDIT_S)
+        if was_idle:  # one long step must not cost a share that has no backlog many rounds
+            share.used_s = min(share.used_s, self.virtual_s + self.typical_s)
         self.queued += 1
         self._tickets += 1
         share.ticket = self._tickets
@@ -360,17 +371,14 @@ class Lane:
         used_s = max(share.used_s, self.virtual_s - CREDIT_S) + took_s
         self.virtual_s += took_s / (self.queued + 1)
         share.used_s = min(used_s, self.virtual_s + CREDIT_S)
-        if took_s > 0:
-            share.typical_s += (
-                min(took_s, share.typical_s * _OUTLIER_FACTOR) - share.typical_s
-            ) / 8
-            self.typical_s += (share.typical_s - self.typical_s) / 8
+        share.since_input_s += took_s
+        self.typical_s += (share.typical_s - self.typical_s) / 8
 
     def is_light(self, share: Share) -> bool:
-        """Whether `share` is idle and its steps are much shorter than the others'. A light share
+        """Whether `share` is idle and its input is much cheaper than the others'. A light share
         may run inline after the others have used up the budget."""
-        is_short = 2 * share.typical_s < self.typical_s
-        return is_short and not share.is_queued and self.inline_s < 3 * self.budget_s
+        is_cheap = 2 * share.typical_s < self.typical_s
+        return is_cheap and not share.is_queued and self.inline_s < 3 * self.budget_s
 
 
 def _ignore_long_step(name: str, caller: object, took_s: float) -> None:
