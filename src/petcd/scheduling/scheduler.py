@@ -48,6 +48,8 @@ CREDIT_S: Final = 0.004
 half of this credit."""
 _NEW_TYPICAL_S: Final = 0.0001
 """The assumed cost of a new share's input."""
+_INPUT_BYTE_S: Final = 0.0000002
+"""The assumed cost per byte of input in Raft cycles, outside the share's own steps."""
 _OUTLIER_FACTOR: Final = 4.0
 """One input counts toward a share's typical cost with at most this multiple of that cost, because
 the operating system or the garbage collector may have interrupted a step."""
@@ -254,10 +256,10 @@ class Share:
         """Whether the scheduler's running step has used its time."""
         return self.lane.scheduler.is_step_over()
 
-    def input_arrived(self) -> None:
+    def input_arrived(self, size_bytes: int) -> None:
         """Record that the client sent more. All steps since the previous call count as the cost of
         the previous input."""
-        cost_s, self.since_input_s = self.since_input_s, 0.0
+        cost_s, self.since_input_s = self.since_input_s, size_bytes * _INPUT_BYTE_S
         if cost_s > 0:
             self.typical_s += (min(cost_s, self.typical_s * _OUTLIER_FACTOR) - self.typical_s) / 8
 
@@ -336,8 +338,8 @@ class Lane:
             return
         share.is_queued = True
         share.used_s = max(share.used_s, self.virtual_s - CREDIT_S)
-        if was_idle:  # one long step must not cost a share that has no backlog many rounds
-            share.used_s = min(share.used_s, self.virtual_s + self.typical_s)
+        if was_idle and self._fair:  # a share without a backlog waits for one round at most
+            share.used_s = min(share.used_s, self._fair[0][0] + self.typical_s)
         self.queued += 1
         self._tickets += 1
         share.ticket = self._tickets

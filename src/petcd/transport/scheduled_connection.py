@@ -153,7 +153,7 @@ class ScheduledConnection(asyncio.Protocol):
         is_first = not self.has_input
         (self._input if self.tls is None else self._records).add(data)
         scheduler, share = self.scheduler, self.share
-        share.input_arrived()
+        share.input_arrived(len(data))
         if is_first and self.can_process:
             if not scheduler.admits(share) and self._is_urgent():
                 self._awaits_urgent = True

@@ -149,14 +149,14 @@ def test_small_requests_overtake_busy_connections_even_beyond_their_fair_share(
     """The client uses 2 % of the time, where 0.5 % is fair. One of its steps is interrupted."""
     client = bench.connection()
     for _ in range(50):
-        client.share.input_arrived()
+        client.share.input_arrived(100)
         bench.run("warm-up", 1, 0.00005, caller=client)
         bench.iterate()
     for busy in [bench.connection() for _ in range(200)]:
         bench.run("busy", caller=busy)
     for number in range(2000):
         client.share.lane.inline_s = 1.0  # no inline budget is left
-        client.share.input_arrived()
+        client.share.input_arrived(100)
         bench.run(str(number), 1, 0.02 if number == 100 else 0.00005, caller=client)
         bench.iterate()
         assert str(number) in bench.outcomes
