@@ -125,13 +125,14 @@ def test_a_job_wakes_few_idle_workers(endpoint: str, cost: Cost) -> None:
             for _ in range(size):
                 await pushing.push("job")
                 assert await finished.get()
+                await wait_for_keys(endpoint, f"{name}/waiters/", size)  # All are idle again.
             measured = cost.copy()
             await asyncio.gather(*[queue.close() for queue in queues], *workers)
             cost.clear()
             cost.update(measured)
         return size
 
-    assert_flat(cost, measure, floor=5)
+    assert_flat(cost, measure, floor=3)
 
 
 def test_a_participant_of_a_double_barrier_reads_few_keys(endpoint: str, cost: Cost) -> None:
