@@ -50,6 +50,9 @@ _NEW_TYPICAL_S: Final = 0.0001
 """The assumed cost of a new share's input."""
 _INPUT_BYTE_S: Final = 0.0000002
 """The assumed cost per byte of input in Raft cycles, outside the share's own steps."""
+_EXPRESS_STEPS: Final = 3
+"""A share stays in the express queue for this many steps after its input arrives. A small request
+needs a second step if its first step was interrupted."""
 _OUTLIER_FACTOR: Final = 4.0
 """One input counts toward a share's typical cost with at most this multiple of that cost, because
 the operating system or the garbage collector may have interrupted a step."""
@@ -220,6 +223,7 @@ class Share:
         "_io_is_ready",
         "_io_ran_last",
         "_ready",
+        "express_steps",
         "io",
         "is_queued",
         "lane",
@@ -235,6 +239,7 @@ class Share:
         self.used_s = lane.virtual_s - CREDIT_S / 2
         self.typical_s = _NEW_TYPICAL_S  # the moving average of the cost of one input
         self.since_input_s = 0.0  # the time used since the last input arrived
+        self.express_steps = 0  # how many more steps may use the express queue after a step
         self.ticket = 0  # identifies the share's valid entries in the lane's queues
         self.is_queued = False  # or running
         self.io: Job | None = None
@@ -260,6 +265,7 @@ class Share:
         """Record that the client sent more. All steps since the previous call count as the cost of
         the previous input."""
         cost_s, self.since_input_s = self.since_input_s, size_bytes * _INPUT_BYTE_S
+        self.express_steps = _EXPRESS_STEPS
         if cost_s > 0:
             self.typical_s += (min(cost_s, self.typical_s * _OUTLIER_FACTOR) - self.typical_s) / 8
 
@@ -337,14 +343,14 @@ class Lane:
         if share.is_queued:
             return
         share.is_queued = True
-        share.used_s = max(share.used_s, self.virtual_s - CREDIT_S)
         if was_idle and self._fair:  # a share without a backlog waits for one round at most
             share.used_s = min(share.used_s, self._fair[0][0] + self.typical_s)
+        share.used_s = max(share.used_s, self.virtual_s - CREDIT_S)
         self.queued += 1
         self._tickets += 1
         share.ticket = self._tickets
         self._add(self._fair, share.used_s, share)
-        if was_idle:
+        if was_idle or share.express_steps > 0:
             self._add(self._express, share.typical_s, share)
         self.scheduler.wake()
 
@@ -374,6 +380,7 @@ class Lane:
         self.virtual_s += took_s / (self.queued + 1)
         share.used_s = min(used_s, self.virtual_s + CREDIT_S)
         share.since_input_s += took_s
+        share.express_steps = max(share.express_steps - 1, 0)
         self.typical_s += (share.typical_s - self.typical_s) / 8
 
     def is_light(self, share: Share) -> bool:

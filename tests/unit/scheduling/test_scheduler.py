@@ -146,7 +146,7 @@ def test_a_quiet_connection_goes_before_200_busy_connections(bench: Bench) -> No
 def test_small_requests_overtake_busy_connections_even_beyond_their_fair_share(
     bench: Bench,
 ) -> None:
-    """The client uses 2 % of the time, where 0.5 % is fair. One of its steps is interrupted."""
+    """The client uses 2 % of the time, where 0.5 % is fair. Some steps are interrupted."""
     client = bench.connection()
     for _ in range(50):
         client.share.input_arrived(100)
@@ -157,19 +157,23 @@ def test_small_requests_overtake_busy_connections_even_beyond_their_fair_share(
     for number in range(2000):
         client.share.lane.inline_s = 1.0  # no inline budget is left
         client.share.input_arrived(100)
-        bench.run(str(number), 1, 0.02 if number == 100 else 0.00005, caller=client)
-        bench.iterate()
+        is_hit = number % 100 == 99
+        bench.run(str(number), 1 + is_hit, 0.02 if is_hit else 0.00005, caller=client)
+        bench.iterate(4 if is_hit else 1)
         assert str(number) in bench.outcomes
     assert bench.ran.count("busy") >= 3000
 
 
 def test_a_series_of_new_connections_does_not_starve_an_old_connection(bench: Bench) -> None:
     bench.run("old", caller=bench.connection())
-    for _ in range(300):
-        for _ in range(5):
+    lane = bench.scheduler.common_share(CLIENT).lane
+    for _ in range(600):
+        while lane.queued < 50:
             bench.run("new", 1, caller=bench.connection())
         bench.iterate()
-    assert bench.ran[-1000:].count("old") > 3
+    # The fair queue has 50 shares. It gets at least a quarter of the time: the rest is for inline
+    # steps and the express queue.
+    assert bench.ran[-2000:].count("old") >= 2000 // 50 // 4
 
 
 def test_a_connection_advances_a_bounded_number_of_tasks_at_once(bench: Bench) -> None:
