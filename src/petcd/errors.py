@@ -14,6 +14,7 @@ the cause.
 | `NotFound`, `AlreadyExists`, `FailedPrecondition` | The cluster's state forbids it. | |
 | `PermissionDenied`, `Unauthenticated` | No permission, or no valid login. | Check the user. |
 | `ResourceExhausted` | A quota, rate or size limit was hit. | Free space, or send less. |
+| `Overloaded` | A `ResourceExhausted` that passes; nothing changed. | Wait and retry. |
 | `BadValue` | The codec cannot decode the value. | Use `.raw_value`. |
 | `ClientClosed` | The client was closed. | Create a new client. |
 
@@ -36,6 +37,7 @@ from petcd.client.errors import (
     NotFound,
     OutcomeUnknown,
     OutOfRange,
+    Overloaded,
     PermissionDenied,
     ResourceExhausted,
     Unauthenticated,
@@ -61,6 +63,7 @@ __all__ = [
     "NotFound",
     "OutOfRange",
     "OutcomeUnknown",
+    "Overloaded",
     "PermissionDenied",
     "ResourceExhausted",
     "ServerError",

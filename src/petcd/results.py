@@ -1,6 +1,14 @@
 """The result types of `petcd.Client` and `petcd.AsyncClient`, for use in type annotations."""
 
-from petcd.client.reports import Alarm, KeysHash, LeaseStatus, Member, Permission, Status
+from petcd.client.reports import (
+    Alarm,
+    ConnectionState,
+    KeysHash,
+    LeaseStatus,
+    Member,
+    Permission,
+    Status,
+)
 from petcd.client.results import (
     Child,
     Children,
@@ -16,6 +24,7 @@ __all__ = [
     "Alarm",
     "Child",
     "Children",
+    "ConnectionState",
     "DeleteResult",
     "Event",
     "KeyValue",

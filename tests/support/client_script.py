@@ -26,7 +26,7 @@ async def script(endpoint: str, folder: Path) -> list[str]:
         note(client)
         for part in (
             *(single_keys, ranges, transactions, history),
-            *(leases, watches, namespaces, codecs, members),
+            *(leases, conveniences, watches, namespaces, codecs, members),
         ):
             note(f"-- {part.__name__}")
             await part(client, note)
@@ -149,6 +149,21 @@ async def leases(client: petcd.AsyncClient, note: Note) -> None:
     note(await failure(lambda: lease.renew()))
     await lease.revoke()
     note(lease.lost)
+
+
+async def conveniences(client: petcd.AsyncClient, note: Note) -> None:
+    client.add_listener(note)
+    client.remove_listener(note)
+    note((await client.ping(), client.state))
+    async with petcd.AsyncClient.from_env() as unused:
+        note(unused.state)
+    async with client.watch("t") as watch:
+        note(await watch.next(timeout=0))
+        await client.put("t", "1", ttl=29.5)
+        event = await watch.next(timeout=20)
+        note((await client.leases.status(event.kv.lease)).ttl)
+    await client.leases.revoke(event.kv.lease)
+    note(bool(await client.transaction([Key("t").version == 1])))
 
 
 async def namespaces(client: petcd.AsyncClient, note: Note) -> None:

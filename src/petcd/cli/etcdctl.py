@@ -14,7 +14,7 @@ import sys
 
 # `_signal` is imported instead of `signal`, because importing `signal` builds enums, which takes
 # longer than running a short command.
-from _signal import SIG_DFL, SIGINT, SIGPIPE, signal  # type: ignore[import-not-found]
+from _signal import SIG_DFL, SIGINT, signal  # type: ignore[import-not-found]
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
 
@@ -200,6 +200,10 @@ def _show_help(found: Found, command: Command | None, console: Console) -> None:
 
 def _die_of_broken_pipe() -> None:
     """Exit silently by SIGPIPE, as other programs do when the reader of their output is gone."""
+    if sys.platform == "win32":  # Windows has no SIGPIPE.
+        os._exit(IO_ERROR)
+    from signal import SIGPIPE
+
     signal(SIGPIPE, SIG_DFL)
     os.kill(os.getpid(), SIGPIPE)
 

@@ -4,6 +4,7 @@ A thread that blocks in `recv` lets its CPU go idle. On a virtual machine, wakin
 longer than a member needs to handle a request. The client therefore polls its socket for up to
 `POLL_S` before blocking. Polling costs CPU time, so the client polls only while all of these hold:
 
+* The environment contains `PETCD_CLIENT_POLL=1`.
 * The member is on this host, and the process has no other thread that could need the GIL.
 * Nearly all responses arrive within `POLL_S`. Each connection keeps a score, called credit, which
   timely responses raise and late responses (a slow disk, or no free CPU for the member) lower.
@@ -12,8 +13,7 @@ longer than a member needs to handle a request. The client therefore polls its s
 * The connection has already made at least `SKIP_MIN` requests, so a short-lived command never
   polls.
 
-`PETCD_CLIENT_POLL=0` in the environment disables polling. The server's counterpart is
-`server.busy_polling`.
+The server's counterpart is `server.busy_polling`.
 """
 
 from __future__ import annotations
@@ -77,8 +77,8 @@ class BusyPoller:
 
 def should_busy_poll(sock: socket.socket) -> bool:
     """Return whether the client may busy-poll `sock`: the server must be on this host, and the
-    environment must not contain `PETCD_CLIENT_POLL=0`."""
-    if os.environ.get("PETCD_CLIENT_POLL") == "0":
+    environment must contain `PETCD_CLIENT_POLL=1`."""
+    if os.environ.get("PETCD_CLIENT_POLL") != "1":
         return False
     try:
         peer = sock.getpeername()

@@ -20,11 +20,11 @@ from __future__ import annotations
 import _thread  # `threading` would slow the start of every command
 import errno
 import os
-import select
 from collections import deque
 from collections.abc import Callable, Sequence
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
+from petcd.client.readiness import READ, WRITE, new_poll
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -40,6 +40,9 @@ WANTED_POLL_S = 0.1
 whether the caller still needs the connection."""
 STAGGER_S = 0.25
 """The delay before the next address is tried in parallel, as RFC 8305 recommends."""
+
+_IN_PROGRESS: int = getattr(errno, "WSAEWOULDBLOCK", errno.EINPROGRESS)
+"""The result of a non-blocking connect that has started. Windows has its own code."""
 
 Clock = Callable[[], float]
 
@@ -121,7 +124,7 @@ class _Attempt:
             return self._is_connected(error.errno or errno.EAFNOSUPPORT)
         self.sock.setblocking(False)
         code = self.sock.connect_ex(self.address)
-        return False if code == errno.EINPROGRESS else self._is_connected(code)
+        return False if code == _IN_PROGRESS else self._is_connected(code)
 
     def finish(self) -> bool:
         """Finish connecting after the socket became writable. Returns True or raises DialError."""
@@ -242,7 +245,7 @@ class _Race:
         self.waiting: deque[_Target | _Attempt] = deque(map(_Target, endpoints))
         self.clock = clock
         self.pending: dict[int, _Attempt | _LookUp] = {}
-        self.poll = select.poll()
+        self.poll = new_poll()
         self.next_start = clock()
         self.last_error = DialError()
 
@@ -289,7 +292,7 @@ class _Race:
             if what.start():
                 return self._connected(what)
             assert what.sock is not None
-            self._watch(what, what.sock, select.POLLOUT)
+            self._watch(what, what.sock, WRITE)
         else:
             self._find(what)
         return None
@@ -308,7 +311,7 @@ class _Race:
             self._found(target, _addresses(host, port, socket.AI_NUMERICHOST))
         except DialError:
             look_up = _LookUp(target=target, host=host, port=port)
-            self._watch(look_up, look_up.done, select.POLLIN)
+            self._watch(look_up, look_up.done, READ)
 
     def _found(self, target: _Target, addresses: Sequence[_Address]) -> None:
         """Queue an attempt for each address, ahead of the endpoints that have not been tried."""
@@ -351,7 +354,7 @@ class _Race:
             attempt.sock.send(self.hello)
         except OSError:
             pass  # the next read reports the error
-        self._watch(attempt, attempt.sock, select.POLLIN)
+        self._watch(attempt, attempt.sock, READ)
 
     def _watch(self, what: _Attempt | _LookUp, sock: socket.socket, event: int) -> None:
         self.pending[sock.fileno()] = what

@@ -6,6 +6,7 @@ ClientError
   PermissionDenied  ResourceExhausted  FailedPrecondition  Aborted  OutOfRange
   Unimplemented  Internal  Unavailable  DataLoss  Unauthenticated
   OutcomeUnknown  ClientClosed  BadValue
+  Compacted (an OutOfRange)  Overloaded (a ResourceExhausted)
 ```
 
 `str(error)` is the message that users see. In the Python API, the message names the operation and
@@ -235,6 +236,13 @@ class Compacted(OutOfRange):
     revision = 0
 
 
+class Overloaded(ResourceExhausted):
+    """A petcd member rejected the request because of its current load or a rate limit.
+
+    The request had no effect, so it is safe to retry after a pause, even if it is a write.
+    """
+
+
 class OutcomeUnknown(ClientError):
     """A write was sent but not confirmed. It may have been applied, or may be applied later.
 
@@ -261,7 +269,7 @@ class BadValue(ClientError, ValueError):
         return self.message
 
 
-TRANSIENT = (Unavailable, DeadlineExceeded, OutcomeUnknown)
+TRANSIENT = (Unavailable, DeadlineExceeded, OutcomeUnknown, Overloaded)
 """The classes of the errors after which a retry may succeed. `is_transient` is more exact."""
 _MISCONFIGURED = ("x509: ", "tls: ", "the server speaks TLS", "the server does not speak HTTP/2")
 
@@ -279,6 +287,8 @@ def is_transient(error: ClientError) -> bool:
 def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:
     """Build the exception for a non-zero gRPC status."""
     cls = Compacted if message == COMPACTED else _BY_CODE.get(code, ClientError)
+    if cls is ResourceExhausted and message.startswith("petcd: "):
+        cls, unprocessed = Overloaded if "retry later" in message else cls, True
     error = cls(message, code)
     error.unprocessed = unprocessed
     return error

@@ -24,7 +24,7 @@ class RenewalSession:
     """The renewal state of one lease. `due` is the time of the next renewal. `deadline` is the time
     after which the lease counts as lost unless a renewal has succeeded."""
 
-    __slots__ = ("alive", "deadline", "due", "lease_id", "sent_at", "ttl_s")
+    __slots__ = ("__weakref__", "alive", "deadline", "due", "lease_id", "sent_at", "ttl_s")
 
     def __init__(self, *, lease_id: int, now: float, ttl_s: float) -> None:
         """Start tracking a lease. The first renewal is due immediately. Unless a renewal succeeds,

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 Access = Literal["read", "write", "readwrite"]
+ConnectionState = Literal["connected", "disconnected", "closed"]
+"""The value of `client.state`, and the argument of a connection listener."""
 
 
 @dataclass(frozen=True, slots=True)

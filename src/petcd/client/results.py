@@ -256,7 +256,7 @@ class DeleteResult(_Outcome, Generic[V]):
 
 
 class TransactionResult(_Outcome, Generic[V]):
-    """The result of a transaction. The object is always truthy, so test `succeeded`.
+    """The result of a transaction. The object is truthy if the `then` branch ran.
 
     | Operation | Entry in `responses` |
     | --- | --- |
@@ -278,6 +278,9 @@ class TransactionResult(_Outcome, Generic[V]):
         self.succeeded: Final = succeeded
         self.responses: Final = responses
         self.revision: Final = revision
+
+    def __bool__(self) -> bool:
+        return self.succeeded
 
 
 class Event(_Outcome, Generic[V]):

@@ -7,7 +7,7 @@ from os import PathLike, fspath
 from typing import TYPE_CHECKING
 
 from petcd.client.endpoint import AddressError, Endpoint, parse_endpoint, split_host_port
-from petcd.client.errors import invalid
+from petcd.client.errors import InvalidArgument, invalid
 
 if TYPE_CHECKING:
     from petcd.client.tls import ClientTls
@@ -68,8 +68,15 @@ def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
 
     Endpoints without a scheme use TLS if `tls` is given.
     """
-    texts = given.split(",") if isinstance(given, str) else list(given)
-    endpoints = [endpoint_of(text, tls is not None) for text in texts]
+    texts = _texts_of(given)
+    try:
+        endpoints = [endpoint_of(text, tls is not None) for text in texts]
+    except InvalidArgument:
+        if not any(_split_user_info(text)[1] for text in texts):
+            raise
+        # The malformed text may be part of a password, so the message must not quote it.
+        form = "http://USER:PASSWORD@HOST:PORT, and percent-encode any comma in the password"
+        raise invalid(f"an endpoint is malformed; use {form}") from None
     if len(endpoints) > 1 and any(endpoint.network == "srv" for endpoint in endpoints):
         raise invalid(f"an {SRV} endpoint cannot be combined with other endpoints")
     if not endpoints:
@@ -77,13 +84,40 @@ def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
     return endpoints
 
 
+def _texts_of(given: str | Sequence[str]) -> list[str]:
+    return given.split(",") if isinstance(given, str) else list(given)
+
+
+def _split_user_info(text: str) -> tuple[str, str]:
+    """Return an endpoint without its `USER:PASSWORD@` part, and that part without the `@`."""
+    text = text.strip()
+    if text.startswith(("unix:", "unixs:")):
+        return text, ""
+    scheme, separator, rest = text.partition("://") if "://" in text else ("", "", text)
+    user_info, _, address = rest.rpartition("@")
+    return scheme + separator + address, user_info
+
+
+def url_credentials(given: str | Sequence[str]) -> tuple[str, str]:
+    """Return the user and password in the endpoints' URLs, or "". Raises InvalidArgument."""
+    found = {_split_user_info(text)[1] for text in _texts_of(given)} - {""}
+    if not found:
+        return "", ""
+    if len(found) > 1:
+        raise invalid("the endpoints contain different credentials; a client has only one user")
+    from urllib.parse import unquote  # Imported lazily: rarely needed.
+
+    user, _, password = found.pop().partition(":")
+    return unquote(user), unquote(password)
+
+
 def endpoint_of(text: str, with_tls: bool) -> Endpoint:
-    """Parse one endpoint. Raises InvalidArgument.
+    """Parse one endpoint, and drop any credentials in it. Raises InvalidArgument.
 
     `with_tls` says whether an endpoint without a scheme uses TLS. For an `srv://` endpoint,
     `with_tls` says whether the endpoints discovered through DNS SRV records must use TLS.
     """
-    text = text.strip()
+    text, _ = _split_user_info(text)
     if text.startswith(SRV):
         return Endpoint(text, "srv", text.removeprefix(SRV).strip("/"), with_tls)
     endpoint = parse_endpoint(text)

@@ -21,4 +21,8 @@ if TYPE_CHECKING:
 
 def __getattr__(name: str) -> Any:
     found = getattr(sys.modules.get("socket"), name, None)
+    if found is None and name == "socketpair" and not hasattr(_socket, name):
+        from socket import socketpair  # On Windows, only `socket` implements this function.
+
+        return socketpair
     return getattr(_socket, name) if found is None else found

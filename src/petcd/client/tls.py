@@ -10,12 +10,12 @@ endpoint uses TLS.
 
 from __future__ import annotations
 
-import select
 import socket
 import ssl
 from collections.abc import Callable
 
 from petcd.client.endpoint import Endpoint, split_host_port
+from petcd.client.readiness import READ, WRITE
 from petcd.transport.tls import contexts as tls_contexts
 from petcd.transport.tls.contexts import TlsError, TlsSettings
 from petcd.transport.tls.handshake_errors import text_of
@@ -89,12 +89,12 @@ class ClientTls:
     def awaited(error: OSError) -> int:
         """Return the poll event to wait for after a handshake step raised `error`.
 
-        The result is POLLIN or POLLOUT if the step would have blocked, and 0 if the handshake has
+        The result is `READ` or `WRITE` if the step would have blocked, and 0 if the handshake has
         failed.
         """
         if isinstance(error, ssl.SSLWantReadError):
-            return select.POLLIN
-        return select.POLLOUT if isinstance(error, ssl.SSLWantWriteError) else 0
+            return READ
+        return WRITE if isinstance(error, ssl.SSLWantWriteError) else 0
 
     def reason(self, error: OSError, endpoint: Endpoint) -> str:
         """Describe a failed handshake in Go's wording."""

@@ -11,6 +11,7 @@ from typing import Self
 
 from petcd.client.aio.client import AsyncClient
 from petcd.client.settings import Tls
+from petcd.client.simulated_time import report_advance
 from petcd.embedded import proposals
 from petcd.embedded.clock import WallClock
 from petcd.embedded.errors import ServerError
@@ -347,3 +348,4 @@ class AsyncServer:
             await asyncio.sleep(POLL_INTERVAL_S)
             # Trigger lease expiry again, because each pass expires only a limited number of leases.
             timers.skip(0.0)
+        report_advance(self.endpoints, span_s)

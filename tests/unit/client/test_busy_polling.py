@@ -17,7 +17,7 @@ QUICK_S, SLOW_S = POLL_S / 3, POLL_S * 3
 def threads(monkeypatch):
     others = []
     monkeypatch.setattr(busy_polling, "_thread", SimpleNamespace(_count=others.__len__))
-    monkeypatch.delenv("PETCD_CLIENT_POLL", raising=False)
+    monkeypatch.setenv("PETCD_CLIENT_POLL", "1")
     return others
 
 
@@ -95,8 +95,10 @@ def test_a_socket_that_is_lost_is_not():
         assert not should_busy_poll(sock)
 
 
-@pytest.mark.parametrize(("setting", "waits"), [("", 3), ("0", 0)])
-def test_a_connection_looks_unless_it_is_forbidden(serve, monkeypatch, setting, waits):
+@pytest.mark.parametrize(("setting", "waits"), [("", 0), ("0", 0), ("1", 3)])
+def test_a_connection_busy_polls_only_if_the_environment_asks_for_it(
+    serve, monkeypatch, setting, waits
+):
     server = serve()
     server.unary(b"/t.T/Echo", lambda call, body: call.reply(body))
     server.start()

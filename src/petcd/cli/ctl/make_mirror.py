@@ -13,7 +13,6 @@ from __future__ import annotations
 import os
 from _thread import start_new_thread
 from collections.abc import Iterable, Iterator, Sequence
-from signal import SIGPIPE
 from time import sleep
 
 from petcd.cli.commands import Command
@@ -143,7 +142,7 @@ def _show_progress(session: Session, mirror: Mirror) -> None:
             # Exit with the code that shells report for a process killed by SIGPIPE. This thread
             # cannot use the real signal, because only the main thread can restore the signal's
             # default action.
-            os._exit(128 + SIGPIPE)
+            os._exit(141)
 
 
 def _copy_all(channel: Channel, names: Names, mirror: Mirror) -> int:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import select
-
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import (
     BAD_ARGUMENTS,
@@ -25,6 +23,7 @@ from petcd.cli.ctl.watch_input import (
 )
 from petcd.cli.flags import HELP, FlagError, FlagSet
 from petcd.client.blocking.watcher import Watcher
+from petcd.client.readiness import READ, new_poll
 from petcd.client.watch_session import Watch, WatchUpdate
 from petcd.go_text.quoting import quote
 from petcd.wire.kv import Event, EventType, KeyValue
@@ -132,8 +131,8 @@ def _wait_for_input(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]
     Returns the watch responses received, and whether `fd` is readable.
     """
     if watcher.session.idle and not watcher.is_open:
-        poll = select.poll()
-        poll.register(fd, select.POLLIN)
+        poll = new_poll()
+        poll.register(fd, READ)
         return [], bool(poll.poll())
     while True:
         stream = watcher.opened()

@@ -17,7 +17,8 @@ and the socket as follows:
 
 A connection with open calls sends a ping after `KEEPALIVE_S` without data from the server, and
 counts as lost if still nothing arrives within `KEEPALIVE_TIMEOUT_S` of the ping. A hung server is
-thus detected like a dead server. Choosing an endpoint and reconnecting are left to `Channel`.
+thus detected like a dead server. `Connection.check_liveness` makes that detection faster. Choosing
+an endpoint and reconnecting are left to `Channel`.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from typing import cast
 from petcd.client.dialing import DialError, DialTimeout, error_text
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
+from petcd.client.liveness import SILENCE_S, UNRESPONSIVE, Liveness, unacknowledged_bytes
 from petcd.client.methods import USER_AGENT, Metadata
 from petcd.client.tls import ClientTls, text_of
 from petcd.transport.dialing import Dialer, race
@@ -102,6 +104,11 @@ class Connection(asyncio.Protocol):
         self._scan_not_before = 0.0
         """The next deadline scan must not run before this event loop time, even if a deadline
         passes earlier. This limits how often scans run."""
+        self._written_bytes = 0
+        self._liveness: Liveness | None = None
+        self._liveness_timer: asyncio.TimerHandle | None = None
+        """Runs only while the connection waits for the server."""
+        self._waiting_since = 0.0
         engine.on_output = self._schedule
 
     @property
@@ -190,6 +197,7 @@ class Connection(asyncio.Protocol):
             data = self.engine.take_output()
             if not data:
                 break
+            self._written_bytes += len(data)
             transport.write(data)
         if self.engine.closed:
             transport.close()
@@ -240,7 +248,7 @@ class Connection(asyncio.Protocol):
         self._schedule()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        for timer in (self._timer, self._scan):
+        for timer in (self._timer, self._scan, self._liveness_timer):
             if timer is not None:
                 timer.cancel()
         self._scan, self._scan_at = None, inf
@@ -250,12 +258,44 @@ class Connection(asyncio.Protocol):
             self._gone.set_result(None)
         if not self.greeted.done():
             self.greeted.set_exception(_Silent(f"error reading from server: {reason}"))
+            self.greeted.exception()  # If the dial was cancelled, asyncio must not log the error.
         self.engine.connection_lost(f"error reading from server: {reason}")
 
     # -- flushing and keepalive --------------------------------------------------------------------
 
     def _schedule(self) -> None:
         self._loop.call_soon(self.flush)
+        if self._liveness_timer is None and self._liveness is not None:
+            self._waiting_since = self._loop.time()
+            self._liveness_timer = self._loop.call_later(SILENCE_S, self._check_liveness)
+
+    def check_liveness(self) -> None:
+        """From now on, abandon the connection within 3 s if the server is frozen."""
+        self._liveness = Liveness(ping=self._probe, upload=self._upload)
+        self._schedule()
+
+    def _probe(self) -> None:
+        self.engine.probe()
+        self.flush()
+
+    def _upload(self) -> tuple[int, int]:
+        assert self._transport is not None
+        sock = self._transport.get_extra_info("socket")
+        in_kernel = 0 if sock is None else unacknowledged_bytes(sock.fileno())
+        return self._written_bytes, self._transport.get_write_buffer_size() + in_kernel
+
+    def _check_liveness(self) -> None:
+        assert self._liveness is not None
+        now, heard_at = self._loop.time(), self._received_at
+        has_calls = bool(self.engine.streams or self.engine.waiting)
+        if self._transport is None or not (has_calls or heard_at < self._waiting_since):
+            self._liveness_timer = None
+        elif self._liveness.check(now, heard_at):
+            # The ping's response moves the next check forward, so do not sleep until the timeout.
+            wait_s = min(self._liveness.due(heard_at) - now, SILENCE_S)
+            self._liveness_timer = self._loop.call_later(max(wait_s, 0.001), self._check_liveness)
+        else:
+            self._abort_unresponsive(UNRESPONSIVE)
 
     def _check_keepalive(self) -> None:
         silent_s = self._loop.time() - self._received_at
@@ -268,13 +308,13 @@ class Connection(asyncio.Protocol):
             self.engine.ping()
             wait_s = self._keepalive_timeout_s
         else:
-            self._abort_unresponsive()
+            self._abort_unresponsive("keepalive ping failed to receive ACK within timeout")
             return
         self._timer = self._loop.call_later(wait_s, self._check_keepalive)
 
-    def _abort_unresponsive(self) -> None:
+    def _abort_unresponsive(self, reason: str) -> None:
         transport = self._transport
-        self.engine.connection_lost("keepalive ping failed to receive ACK within timeout")
+        self.engine.connection_lost(reason)
         if transport is not None:
             transport.abort()
 

@@ -13,6 +13,7 @@ import random
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -32,7 +33,8 @@ class Io:
     """The clock, randomness, connections and background tasks of the asyncio client.
 
     A connection with open requests sends a keepalive ping after `keepalive_s` seconds without data
-    from the server.
+    from the server. With `checks_liveness`, it also sends the faster pings of
+    `petcd.client.liveness`.
     """
 
     def __init__(
@@ -41,7 +43,9 @@ class Io:
         tls: ClientTls | None = None,
         keepalive_s: float = KEEPALIVE_S,
         keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S,
+        checks_liveness: bool = False,
     ) -> None:
+        self._checks_liveness = checks_liveness
         self._tls = tls
         self._keepalive_s = keepalive_s
         self._keepalive_timeout_s = keepalive_timeout_s
@@ -66,6 +70,12 @@ class Io:
     def can_spawn(self) -> bool:
         """Return whether `spawn` can be called here, which requires a running event loop."""
         return asyncio._get_running_loop() is not None
+
+    def call_at_home(self, home: object, function: Callable[[], None]) -> None:
+        """From any thread, schedule `function` on the event loop that `home` identifies."""
+        if isinstance(home, tuple) and home[0] == os.getpid():
+            with suppress(RuntimeError):  # The event loop is closed.
+                home[1].call_soon_threadsafe(function)
 
     def caller(self) -> object:
         """Return the current task. Reentrant locks use this value to recognize their owner."""
@@ -92,7 +102,7 @@ class Io:
         parameter exists for the blocking client's version of this method. This asyncio version
         ignores it, because an attempt that is no longer needed is stopped by cancelling its task.
         """
-        return await connect_any(
+        connection = await connect_any(
             endpoints,
             until=until,
             dialer=self._dialer,
@@ -100,6 +110,9 @@ class Io:
             keepalive_s=self._keepalive_s,
             keepalive_timeout_s=self._keepalive_timeout_s,
         )
+        if self._checks_liveness:
+            connection.check_liveness()
+        return connection
 
     async def ask(self, function: Callable[[], T]) -> T:
         """Run a blocking function in a thread and return its result. Raises OSError."""

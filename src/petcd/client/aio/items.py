@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
 from inspect import isawaitable
 from types import TracebackType
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 from petcd.client.aio.io import Io
 
@@ -20,11 +20,14 @@ M = TypeVar("M", bound=AbstractAsyncContextManager[Any])
 
 
 class Items(Generic[V]):
-    """A placeholder base class of the asyncio client. In the blocking client, the class of the same
-    name provides the `client["key"]` syntax. The asyncio client does not support that syntax, so
-    this class is empty: use `await client.get("key")` instead."""
+    """The methods that only the asyncio client has. In the blocking client, the class of the same
+    name provides the `client["key"]` syntax."""
 
     __slots__ = ()
+
+    async def aclose(self) -> None:
+        """Close the client, as `close` does. `contextlib.aclosing` calls this method."""
+        await cast("Any", self).close()
 
 
 class Entered(Generic[M]):

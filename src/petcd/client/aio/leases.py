@@ -30,7 +30,7 @@ from functools import partial
 from math import inf
 from types import TracebackType
 from typing import Self
-from weakref import ref
+from weakref import WeakKeyDictionary, ref
 
 from petcd.client import errors as e
 from petcd.client.aio.calls import Calls
@@ -57,6 +57,7 @@ class AsyncLease:
     def __init__(self, leases: Leases, session: RenewalSession) -> None:
         self._leases = leases
         self._session = session
+        leases.sessions[session] = None
         self._owner = Owner()
         self._renewal: _Renewal | None = None
         """The record of the automatic renewal, or None for a lease granted with `renew=False`."""
@@ -225,6 +226,8 @@ class Leases:
     def __init__(self, channel: Channel, timeout_s: float = inf) -> None:
         self.calls = Calls(channel, timeout_s)
         self.io = channel.io
+        self.sessions: WeakKeyDictionary[RenewalSession, None] = WeakKeyDictionary()
+        """The state of every lease object that exists, whether or not the lease is renewed."""
         self._start_empty()
         self.expiry_leases: dict[int, tuple[int, float]] = {}
         """Shared leases that recipes, such as queues, attach to keys so that the keys are deleted
@@ -245,6 +248,14 @@ class Leases:
         """Return the current time on the clock that is used for lease deadlines."""
         return self.io.now()
 
+    def skip(self, seconds: float) -> None:
+        """Take `seconds` off the remaining time of every lease. May be called from any thread."""
+        for reference in self.sessions.keyrefs():
+            if (session := reference()) is not None:
+                session.deadline -= seconds
+        self.expiry_leases.clear()
+        self.io.call_at_home(self._renewing_at, self._renewer.wake)
+
     async def grant(
         self,
         ttl: float,
@@ -260,6 +271,17 @@ class Leases:
         if renew:
             return await self.keep(lease_id, ttl_s, on_lost, asked_at)
         return AsyncLease(self, RenewalSession(lease_id=lease_id, now=asked_at, ttl_s=ttl_s))
+
+    async def grant_for_key(self, ttl: float, until: float) -> int:
+        """Grant a lease that is never renewed, and return its ID. Raises ClientError.
+
+        A grant without a response is repeated, because an unused lease only expires.
+        """
+        try:
+            return (await self.calls.retry(requests.grant(ttl), until))[0]
+        except e.OutcomeUnknown as error:  # The key itself has certainly not been written.
+            failure = e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
+            raise failure.during(error.call, error.endpoint) from error
 
     async def keep(
         self,

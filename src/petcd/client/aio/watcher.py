@@ -174,7 +174,9 @@ class Watcher:
         except e.ClientError as error:
             # The password function may work again, for example once its file has been replaced.
             is_local = isinstance(error, e.Unauthenticated) and error.__cause__ is not None
-            may_pass = _is_stop(error) or (is_local and self._has_connected)
+            may_pass = (
+                _is_stop(error) or e.is_transient(error) or (is_local and self._has_connected)
+            )
             if not (self._persistent and may_pass):
                 raise
             await io.sleep(BACKOFF_MAX_S)
@@ -262,7 +264,7 @@ class Watcher:
     def _is_recoverable(self, error: e.ClientError) -> bool:
         if error.message in e.STALE_TOKEN:
             return self._persistent and self._logins > 0
-        if error.message == e.NO_LEADER or _is_stop(error):
+        if error.message == e.NO_LEADER or _is_stop(error) or isinstance(error, e.Overloaded):
             return self._persistent
         if error.message == e.NOT_SUPPORTED_FOR_LEARNER and len(self.channel.endpoints) > 1:
             return self._persistent or isinstance(error, e.Unavailable)

@@ -473,7 +473,7 @@ class _Listing:
                 self.pairs, self.revision = [], 0
             except e.DeadlineExceeded:
                 self._page_s = min(2 * self._page_s, PAGE_MAX_S)
-            except (e.Unavailable, e.Cancelled):
+            except (e.Unavailable, e.Cancelled, e.Overloaded):
                 await io.sleep(BACKOFF_MAX_S)
             if io.now() >= until:
                 break

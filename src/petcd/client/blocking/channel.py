@@ -44,6 +44,10 @@ from petcd.client.log import Log, silent
 from petcd.client.methods import Metadata
 from petcd.version import CLUSTER_VERSION
 
+TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
+if TYPE_CHECKING:
+    from petcd.client.blocking.monitor import Monitor
+
 RETRIES_MAX = 100
 """Maximum attempts per request, as in etcd's Go client."""
 BACKOFF_S = 0.025
@@ -104,7 +108,7 @@ class Channel:
 
     `endpoints` must not be empty. `dial_timeout_s` is the time limit for logging in on behalf of a
     request that has no deadline, and may be `math.inf`. For any other request, the request's own
-    deadline limits the login.
+    deadline limits the login. `monitor` is told about connections, failovers and retries.
     """
 
     def __init__(
@@ -115,6 +119,7 @@ class Channel:
         credentials: Credentials | None = None,
         dial_timeout_s: float = 2.0,
         log: Log = silent,
+        monitor: Monitor | None = None,
     ) -> None:
         assert endpoints
         self.endpoints = list(endpoints)
@@ -122,6 +127,7 @@ class Channel:
         self.credentials = credentials
         self.dial_timeout_s = dial_timeout_s
         self.log = log
+        self.monitor = monitor
         self._order = list(endpoints)
         """The endpoints in the order in which to try them."""
         self._given = self._order if self._order[0].network == "srv" else []
@@ -186,7 +192,7 @@ class Channel:
             try:
                 if first is not None and not attempt:
                     logins = first.logins
-                    self._failed(first, metadata, until)
+                    self._failed(path, first, metadata, until)
                 logins = self.logins
                 return self._attempt(path, request, until, self._with_token(metadata))
             except e.ClientClosed:
@@ -196,6 +202,8 @@ class Channel:
                 self._log_failure(attempt, failure)
             if not self._may_retry(error, logins, until, repeatable):
                 break
+            if self.monitor is not None:
+                self.monitor.retrying(path, error)
         assert error is not None
         timed_out = isinstance(error, e.DeadlineExceeded | e.Cancelled)
         if timed_out and until is not None and self.io.now() >= until - EARLY_S:
@@ -226,9 +234,11 @@ class Channel:
             else:
                 self._pool.give(connection)
                 return response
-            self._failed(failure, metadata, until)
+            self._failed(path, failure, metadata, until)
 
-    def _failed(self, failure: _Failure, metadata: Metadata, until: float | None) -> None:
+    def _failed(
+        self, path: bytes, failure: _Failure, metadata: Metadata, until: float | None
+    ) -> None:
         """Release a failed attempt's connection, and usually raise the attempt's error.
 
         If the error is Unavailable and no member processed the request, return instead of raising,
@@ -241,7 +251,7 @@ class Channel:
             isinstance(error, e.DeadlineExceeded) and left is not None and left >= UNRESPONSIVE_S
         )
         serves = not isinstance(error, e.Unavailable) and not hangs
-        error.endpoint = connection.endpoint.text if connection.endpoint else ""
+        error.endpoint = _text_of(connection)
         if serves and error.message != e.NOT_SUPPORTED_FOR_LEARNER:
             self._pool.give(connection)
         else:
@@ -249,6 +259,8 @@ class Channel:
         if not (isinstance(error, e.Unavailable) and error.unprocessed):
             raise error
         self._last_connection_error = f"transport: {error.message}"
+        if self.monitor is not None:
+            self.monitor.retrying(path, error)
         # Pause before the request is resent. A server that is shutting down rejects requests
         # immediately, so resending without a pause would be a busy loop.
         self._pause(REDIAL_FIRST_S, until)
@@ -367,17 +379,29 @@ class Channel:
             except DialTimeout as error:
                 self._last_connection_error = _dial_text(error) or self._last_connection_error
                 dial_s = min(dial_s * 2, DIAL_MAX_S)
+                if given_up != until:
+                    self._report_unreachable("no endpoint responds")
             except DialError as error:
                 self._last_connection_error = _dial_text(error)
                 self._order = self._given or self._order
+                if is_needed():
+                    self._report_unreachable(str(error))
             else:
                 connection.generation = generation
+                if self.monitor is not None and generation == self._pool.generation:
+                    self.monitor.connected(_text_of(connection))
                 return connection
             resume_at = self.io.now() + pause
             while is_needed() and (left := resume_at - self.io.now()) > 1e-6:
                 self._pause(min(left, WANTED_CHECK_S), until)
             pause = min(pause * REDIAL_GROWTH, REDIAL_MAX_S)
         raise e.ClientClosed() if self._closed else self._deadline_error()
+
+    def _report_unreachable(self, cause: str) -> None:
+        if self.monitor is not None:
+            if self.monitor.state == "connected":  # Only a new connection restores that state.
+                self._pool.generation += 1
+            self.monitor.unreachable(cause)
 
     def _members_of(self, domain: Endpoint, until: float) -> list[Endpoint]:
         """Resolve the domain's SRV records to endpoints. Raises DialError.
@@ -420,6 +444,8 @@ class Channel:
         if connection.generation == self._pool.generation:
             self._pool.generation += 1
             self._order = _rotated_after(self._order, connection.endpoint)
+            if self.monitor is not None and not self._closed:
+                self.monitor.left(_text_of(connection), cause, self._order[0].text)
         self._pool.drop(connection)
 
     def interrupted(self, connection: Connection) -> None:
@@ -565,6 +591,8 @@ class Channel:
         credentials.token = AuthenticateResponse.decode(response).token.encode()
         credentials.logins += 1
         credentials.unused_until = self.io.now() + UNUSED_S
+        if self.monitor is not None:
+            self.monitor.logged_in(credentials.user)
 
 
 def _rotated_after(order: list[Endpoint], left: Endpoint | None) -> list[Endpoint]:
@@ -574,6 +602,10 @@ def _rotated_after(order: list[Endpoint], left: Endpoint | None) -> list[Endpoin
         if endpoint is left:
             return order[at:] + order[:at]
     return order
+
+
+def _text_of(connection: Connection) -> str:
+    return connection.endpoint.text if connection.endpoint else ""
 
 
 def _is_local(error: e.ClientError) -> bool:

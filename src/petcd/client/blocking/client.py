@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from math import inf
@@ -14,12 +15,14 @@ from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.credentials import Credentials
 from petcd.client.blocking.io import Io
-from petcd.client.blocking.items import Items
+from petcd.client.blocking.items import Items, check_callback
 from petcd.client.blocking.leases import Lease, Leases
+from petcd.client.blocking.monitor import Monitor
 from petcd.client.blocking.recipes.methods import Recipes
 from petcd.client.blocking.watches import Watch, Watches
 from petcd.client.codecs import TEXT, Codec
-from petcd.client.errors import InvalidArgument
+from petcd.client.errors import ClientError, InvalidArgument, PermissionDenied
+from petcd.client.reports import ConnectionState
 from petcd.client.requests import kv, txn
 from petcd.client.requests.listing import Listing
 from petcd.client.requests.scan import Scan
@@ -34,7 +37,8 @@ from petcd.client.results import (
     PutResult,
     TransactionResult,
 )
-from petcd.client.settings import DEFAULT_ENDPOINT, Tls, client_tls, endpoints_of
+from petcd.client.settings import DEFAULT_ENDPOINT, Tls, client_tls, endpoints_of, url_credentials
+from petcd.client.simulated_time import follow_server_clock
 from petcd.client.transactions import (
     Comparison,
     Delete,
@@ -57,11 +61,9 @@ if TYPE_CHECKING:
     from petcd.client.blocking.recipes.context import RecipeContext
 
 V = TypeVar("V")
+W = TypeVar("W")
 Text = str | bytes
 TIMEOUT_S = 5.0
-KEEPALIVE_S = 10.0
-"""The client sends a keepalive ping if a request is in flight and it has received nothing from the
-server for this many seconds."""
 
 
 class Client(Items[V], Recipes[V]):
@@ -70,14 +72,17 @@ class Client(Items[V], Recipes[V]):
     The client connects on the first request. It uses one endpoint at a time and fails over to the
     next when that endpoint fails. Until a request's deadline, the client retries reads, and writes
     that are known not to have been applied. It never retries a write that may have been applied,
-    and raises `OutcomeUnknown` instead.
+    and raises `OutcomeUnknown` instead. A member that does not respond to pings is abandoned within
+    3 seconds.
 
     Any request can raise a subclass of `petcd.errors.ClientError`, for example `DeadlineExceeded`
     if no response arrives in time.
 
     Args:
         endpoints: Member addresses as `HOST:PORT` or URLs: one address, a comma-separated string or
-            a sequence. `srv://example.org` discovers members through DNS SRV records.
+            a sequence. `srv://example.org` discovers members through DNS SRV records. A URL may
+            contain percent-encoded credentials, as in `https://ann:secret@host:2379`; `user` and
+            `password` take precedence over them.
         codec: Converts values to and from bytes: `petcd.TEXT`, `petcd.BYTES`, `petcd.JSON` or any
             object with `encode` and `decode` methods.
         user: User name, if authentication is enabled. Expired tokens are refreshed automatically.
@@ -136,12 +141,13 @@ class Client(Items[V], Recipes[V]):
         namespace: Text = "",
         timeout: float = TIMEOUT_S,
     ) -> None:
+        members = endpoints_of(endpoints, tls)
+        if not user:
+            user, url_password = url_credentials(endpoints)
+            password = password or url_password
         if password and not user:
             raise InvalidArgument("a password was given without a user; pass user= as well")
-        members = endpoints_of(endpoints, tls)
-        io = Io(
-            tls=client_tls(members, tls), keepalive_s=KEEPALIVE_S, keepalive_timeout_s=KEEPALIVE_S
-        )
+        io = Io(tls=client_tls(members, tls), checks_liveness=True)
         credentials = Credentials(user=user, password=password, io=io) if user else None
         channel = Channel(endpoints=members, io=io, credentials=credentials, dial_timeout_s=inf)
         self._begin(channel, View(codec, namespace), timeout)
@@ -152,6 +158,44 @@ class Client(Items[V], Recipes[V]):
         self._calls = Calls(channel, timeout)
         self._watches = Watches(channel)
         self._leases = Leases(channel, timeout)
+        self._monitor = channel.monitor = Monitor(channel.io)
+        follow_server_clock(self._leases, channel.endpoints)
+
+    @overload
+    @classmethod
+    def from_env(cls, *, namespace: Text = ..., timeout: float | None = ...) -> Client[str]: ...
+
+    @overload
+    @classmethod
+    def from_env(
+        cls, *, codec: Codec[W], namespace: Text = ..., timeout: float | None = ...
+    ) -> Client[W]: ...
+
+    @classmethod
+    def from_env(
+        cls, *, codec: Codec[Any] = TEXT, namespace: Text = "", timeout: float | None = None
+    ) -> Client[Any]:
+        """Create a client from etcdctl's environment variables.
+
+        The variables are `ETCDCTL_` followed by `ENDPOINTS`, `DISCOVERY_SRV`, `USER`, `PASSWORD`,
+        `CACERT`, `CERT`, `KEY`, `INSECURE_TRANSPORT`, `INSECURE_SKIP_TLS_VERIFY` and
+        `COMMAND_TIMEOUT`.
+
+        Args:
+            codec: Converts values to and from bytes.
+            namespace: A key prefix that confines the client.
+            timeout: Default time limit for each request, in seconds. `None` uses
+                `ETCDCTL_COMMAND_TIMEOUT`, or 5 seconds if that variable is not set.
+
+        Raises:
+            InvalidArgument: A variable has an invalid value.
+        """
+        from petcd.client.environment import client_arguments  # Imported lazily: rarely needed.
+
+        arguments = client_arguments(os.environ)
+        if timeout is not None:
+            arguments["timeout"] = timeout
+        return cls(codec=codec, namespace=namespace, **arguments)
 
     def close(self) -> None:
         """Close all watches and connections, and stop renewing leases.
@@ -172,6 +216,7 @@ class Client(Items[V], Recipes[V]):
         self._watches.close()
         self._calls.channel.close()
         self._leases.close()
+        self._monitor.closed()
 
     def __enter__(self) -> Self:
         return self
@@ -191,6 +236,66 @@ class Client(Items[V], Recipes[V]):
     def endpoints(self) -> list[str]:
         """The addresses of the members that this client knows."""
         return [endpoint.text for endpoint in self._calls.channel.endpoints]
+
+    # -- the connection ----------------------------------------------------------------------------
+
+    @property
+    def state(self) -> ConnectionState:
+        """`"connected"`, `"disconnected"` or `"closed"`. This makes no request.
+
+        A new client is disconnected until its first request. The client notices a failure only
+        while it has a request, a watch or a lease renewal in progress.
+        """
+        return self._monitor.state
+
+    def add_listener(self, listener: Callable[[ConnectionState], object]) -> None:
+        """Call a function whenever `state` changes.
+
+        Listeners run in the background, one at a time and in the order of the changes. An exception
+        from a listener is logged to the logger `petcd.client`.
+
+        Args:
+            listener: A function that takes the new state. The asyncio client also accepts an async
+                function.
+
+        Example:
+            ```python
+            client.add_listener(lambda state: print("etcd is", state))
+            ```
+        """
+        check_callback("listener", listener)
+        self._monitor.listeners.append(listener)
+
+    def remove_listener(self, listener: Callable[[ConnectionState], object]) -> None:
+        """Stop calling a listener. Removing a function that is not a listener is not an error.
+
+        Args:
+            listener: The function that was passed to `add_listener`.
+        """
+        self._monitor.listeners = [each for each in self._monitor.listeners if each != listener]
+
+    def ping(self, *, timeout: float | None = None) -> bool:
+        """Check that the cluster has a quorum and accepts the client's credentials.
+
+        The check is a linearizable read, and needs no permission for any key.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            Always `True`. A failed check raises an exception.
+
+        Raises:
+            ClientError: The cluster is unreachable, has no quorum or rejects the credentials.
+        """
+        try:
+            self._calls.send(kv.get(self._view, "health", 0, False), timeout)
+        except PermissionDenied:
+            pass
+        except ClientError as error:
+            error.during("ping")
+            raise
+        return True
 
     # -- reading -----------------------------------------------------------------------------------
 
@@ -405,6 +510,7 @@ class Client(Items[V], Recipes[V]):
         value: V | Text | EllipsisType = ...,
         *,
         lease: HasId | int | None = None,
+        ttl: float | None = None,
         keep_lease: bool = False,
         previous: bool = False,
         timeout: float | None = None,
@@ -417,6 +523,8 @@ class Client(Items[V], Recipes[V]):
                 lease.
             lease: A lease or lease ID to attach the key to. The key is deleted when the lease
                 expires. `None` detaches the key from its current lease, unless `keep_lease` is set.
+            ttl: Delete the key after this many seconds, rounded up to a whole number. The key is
+                attached to a new lease that is not renewed. The server may grant a longer TTL.
             keep_lease: Keep the key's current lease. The key must already exist.
             previous: Also return the key as it was before the write.
             timeout: Time limit in seconds. `None` uses the client's timeout.
@@ -427,7 +535,8 @@ class Client(Items[V], Recipes[V]):
         Raises:
             NotFound: The lease does not exist.
             OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
-            TypeError: Both `lease` and `keep_lease` are given, or neither of them and no `value`.
+            TypeError: More than one of `lease`, `ttl` and `keep_lease` is given, or none of them
+                and no `value`.
 
         Example:
             ```python
@@ -435,6 +544,12 @@ class Client(Items[V], Recipes[V]):
             print(result.revision)
             ```
         """
+        if ttl is not None:
+            if lease is not None or keep_lease:
+                raise TypeError("pass only one of lease=, ttl= and keep_lease=")
+            until = self._calls.deadline(timeout)
+            lease = self._leases.grant_for_key(ttl, until)
+            timeout = until - self._leases.now()
         if value is ... or keep_lease or previous:
             wanted = Put(key, value, lease=lease, keep_lease=keep_lease, previous=previous)
             call = kv.put(self._view, wanted)
@@ -566,8 +681,8 @@ class Client(Items[V], Recipes[V]):
             timeout: Time limit in seconds. `None` uses the client's timeout.
 
         Returns:
-            Which branch ran, and the result of each of its operations. Test `.succeeded`: the
-            result object itself is always truthy.
+            Which branch ran, and the result of each of its operations. The result is truthy if
+            the `then` branch ran.
 
         Raises:
             InvalidArgument: A branch writes a key twice, or there are too many operations.

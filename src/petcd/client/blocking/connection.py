@@ -17,7 +17,6 @@ that uses it then opens a new connection.
 
 from __future__ import annotations
 
-import select
 import struct
 import time
 from collections.abc import Callable
@@ -27,7 +26,9 @@ from petcd.client.busy_polling import BusyPoller, should_busy_poll
 from petcd.client.dialing import Clock
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
+from petcd.client.liveness import UNRESPONSIVE, Liveness, unacknowledged_bytes
 from petcd.client.methods import Metadata
+from petcd.client.readiness import READ, WRITE, new_poll
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
@@ -60,17 +61,20 @@ class Connection:
     failover count. The pool sets `thread` to the thread that is using the connection, and `on_free`
     to a function that is called when a stream is cancelled. A connection with open calls is pinged
     after `keepalive_s` of silence (0 disables pings), and counts as lost if nothing arrives within
-    `keepalive_timeout_s` of the ping.
+    `keepalive_timeout_s` of the ping. With `checks_liveness`, the faster pings of
+    `petcd.client.liveness` are used instead.
     """
 
     __slots__ = (
         "_busy_poller",
+        "_liveness",
         "_nowait_flag",
         "_pinged_at",
         "_poll",
         "_read_at",
         "_unsent",
         "_writing",
+        "_written_bytes",
         "clock",
         "endpoint",
         "engine",
@@ -92,6 +96,7 @@ class Connection:
         user_agent: bytes = b"petcd",
         keepalive_s: float = 0.0,
         keepalive_timeout_s: float = 20.0,
+        checks_liveness: bool = False,
         clock: Clock = time.monotonic,
     ) -> None:
         self.sock = sock
@@ -115,8 +120,12 @@ class Connection:
         self._read_at = clock()
         self._pinged_at: float | None = None
         self._writing = False
-        self._poll = select.poll()
-        self._poll.register(sock.fileno(), select.POLLIN)
+        self._written_bytes = 0
+        self._liveness = None
+        if checks_liveness:
+            self._liveness = Liveness(ping=self.engine.probe, upload=self._upload)
+        self._poll = new_poll()
+        self._poll.register(sock.fileno(), READ)
         is_near = self._nowait_flag and should_busy_poll(sock)
         self._busy_poller = BusyPoller(self._poll.poll, time.perf_counter) if is_near else None
 
@@ -206,7 +215,7 @@ class Connection:
         if other_fd < 0 and (self.engine.closed or self._receive(until)):
             return False
         if other_fd >= 0:
-            self._poll.register(other_fd, select.POLLIN)
+            self._poll.register(other_fd, READ)
         try:
             events = self._poll.poll(self._timeout_ms(until))
         finally:
@@ -254,20 +263,21 @@ class Connection:
             except OSError as error:
                 self._lost(f"error writing to server: {error.strerror or error}")
                 return
+            self._written_bytes += sent
             self._unsent = b"" if sent == len(output) else memoryview(output)[sent:]
         else:
             self._stop_writing()
             return
         if not self._writing:
             self._writing = True
-            self._poll.modify(self.sock.fileno(), select.POLLIN | select.POLLOUT)
+            self._poll.modify(self.sock.fileno(), READ | WRITE)
         if len(self._unsent) > UNSENT_PAUSE_BYTES:
             self.engine.pause_writing()
 
     def _stop_writing(self) -> None:
         if self._writing:
             self._writing = False
-            self._poll.modify(self.sock.fileno(), select.POLLIN)
+            self._poll.modify(self.sock.fileno(), READ)
             self.engine.resume_writing()
 
     def _read(self, flags: int) -> bool:
@@ -305,6 +315,8 @@ class Connection:
 
     def _keepalive_due(self) -> float | None:
         """When the next keepalive check is due, or None."""
+        if self._liveness is not None and (self.engine.streams or self.engine.waiting):
+            return self._liveness.due(self._read_at)
         if not self.keepalive_s or not self.engine.streams:
             return None
         if self._pinged_at is not None:
@@ -315,11 +327,18 @@ class Connection:
         due = self._keepalive_due()
         if due is None or self.clock() < due:
             return
-        if self._pinged_at is None:
+        if self._liveness is not None:
+            if not self._liveness.check(self.clock(), self._read_at):
+                self._lost(UNRESPONSIVE)
+        elif self._pinged_at is None:
             self._pinged_at = self.clock()
             self.engine.ping()
         else:
             self._lost("keepalive ping failed to receive ACK within timeout")
+
+    def _upload(self) -> tuple[int, int]:
+        unsent = len(self._unsent)
+        return self._written_bytes + unsent, unsent + unacknowledged_bytes(self.sock.fileno())
 
     def close(self) -> None:
         """Send GOAWAY and close the socket. Open calls end."""
@@ -340,10 +359,10 @@ def _enable_timed_reads(sock: socket.socket) -> int:
     """Make `recv` block for at most `RECEIVE_S`, and return `MSG_DONTWAIT`.
 
     Passing the returned flag makes a single `recv` or `send` non-blocking. Returns 0 and changes
-    nothing for TLS sockets, which buffer data, and for gevent sockets, which must yield to other
-    greenlets.
+    nothing for TLS sockets, which buffer data, for gevent sockets, which must yield to other
+    greenlets, and on Windows, which lacks the flag.
     """
-    if type(sock).__module__ not in ("socket", "_socket"):
+    if type(sock).__module__ not in ("socket", "_socket") or not hasattr(sockets, "MSG_DONTWAIT"):
         return 0
     try:
         timeout = struct.pack("ll", 0, int(RECEIVE_S * 1e6))

@@ -37,6 +37,7 @@ class Io:
     """The blocking runtime.
 
     A connection with open requests is pinged after `keepalive_s` of silence. 0 disables pings.
+    With `checks_liveness`, the faster pings of `petcd.client.liveness` are used instead.
     """
 
     def __init__(
@@ -45,11 +46,13 @@ class Io:
         tls: ClientTls | None = None,
         keepalive_s: float = 0.0,
         keepalive_timeout_s: float = 20.0,
+        checks_liveness: bool = False,
         clock: Clock = time.monotonic,
     ) -> None:
         self._tls = tls
         self._keepalive_s = keepalive_s
         self._keepalive_timeout_s = keepalive_timeout_s
+        self._checks_liveness = checks_liveness
         self.now = clock
         """Returns the monotonic time in seconds."""
         self._cleanups: set[Job] = set()
@@ -69,6 +72,11 @@ class Io:
     def can_spawn(self) -> bool:
         """Return True: unlike an asyncio task, a thread can be started from anywhere."""
         return True
+
+    def call_at_home(self, home: object, function: Callable[[], None]) -> None:
+        """Call `function` if `home` is this process. Any thread may wake any other thread."""
+        if home == self.home():
+            function()
 
     def caller(self) -> object:
         """Identify the current thread, as the owner of a reentrant lock."""
@@ -100,6 +108,7 @@ class Io:
                 user_agent=USER_AGENT,
                 keepalive_s=self._keepalive_s,
                 keepalive_timeout_s=self._keepalive_timeout_s,
+                checks_liveness=self._checks_liveness,
                 clock=self.now,
             )
             connection.endpoint = endpoint

@@ -104,7 +104,7 @@ class Renewer:
                     if each.due <= now:
                         stream.send(each.request(now))
             if self._stream is None or all(each.sent_at is None for each in sessions):
-                self._woken.wait(min([each.due for each in sessions], default=now))
+                self._woken.wait(min(lost, min([each.due for each in sessions], default=now)))
                 return []
             return self._responses(self._stream, sessions, lost)
         except e.ClientClosed:

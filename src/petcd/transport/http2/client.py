@@ -241,6 +241,13 @@ class Http2ClientEngine(CallSender):
         if self.idle:
             self.wake()
 
+    def probe(self) -> None:
+        """Send an empty SETTINGS frame. The server must acknowledge the frame, and gRPC servers do
+        not limit the rate of these frames as they limit PING frames."""
+        self.out.append(f.settings_frame([]))
+        if self.idle:
+            self.wake()
+
     def finish(self) -> None:
         """Queue GOAWAY with NO_ERROR and end all calls. The driver then flushes and closes."""
         if not self.closed:
