@@ -20,8 +20,8 @@ Invariants:
   plus one election timeout.
 * An expired lease cannot be renewed. Either the lease is revoked, or the leader changes first and
   the new primary restarts its TTL.
-* A renewal does not update the heap that orders the leases by expiry. A lease's deadline in the
-  heap may therefore be earlier than its real expiry, but never later. `expired` corrects the
+* A renewal does not update the queue that orders the leases by expiry. A lease's deadline in the
+  queue may therefore be earlier than its real expiry, but never later. `expired` corrects the
   deadline when it becomes due. A renewal thus takes O(1), and a grant or revoke takes O(log n).
 * `promote` and `demote` do not compute an expiry for each lease. After a promotion, a lease's new
   expiry is computed when the lease is first accessed, or by `expired`, which handles a batch of the
@@ -399,7 +399,7 @@ class Lessor:
                 self.unfinished = True
                 break
             else:
-                examined += 1  # The lease was renewed after its deadline was put in the heap.
+                examined += 1  # The lease was renewed after its deadline was put in the queue.
             self._expiries.move_first(lease_id, expiry_s)
         return found
 

@@ -1,9 +1,9 @@
-"""The heap of deadlines against a plain dict."""
+"""The queue of deadlines against a plain dict."""
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.lease.deadlines import STALE_ENTRIES_MIN, Deadlines
+from petcd.lease.deadlines import Deadlines
 
 
 def pop_due(deadlines, now_s):
@@ -44,12 +44,12 @@ def test_stale_entries_do_not_pile_up():
     deadlines = Deadlines()
     for turn in range(10_000):
         deadlines.set(turn % 10, float(turn))
-    assert len(deadlines._heap) <= 2 * 10 + STALE_ENTRIES_MIN
+    assert len(deadlines._ordered) == 10
     for turn in range(10_000):
         deadlines.set(1_000_000 + turn, 1e9)
         deadlines.discard(1_000_000 + turn)
     assert len(deadlines) == 10
-    assert len(deadlines._heap) <= 2 * 10 + STALE_ENTRIES_MIN
+    assert len(deadlines._ordered) == 10
 
 
 @given(

@@ -5,9 +5,10 @@ import pytest
 from petcd.lease import Lessor
 from petcd.lease.lessor import EXAMINED_MAX
 from petcd.lease.spread import ExpirySpread
+from petcd.storage.memory import MemoryBackend
 
 LEASES = 100_000
-HEAP_DEPTH = 17  # ceil(log2(LEASES))
+SEARCH_DEPTH = 17  # ceil(log2(LEASES))
 
 
 class CountedSeconds(float):
@@ -60,12 +61,12 @@ def crowded():
     return lessor
 
 
-def test_a_grant_costs_at_most_the_depth_of_the_heap(crowded):
+def test_a_grant_costs_at_most_a_binary_search(crowded):
     worst = max(
         comparisons_of(lambda i=i: crowded.grant(LEASES + i, 1000 - i, CountedSeconds(1.0)))
         for i in range(1, 20)
     )
-    assert worst <= 3 * HEAP_DEPTH
+    assert worst <= 5 * SEARCH_DEPTH  # two queues, and two comparisons per tuple
 
 
 def test_a_renewal_costs_a_constant(crowded):
@@ -76,16 +77,21 @@ def test_a_renewal_costs_a_constant(crowded):
     assert worst <= 4
 
 
-def test_a_revocation_costs_a_constant(crowded):
-    assert comparisons_of(lambda: [crowded.revoke(i) for i in range(1, 101)]) <= 100 * 2
+def test_no_revocation_costs_more_than_a_search():
+    lessor = Lessor(backend=MemoryBackend())
+    lessor.promote(0.0, 0.0)
+    for i in range(1, 3_000):
+        lessor.grant(i, 1000 + i * 7919 % 3_000, CountedSeconds(0.0))
+    worst = max(comparisons_of(lambda i=i: lessor.revoke(i)) for i in range(1, 3_000))
+    assert worst <= 6 * SEARCH_DEPTH
 
 
-def test_an_expiry_costs_a_few_times_the_depth_of_the_heap(crowded):
+def test_an_expiry_costs_a_few_times_a_binary_search(crowded):
     def expire():
         assert len(crowded.expired(CountedSeconds(1500.0), 100)) == 100
 
     crowded.expired(CountedSeconds(0.0), 1)
-    assert comparisons_of(expire) <= 100 * 12 * HEAP_DEPTH
+    assert comparisons_of(expire) <= 100 * 12 * SEARCH_DEPTH
 
 
 def test_asking_when_nothing_is_due_costs_a_constant(crowded):

@@ -10,9 +10,10 @@ Invariant: the expiration times are replicated state, identical on all members. 
 expiration times expire in the order of their lease IDs.
 """
 
-import heapq
 from collections.abc import Iterator
 from typing import Final
+
+from sortedcontainers import SortedList
 
 # The high bits of v2 lease IDs ("v2" in ASCII). The low bits are the revision at which the node was
 # written, so IDs never repeat.
@@ -40,11 +41,11 @@ def lease_ttl_s(expiration_ns: int, requested_ns: int) -> int:
 class Expiries:
     """Maps lease IDs to expiration times in Unix nanoseconds, with fast access to the earliest."""
 
-    __slots__ = ("_heap", "_of")
+    __slots__ = ("_of", "_ordered")
 
     def __init__(self) -> None:
         self._of: dict[int, tuple[int, bytes]] = {}  # lease ID -> (expiration, the node's key)
-        self._heap: list[tuple[int, int]] = []
+        self._ordered = SortedList()  # (expiration, lease ID)
 
     def __contains__(self, lease_id: int) -> bool:
         return lease_id in self._of
@@ -54,8 +55,9 @@ class Expiries:
 
     def add(self, lease_id: int, expiration_ns: int, key: bytes) -> None:
         """Start tracking the lease of the node with the store key `key`."""
+        self.discard(lease_id)
         self._of[lease_id] = expiration_ns, key
-        heapq.heappush(self._heap, (expiration_ns, lease_id))
+        self._ordered.add((expiration_ns, lease_id))
 
     def key_of(self, lease_id: int) -> bytes:
         """Return the store key of the node for which a tracked lease was granted."""
@@ -63,41 +65,29 @@ class Expiries:
 
     def discard(self, lease_id: int) -> None:
         """Stop tracking a lease."""
-        self._of.pop(lease_id, None)
-        if len(self._heap) > 2 * len(self._of) + 64:
-            self._heap = [(time_ns, lease) for lease, (time_ns, _) in self._of.items()]
-            heapq.heapify(self._heap)
+        known = self._of.pop(lease_id, None)
+        if known is not None:
+            self._ordered.remove((known[0], lease_id))
 
     def clear(self) -> None:
         """Stop tracking all leases."""
         self._of.clear()
-        self._heap.clear()
+        self._ordered.clear()
 
     def next_ns(self) -> int | None:
         """Return the earliest expiration time, or None."""
-        heap = self._heap
-        while heap and heap[0][1] not in self._of:
-            heapq.heappop(heap)
-        return heap[0][0] if heap else None
+        return int(self._ordered[0][0]) if self._of else None
 
     def due(self, cutoff_ns: int) -> Iterator[int]:
         """Yield the leases that have expired by `cutoff_ns`, earliest first.
 
         The tracked leases must not change during the iteration.
         """
-        self.next_ns()
-        heap = self._heap
-        frontier = [(heap[0], 0)] if heap else []
-        while frontier:
-            (time_ns, lease_id), position = heapq.heappop(frontier)
+        for time_ns, lease_id in self._ordered:
             if time_ns > cutoff_ns:
                 return
-            if lease_id in self._of:
-                yield lease_id
-            for child in range(2 * position + 1, min(2 * position + 3, len(heap))):
-                heapq.heappush(frontier, (heap[child], child))
+            yield lease_id
 
     def first_due(self, cutoff_ns: int) -> int | None:
         """Return the earliest lease that has expired by `cutoff_ns`, or None."""
-        next_ns = self.next_ns()
-        return None if next_ns is None or next_ns > cutoff_ns else self._heap[0][1]
+        return next(self.due(cutoff_ns), None)
