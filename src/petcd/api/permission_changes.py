@@ -34,7 +34,7 @@ class PermissionChanges:
         self._revision, self._enabled = users.revision, users.enabled
         if users.enabled:
             self._is_checking = True
-            self._host.drive(self._steps(), self._checked, None)
+            self._host.scheduler.run(self._steps(), self._checked, None, name="permission check")
 
     def _checked(self, context: None, outcome: object) -> None:
         assert not isinstance(outcome, Exception), outcome

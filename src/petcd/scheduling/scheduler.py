@@ -581,6 +581,15 @@ class Scheduler:
         return took_s
 
 
+def created_later(create: Callable[..., Steps], *arguments: object) -> Steps:
+    """Return the steps of `create(*arguments)`, but call `create` only in the first step.
+
+    Use this if `create` captures state, such as the current revision, that could be outdated by the
+    time that a queued task starts.
+    """
+    return (yield from create(*arguments))
+
+
 def run_for(caller: object, steps: Steps, done: Done, context: Any, *, name: str) -> None:
     """Like `Scheduler.run`, on the scheduler of the caller's connection.
 

@@ -18,7 +18,7 @@ Source: etcd's corrupt.go.
 
 import asyncio
 from collections import Counter
-from collections.abc import Generator, Mapping
+from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
 from petcd.cluster import MemberInfo, format_id
@@ -27,6 +27,7 @@ from petcd.member.apply import ALARM
 from petcd.mvcc.errors import MvccError
 from petcd.mvcc.hashing import HashKV
 from petcd.peer.remote_requests import ClusterMembers, PeerHash
+from petcd.scheduling.scheduler import BACKGROUND, Scheduler, created_later
 from petcd.server.log import LogLines
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import HASH_TIMEOUT_S
@@ -41,8 +42,7 @@ class Host(Protocol):
     """The subset of `petcd.api.service_host.Host` that the corruption checks need."""
 
     member: Member
-
-    def drive(self, steps: Generator[object, None, Any], done: Any, context: Any) -> None: ...
+    scheduler: Scheduler
 
     def read(self, serve: Any, context: Any) -> None: ...
 
@@ -248,8 +248,8 @@ class CorruptionCheck:
     async def _hash(self) -> PeerHash:
         """Hash the local history up to the current revision. Raises StorageError or MvccError."""
         done: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-        steps = self._host.member.store.hash_kv_steps(0)
-        self._host.drive(steps, lambda _, outcome: _settle(done, outcome), None)
+        steps = created_later(self._host.member.store.hash_kv_steps, 0)
+        self._host.scheduler.run(steps, _settle, done, name="hash", priority=BACKGROUND)
         outcome = await done
         if isinstance(outcome, DecodeError):
             raise unreadable(outcome) from outcome

@@ -8,29 +8,20 @@ recognize errors by their text.
 """
 
 import json
-from collections.abc import Callable, Generator
-from typing import Any, Protocol
 
 from petcd.cluster import format_id
 from petcd.mvcc.errors import Compacted, FutureRevision
 from petcd.mvcc.store import Store
 from petcd.peer.http_errors import send_error, send_method_not_allowed
+from petcd.scheduling.scheduler import BACKGROUND, Scheduler, created_later
 from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
 
 _COMPACTED = "mvcc: required revision has been compacted"
 _FUTURE = "mvcc: required revision is a future revision"
 _JSON: Header = (b"content-type", b"application/json")
 
-Done = Callable[[Any, object], None]
 
-
-class Driver(Protocol):
-    """Runs time-sliced work on the event loop."""
-
-    def drive(self, steps: Generator[object, None, Any], done: Done, context: Any) -> None: ...
-
-
-def hash_kv_handler(cluster_id: int, store: Store, driver: Driver) -> HttpHandler:
+def hash_kv_handler(cluster_id: int, store: Store, scheduler: Scheduler) -> HttpHandler:
     """Return the HTTP handler for `/members/hashkv`."""
     headers: list[Header] = [(b"x-etcd-cluster-id", format_id(cluster_id).encode()), _JSON]
 
@@ -42,7 +33,8 @@ def hash_kv_handler(cluster_id: int, store: Store, driver: Driver) -> HttpHandle
         if revision is None:
             send_error(respond, 400, "error unmarshalling request")
             return
-        driver.drive(store.hash_kv_steps(revision), answer, respond)
+        steps = created_later(store.hash_kv_steps, revision)
+        scheduler.run(steps, answer, respond, name="hash", caller=respond, priority=BACKGROUND)
 
     def answer(respond: HttpResponder, outcome: object) -> None:
         if isinstance(outcome, Compacted | FutureRevision):

@@ -127,7 +127,7 @@ class PeerPort:
         port_handler.routes["/version"] = version_handler(lambda: membership.version)
         port_handler.routes["/downgrade/enabled"] = downgrade_handler(membership.cluster_id)
         port_handler.routes["/members/hashkv"] = hash_kv_handler(
-            membership.cluster_id, engine.member.store, engine.runtime
+            membership.cluster_id, engine.member.store, engine.scheduler
         )
         port_handler.routes[STATE_PATH] = StateForRepair(engine.runtime).handle
         for path in PATHS:

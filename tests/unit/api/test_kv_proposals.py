@@ -1,6 +1,8 @@
 """What of a client's request gets into the log, where members of etcd read it, too; and when the
 outcome is told."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from petcd.api.errors import DATA_LOSS
@@ -116,7 +118,7 @@ def test_who_compacts_what_is_compacted_waits_for_that_if_he_wants_it_physical(h
 @pytest.mark.parametrize("method", ["delete_range", "txn"])
 def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_retries(host, method):
     host.delete_response_steps = host.txn_response_steps = lambda outcome: None
-    host.drive = lambda steps, done, call: done(call, StoreReplaced())
+    host.scheduler = SimpleNamespace(run=lambda _, done, call, **how: done(call, StoreReplaced()))
     if method == "txn":
         host.outcome = TxnResult(2, True, Message(b"", []))
         request = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"k"))])

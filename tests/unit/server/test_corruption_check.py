@@ -99,7 +99,11 @@ class FakeHost:
             store=SimpleNamespace(hash_kv_steps=lambda revision: None),
         )
 
-    def drive(self, steps: Any, done: Any, context: Any) -> None:
+    @property
+    def scheduler(self) -> Any:
+        return SimpleNamespace(run=lambda *arguments, **options: self.hash(*arguments))
+
+    def hash(self, steps: Any, done: Any, context: Any) -> None:
         found = SimpleNamespace(hash=self.own.hash, compact_revision=self.own.compact_revision)
         done(context, (found, self.own.revision))
 
@@ -138,16 +142,16 @@ def test_the_alarm_is_raised_for_the_damaged_member() -> None:
 
 def test_after_a_check_that_failed_there_is_another_one() -> None:
     host = FakeHost(SAME)
-    plain = host.drive
+    plain = host.hash
     failures = [BackendCorrupt("db", "a page"), Compacted(3, 4), DecodeError("no")]
 
-    def drive(steps: Any, done: Any, context: Any) -> None:
+    def failing(steps: Any, done: Any, context: Any) -> None:
         if failures:
             done(context, failures.pop())
         else:
             plain(steps, done, context)
 
-    host.drive = drive  # type: ignore[method-assign]
+    host.hash = failing  # type: ignore[method-assign]
 
     async def until_blamed() -> None:
         check = check_with(host, {"http://m3:2380": BAD})
@@ -183,7 +187,7 @@ def test_a_member_that_differs_does_not_start() -> None:
 
 def test_a_member_with_a_row_that_cannot_be_read_does_not_start() -> None:
     host = FakeHost(SAME)
-    host.drive = lambda steps, done, context: done(  # type: ignore[method-assign]
+    host.hash = lambda steps, done, context: done(  # type: ignore[method-assign]
         context, DecodeError("KeyValue: wrong wire type 1 for field 2")
     )
     with pytest.raises(BackendCorrupt, match="an invalid row: KeyValue: wrong wire type"):

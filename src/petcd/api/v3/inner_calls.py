@@ -22,13 +22,12 @@ MessageT = TypeVar("MessageT", bound=Message)
 Resume = Callable[[object], None]
 # An operation that a generator yields. Calling it with a `resume` callback starts the operation,
 # which calls `resume` exactly once with its result, immediately or later.
-Wait = Callable[[Resume], None]
+Wait = Callable[[Resume], object]
 Waits = Generator[Wait, Any, Any]
 """A generator of the operations that one call waits for.
 
 The generator is resumed only when the operation that it yielded completes. Do not confuse it with
-the generators that are passed to `Host.drive`: those wait for nothing, and yield only to let the
-event loop run other work.
+the generators that are passed to `Scheduler.run`, which yield to let the event loop run other work.
 """
 
 # etcd's Lock and Election services replace the code of any error from a KV or Lease request with
@@ -60,6 +59,11 @@ class InnerCall:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._call, name)
+
+    @property
+    def cancelled(self) -> bool:
+        """Always False: an inner request may be the cleanup after the client has gone."""
+        return False
 
     @property
     def identity(self) -> Any:

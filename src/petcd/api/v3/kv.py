@@ -35,6 +35,7 @@ from petcd.mvcc.validation import (
     is_readonly,
     is_serializable,
 )
+from petcd.scheduling.scheduler import Steps, created_later
 from petcd.transport.http2.call import Call, UnaryCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire.codec import DecodeError
@@ -188,9 +189,8 @@ class KvService:
         ):
             return
         pending = (call, request, self._host.monotonic_s())
-        self._host.drive(
-            self._store.range_steps(request, framed=True), self._respond_range, pending
-        )
+        steps = created_later(self._store.range_steps, request, True)
+        self._host.scheduler.run(steps, self._respond_range, pending, name="range", caller=call)
 
     def _respond_range(
         self, pending: tuple[UnaryCall, RangeRequest, float], outcome: object
@@ -321,9 +321,7 @@ class KvService:
     def _respond_delete(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
         if isinstance(outcome, DeleteOutcome) and outcome.unread is not None:
-            self._host.drive(
-                self._store.delete_response_steps(outcome), self._respond_applied, call
-            )
+            self._read_applied(call, self._store.delete_response_steps(outcome))
         elif isinstance(outcome, DeleteOutcome):
             header = self._header(outcome.revision)
             call.reply(delete_response(header, outcome.deleted, outcome.prevs))
@@ -384,11 +382,16 @@ class KvService:
             call, lambda: self._serve_txn(context, None), self._check_read, request
         ):
             return
-        self._host.drive(self._store.txn_read_steps(request), self._respond_reading, context)
+        steps = created_later(self._store.txn_read_steps, request)
+        self._host.scheduler.run(steps, self._respond_reading, context, name="txn", caller=call)
 
     def _respond_reading(self, context: tuple[UnaryCall, TxnRequest], outcome: object) -> None:
         call, request = context
         self._respond_parts(call, self._read_denial(call, request) or outcome)
+
+    def _read_applied(self, call: UnaryCall, steps: Steps) -> None:
+        """Read the rest of the response to a write that has been applied."""
+        self._host.scheduler.run(steps, self._respond_applied, call, name="response", caller=call)
 
     def _respond_applied(self, call: UnaryCall, outcome: object) -> None:
         """Respond to an applied write whose response had to be read from the store afterwards.
@@ -412,9 +415,7 @@ class KvService:
         call, body = context
         if isinstance(outcome, TxnResult):
             if outcome.unread:
-                self._host.drive(
-                    self._store.txn_response_steps(outcome), self._respond_applied, call
-                )
+                self._read_applied(call, self._store.txn_response_steps(outcome))
             else:
                 call.reply(outcome.encode(self._header(outcome.revision)))
         elif self._host.callers.should_retry(call, outcome):

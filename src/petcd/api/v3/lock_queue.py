@@ -38,6 +38,7 @@ from petcd.member.errors import Stopped
 from petcd.mvcc.errors import StoreReplaced
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.watch_hub import WatchHub
+from petcd.scheduling.scheduler import created_later
 from petcd.transport.http2.call import CancellableCall
 from petcd.wire.header import ResponseHeader
 from petcd.wire.hot import decode_kv_key_meta, decode_kv_meta
@@ -208,9 +209,11 @@ class Waiter:
         if mine is None or decode_kv_meta(mine)[0] != self.revision:
             raise CallError(UNKNOWN, lost)
         request = previous_waiter(self._name, self.revision, keys_only=True)
-        steps = host.member.store.range_steps(request)
+        steps = created_later(host.member.store.range_steps, request)
         try:
-            found: RangeResult = yield lambda resume: host.drive(steps, _without_context, resume)
+            found: RangeResult = yield lambda resume: host.scheduler.run(
+                steps, _without_context, resume, name="lock queue"
+            )
         except StoreReplaced:
             return (yield from self._predecessor(lost))
         if not found.kvs:

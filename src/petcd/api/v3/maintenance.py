@@ -13,6 +13,7 @@ from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.snapshot import SnapshotSender
 from petcd.member.apply import ALARM
 from petcd.member.errors import DowngradeFormat, DowngradeTarget, NoDowngrade, NoLeader
+from petcd.scheduling.scheduler import created_later
 from petcd.transport.http2.call import Call
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION
@@ -190,8 +191,9 @@ class MaintenanceService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        steps = self._host.member.store.hash_kv_steps(request.revision)
-        self._host.drive(steps, self._respond_hash_kv, (call, self._host.monotonic_s()))
+        steps = created_later(self._host.member.store.hash_kv_steps, request.revision)
+        context = (call, self._host.monotonic_s())
+        self._host.scheduler.run(steps, self._respond_hash_kv, context, name="hash", caller=call)
 
     def _respond_hash_kv(self, context: tuple[Call, float], outcome: object) -> None:
         call, started_s = context
