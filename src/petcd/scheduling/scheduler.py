@@ -38,7 +38,7 @@ URGENT: Final = 1
 CLIENT: Final = 2
 BACKGROUND: Final = 3
 
-BUDGETS_S: Final = (0.004, 0.001, 0.002, 0.0005)
+BUDGETS_S: Final = [0.004, 0.001, 0.002, 0.0005]  # mypyc cannot load a Final tuple of floats
 """For each priority, the time per loop iteration after which no further queued step starts. Work
 that starts inline has a second budget of the same size."""
 STEP_S: Final = 0.001
