@@ -18,6 +18,7 @@ from petcd.cluster import (
     PeerUrlExists,
     TooManyLearners,
 )
+from petcd.go_text.quoting import shorten
 from petcd.lease import LeaseExists, LeaseNotFound, TtlTooLarge
 from petcd.member import errors as member
 from petcd.memory_budget import Overloaded
@@ -170,7 +171,7 @@ def status_of(error: Exception) -> tuple[int, str]:
     if isinstance(error, DecodeError):
         return INTERNAL, _UNPARSABLE.format(error)
     if isinstance(error, (ChangeRejected, member.MemberTooOld)):
-        return FAILED_PRECONDITION, str(error)
+        return FAILED_PRECONDITION, shorten(str(error))
     if isinstance(error, Overloaded):
         return RESOURCE_EXHAUSTED, str(error)
-    return UNKNOWN, str(error) or f"petcd: internal error ({type(error).__name__})"
+    return UNKNOWN, shorten(str(error)) or f"petcd: internal error ({type(error).__name__})"

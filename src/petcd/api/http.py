@@ -23,6 +23,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v2.endpoints import PREFIX as V2_PREFIX
 from petcd.api.v2.endpoints import ROUTES as V2_ROUTES
+from petcd.go_text.quoting import shorten
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.maintenance import AlarmType
@@ -55,6 +56,13 @@ Query = dict[str, list[str]]
 _BAD_HOST = (
     "host {!r} is not allowed: add it to --host-whitelist, or start etcd without that flag\n"
 )
+# Handlers split a URL in one step, so the number of its path segments and parameters is limited.
+TARGET_PARTS_MAX = 2048
+_TOO_MANY_PARTS = (
+    f"the URL has more than {TARGET_PARTS_MAX} path segments and parameters: send fewer\n"
+)
+# The health endpoints have only a few short parameters, and ignore the rest of a longer query.
+_QUERY_CHARACTERS_MAX = 2048
 
 
 class Responder(Protocol):
@@ -131,7 +139,10 @@ class HttpEndpoints:
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Handle one request on the client port. An unknown path gets "404 page not found"."""
         if not (self._any_host or self._host_is_known(request)):
-            send_text(respond, 421, _BAD_HOST.format(_host_of(request)))
+            send_text(respond, 421, _BAD_HOST.format(shorten(_host_of(request))))
+            return
+        if len(request.target) > TARGET_PARTS_MAX and _has_too_many_parts(request.target):
+            send_text(respond, 414, _TOO_MANY_PARTS)
             return
         if self._console is not None and request.target.startswith(CONSOLE_PREFIX):
             self._console.handle(request, respond)
@@ -171,7 +182,11 @@ class HttpEndpoints:
         elif request.method != "GET" and parts.path != "/metrics":
             send_text(respond, 405, "Method Not Allowed\n", (b"allow", b"GET"))
         else:
-            route(parts.path, parse_qs(parts.query, keep_blank_values=True), respond)
+            route(
+                parts.path,
+                parse_qs(parts.query[:_QUERY_CHARACTERS_MAX], keep_blank_values=True),
+                respond,
+            )
 
     def _show_metrics(self, path: str, query: Query, respond: Responder) -> None:
         respond.send(200, [_METRICS], self._metrics())
@@ -311,6 +326,12 @@ def cors_headers(origin: str) -> list[Header]:
         (b"access-control-allow-origin", origin.encode("latin-1")),
         (b"access-control-allow-headers", b"accept, content-type, authorization"),
     ]
+
+
+def _has_too_many_parts(target: str) -> bool:
+    """Count the separators in a URL. The v2 API also splits a path at escaped slashes."""
+    escaped = target.lower().count("%2f") if target.startswith(V2_PREFIX) else 0
+    return target.count("/") + target.count("&") + escaped > TARGET_PARTS_MAX
 
 
 def _host_of(request: HttpRequest) -> str:

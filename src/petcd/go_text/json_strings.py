@@ -6,6 +6,8 @@ r"""Encodes strings exactly as Go's JSON encoder does.
 
 from __future__ import annotations
 
+import re
+
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final
@@ -42,6 +44,16 @@ def quote_json(raw: bytes) -> bytes:
         if rare:
             raw = _escape_rare(raw, rare)
     return b'"%b"' % raw
+
+
+def end_of_chunk(text: bytes, near: int, end: int) -> int:
+    """Return a position at or just after `near`, and at most `end`, that is not inside a UTF-8
+    character. The text on either side of that position can be encoded separately."""
+    stop = min(near, end)
+    for _ in range(3):
+        if stop < end and text[stop] & 0xC0 == 0x80:
+            stop += 1
+    return stop
 
 
 def _escape_rare(text: bytes, rare: bytes) -> bytes:
@@ -84,4 +96,4 @@ def replace_surrogates(text: str) -> str:
     """Replace lone surrogates, which represent bytes of invalid UTF-8, with U+FFFD."""
     if text.isascii():
         return text
-    return "".join(["\ufffd" if 0xD800 <= ord(ch) <= 0xDFFF else ch for ch in text])
+    return re.sub("[\ud800-\udfff]", "\ufffd", text)

@@ -18,6 +18,7 @@ _NAMED = {
     0x5C: "\\\\",
 }
 _UNNAMED = {text[1]: chr(code) for code, text in _NAMED.items()}
+MESSAGE_CHARACTERS_MAX = 2048
 _DIGITS = {"x": 2, "u": 4, "U": 8}
 
 
@@ -31,6 +32,15 @@ def quote(value: bytes | str) -> str:
     if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
     return '"' + "".join([_shown(ch) for ch in text]) + '"'
+
+
+def shorten(text: str) -> str:
+    """Truncate an error message, or a value for one, so that its length does not depend on the
+    request. The end of the text is kept, because it often holds the reason for the error."""
+    if len(text) <= MESSAGE_CHARACTERS_MAX:
+        return text
+    kept = MESSAGE_CHARACTERS_MAX // 2 - 2
+    return f"{text[:kept]}...{text[-kept:]}"
 
 
 def _shown(ch: str) -> str:

@@ -8,7 +8,8 @@ handler, and converts the response to JSON. Permissions, limits, the audit log, 
 are therefore the same as for gRPC.
 
     routes       maps each path to a gRPC method and its message types
-    reading      converts JSON to protobuf, using the field tables of `wire`
+    reading      converts JSON to protobuf, using the field tables of `wire`;
+                 `stepwise_reading` divides long requests
     writing      converts protobuf to JSON, using the same tables
     calls        unary calls
     streams      streaming calls, as JSON lines or over a WebSocket

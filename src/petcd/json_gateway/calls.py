@@ -8,11 +8,12 @@ from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
-from petcd.json_gateway.reading import InvalidMessage, read_message
+from petcd.json_gateway.reading import InvalidMessage, is_light_json, read_message
 from petcd.json_gateway.responses import JSON, RESPONSE_HEADERS, error_body, http_status
 from petcd.json_gateway.routes import Route
-from petcd.json_gateway.writing import write_message, write_slices
-from petcd.slices import SLICE_BYTES
+from petcd.json_gateway.stepwise_reading import read_steps
+from petcd.json_gateway.writing import AT_ONCE_BYTES, write_message, write_slices
+from petcd.scheduling.scheduler import Share, run_for
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.hpack import Field
 from petcd.transport.http import Header, HttpRequest
@@ -70,15 +71,20 @@ class GatewayCall:
         "identity",
         "method",
         "on_cancel",
+        "share",
         "started",
     )
 
-    def __init__(self, request: HttpRequest, method: Method, loop: AbstractEventLoop) -> None:
+    def __init__(
+        self, request: HttpRequest, method: Method, loop: AbstractEventLoop, respond: object = None
+    ) -> None:
         self.engine = request
         """The HTTP request. It is named `engine` so that handlers can read the client's address and
         certificate name as `call.engine.peer` and `call.engine.common_name`, as they do for a gRPC
         call."""
         self.method = method
+        self.share: Share | None = getattr(respond, "share", None)
+        """The scheduler's share of the connection that `respond` writes to."""
         self.started = loop.time()
         self.identity: Any = None
         self.context: Any = None
@@ -156,7 +162,7 @@ class JsonCall(GatewayCall):
         more: list[Header],
         loop: AbstractEventLoop,
     ) -> None:
-        super().__init__(request, route.method, loop)
+        super().__init__(request, route.method, loop, respond)
         self._respond = respond
         self._more = more
         self._route = route
@@ -164,12 +170,27 @@ class JsonCall(GatewayCall):
 
     def serve(self, body: bytes, message_bytes_max: int) -> None:
         """Decode the request and call the handler. Reject malformed or oversized requests."""
-        method = self.method
+        if not is_light_json(body):
+            steps = read_steps(self._route.request, body, 0)
+            run_for(self, steps, self._decoded, message_bytes_max, name="decode JSON")
+            return
         try:
             message = read_message(self._route.request, body)
         except InvalidMessage as error:
             self.fail(INVALID_ARGUMENT, str(error))
             return
+        self._call_handler(message, message_bytes_max)
+
+    def _decoded(self, message_bytes_max: int, outcome: object) -> None:
+        if isinstance(outcome, tuple):
+            self._call_handler(outcome[0], message_bytes_max)
+        else:
+            self.fail(
+                INVALID_ARGUMENT if isinstance(outcome, InvalidMessage) else UNKNOWN, str(outcome)
+            )
+
+    def _call_handler(self, message: bytes, message_bytes_max: int) -> None:
+        method = self.method
         if len(message) > message_bytes_max:
             rejection = prefix_rejection(0, len(message), message_bytes_max, False)
             assert rejection is not None
@@ -191,7 +212,7 @@ class JsonCall(GatewayCall):
         self.method.msg_sent += 1
         self.count(OK)
         self._respond.on_close = None  # breaks a reference cycle
-        if len(body) > SLICE_BYTES:
+        if len(body) > AT_ONCE_BYTES:
             slices = write_slices(self._route.response, body, 0, len(body))
             send_slices(self._respond, 200, self._more + RESPONSE_HEADERS, slices, loop=self._loop)
         else:

@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from petcd.json_gateway.calls import JsonCall
-from petcd.json_gateway.reading import text_of
 from petcd.json_gateway.responses import send_status
 from petcd.json_gateway.routes import BLOCKING_PATHS, OLD_PREFIX, PREFIX, Route, routes_to
 from petcd.json_gateway.sockets import open_socket, wants_web_socket
@@ -79,7 +78,7 @@ class JsonGateway:
             lines = HttpLines(respond, headers)
             stream = JsonStream(request, respond, route, lines=lines, loop=self.loop)
             self.track(stream)
-            stream.receive(text_of(request.body), True)
+            stream.receive(request.body, True)
 
     def _switch(
         self, request: HttpRequest, respond: HttpResponder, route: Route, more: list[Header]

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from petcd.go_text.quoting import shorten
 from petcd.json_gateway.method_calls import HttpResponse
 from petcd.json_gateway.responses import http_status
 from petcd.transport.grpc_status import (
@@ -72,7 +73,7 @@ _MAYBE_APPLIED: Final = "; the write may have been applied: read the key before 
 
 def error_response(status: int, text: str) -> HttpResponse:
     """Return a plain-text error response of one line."""
-    return HttpResponse(status, [TEXT, *SAFE], text.encode("utf-8", "replace") + b"\n")
+    return HttpResponse(status, [TEXT, *SAFE], shorten(text).encode("utf-8", "replace") + b"\n")
 
 
 def describe_error(code: int, text: str, is_write: bool) -> tuple[int, str]:

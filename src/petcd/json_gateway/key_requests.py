@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import re
 from typing import Final
-from urllib.parse import unquote_to_bytes
 
+from petcd.go_text.url_escapes import decode_escapes, find_bad_escape
 from petcd.transport.http import HttpRequest
 from petcd.wire.varint import SIGN_64
 
@@ -27,9 +27,9 @@ PARAMETERS: Final[dict[str, frozenset[str]]] = {
     "DELETE": frozenset(("prefix", "plain")),
 }
 _TRUTH: Final = {"": True, "true": True, "1": True, "false": False, "0": False}
-_BAD_ESCAPE: Final = re.compile(r"%(?![\da-fA-F]{2})")
 _REVISION: Final = re.compile(rb"[1-9]\d{0,17}")
 _ETAG: Final = re.compile(rb'"?([1-9]\d{0,17})"?')
+_ETAGS_MAX: Final = 1000  # further ETags in If-None-Match are ignored
 ANY: Final = b"*"
 
 
@@ -138,7 +138,7 @@ class KeyRequest:
         ETag weak. The header may be a list, because caches send several ETags.
         """
         text = self.headers.header(b"if-none-match") or b""
-        tags = [tag.strip().removeprefix(b"W/").strip(b'"') for tag in text.split(b",")]
+        tags = [tag.strip().removeprefix(b"W/").strip(b'"') for tag in text.split(b",", _ETAGS_MAX)]
         return ANY in tags or b"%d" % revision in tags
 
     def revision_in(self, name: bytes) -> int | None:
@@ -169,10 +169,8 @@ def _parameters(query: str) -> dict[str, bytes]:
 
 
 def _unescaped(text: str) -> bytes:
-    if "%" not in text:
-        return text.encode()
-    if _BAD_ESCAPE.search(text):
+    if find_bad_escape(text.encode()) >= 0:
         raise KeyRequestError(
             "invalid percent-encoding: expected %XX, such as %2F; write a literal % as %25"
         )
-    return unquote_to_bytes(text)
+    return decode_escapes(text.encode())

@@ -24,8 +24,7 @@ from petcd.json_gateway.method_calls import HttpResponse, MethodError, Wait, Wai
 from petcd.json_gateway.plain_text import write_plain
 from petcd.json_gateway.responses import JSON
 from petcd.json_gateway.shapes import Shape, shape_of
-from petcd.json_gateway.writing import write_message, write_slices
-from petcd.slices import SLICE_BYTES
+from petcd.json_gateway.writing import AT_ONCE_BYTES, STEP_BYTES, write_message, write_slices
 from petcd.transport.http import Header
 from petcd.wire.codec import Message
 from petcd.wire.header import ResponseHeader
@@ -113,9 +112,19 @@ def _one_pair(request: KeyRequest, pair: Pair) -> HttpResponse:
             value=value,
             lease=lease,
         )
-        body = write_message(shape_of(KeyValue, True), kv.encode())
-        return HttpResponse(200, [JSON, *headers], body + b"\n")
+        return HttpResponse(200, [JSON, *headers], _pair_json(kv.encode()))
     return HttpResponse(200, [_type_of(value), *headers], value)
+
+
+def _pair_json(pair: bytes) -> bytes | Slices:
+    shape = shape_of(KeyValue, True)
+    if len(pair) > STEP_BYTES:
+        return _with_newline(write_slices(shape, pair, 0, len(pair)))
+    return write_message(shape, pair) + b"\n"
+
+
+def _with_newline(slices: Slices) -> Slices:
+    return [*(yield from slices), b"\n"]
 
 
 def _type_of(value: bytes) -> Header:
@@ -173,7 +182,7 @@ def page(response: bytes) -> bytes | Slices:
     """Convert a RangeResponse to JSON, with a `revision` field in place of the header."""
     header = RangeResponse.decode(response[: response[1] + 2]).header if response else None
     start = b'{"revision":"%d",' % (ResponseHeader() if header is None else header).revision
-    if len(response) > SLICE_BYTES:
+    if len(response) > AT_ONCE_BYTES:
         return _long_page(start, write_slices(_page, response, 0, len(response)))
     return start + write_message(_page, response)[1:] + b"\n"
 

@@ -72,9 +72,11 @@ class _MethodCall(GatewayCall):
         request: HttpRequest,
         method: Method,
         loop: AbstractEventLoop,
+        *,
+        respond: HttpResponder,
         done: Callable[[bytes | MethodError], None],
     ) -> None:
-        super().__init__(request, method, loop)
+        super().__init__(request, method, loop, respond)
         self._done = done
 
     @property
@@ -156,7 +158,9 @@ class CallSequence:
         if method is None:
             self.resume(MethodError(UNIMPLEMENTED, f"method {path.decode()} is not available"))
             return
-        call = _MethodCall(self._request, method, self._loop, self.resume)
+        call = _MethodCall(
+            self._request, method, self._loop, respond=self._respond, done=self.resume
+        )
         self._respond.on_close = call.cancel
         method.msg_received += 1
         method.handler(call, message.encode())

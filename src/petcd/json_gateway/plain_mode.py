@@ -40,6 +40,8 @@ from petcd.transport.router import Router
 _ALLOW: Final[Header] = (b"allow", ", ".join(PARAMETERS).encode())
 WATCH: Final = b"/etcdserverpb.Watch/Watch"
 _OWN: Final = (PATH, OPEN_API)
+# `plain` is the only parameter of the gateway's paths, so the rest of a long query is ignored.
+_QUERY_CHARACTERS_MAX: Final = 2048
 _OFF: Final = ("false", "0")
 
 
@@ -140,7 +142,7 @@ def _is_plain(request: HttpRequest, target: str) -> bool:
         return True
     if "plain" not in target:
         return False
-    query = target.partition("?")[2]
+    query = target.partition("?")[2][:_QUERY_CHARACTERS_MAX]
     return parse_qs(query, keep_blank_values=True).get("plain", _OFF)[-1] not in _OFF
 
 

@@ -9,6 +9,9 @@
 
 Error messages match Go's, and fields are validated in the order of the .proto file.
 
+These functions convert a value in one step, so they are for light input (`is_light_json`). The
+`stepwise_reading` module divides other input into short values, and passes those to this module.
+
 Source: the documented behaviour of Go's jsonpb and encoding/json, checked against an etcd server.
 """
 
@@ -18,8 +21,8 @@ import json
 import re
 from typing import Any, Final
 
-from petcd.go_text.json_syntax import json_fault, whole_json_fault
-from petcd.go_text.quoting import quote
+from petcd.go_text.json_syntax import TOO_DEEP, json_fault, reject_constant, whole_json_fault
+from petcd.go_text.quoting import quote, shorten
 from petcd.json_gateway.base64 import NotBase64, decode_base64
 from petcd.json_gateway.plain_text import NotPlain, read_plain
 from petcd.json_gateway.shapes import Row, Shape
@@ -39,7 +42,6 @@ from petcd.wire.walking import (
 
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
 _BROKEN: Final = "surrogateescape"
-_TOO_DEEP: Final = "exceeded max depth"
 _MESSAGE: Final = "map[string]json.RawMessage"
 _LIST: Final = "[]json.RawMessage"
 # For each numeric field kind: the Go type name, the minimum and the maximum.
@@ -50,6 +52,10 @@ _NUMBERS: Final[dict[int, tuple[str, int, int]]] = {
     UINT32: ("uint32", 0, (1 << 32) - 1),
     ENUM: ("protoreflect.EnumNumber", -(1 << 31), (1 << 31) - 1),
 }
+# Input is light if it has at most this many bytes, and this many brackets, commas and escapes.
+_LIGHT_BYTES_MAX: Final = 64 << 10
+_LIGHT_TOKENS_MAX: Final = 768
+_NOT_TOKENS: Final = bytes([code for code in range(128) if code not in b"[{,\\"])
 _DIGITS_MAX: Final = 18  # a number with this many digits always fits in 64 bits
 
 
@@ -71,15 +77,28 @@ class OddNumber:
         self.text = text
 
 
-def _reject_constant(name: str) -> None:
-    """Reject NaN and Infinity, which Python's JSON parser accepts by default."""
-    raise ValueError(name)
+class Encoded:
+    """Stands for the value of a field that has already been converted. `data` includes the tag."""
+
+    __slots__ = ("data",)
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
 
 
-_usual: Final = json.JSONDecoder(parse_float=OddNumber, parse_constant=_reject_constant)
+_usual: Final = json.JSONDecoder(parse_float=OddNumber, parse_constant=reject_constant)
 _for_long_numbers: Final = json.JSONDecoder(
-    parse_float=OddNumber, parse_int=OddNumber, parse_constant=_reject_constant
+    parse_float=OddNumber, parse_int=OddNumber, parse_constant=reject_constant
 )
+
+
+def is_light_json(body: bytes) -> bool:
+    """Return whether the functions of this module can convert or reject `body` in one step."""
+    if len(body) <= _LIGHT_TOKENS_MAX:
+        return True
+    if len(body) > _LIGHT_BYTES_MAX:
+        return False
+    return len(body.translate(None, _NOT_TOKENS)) <= _LIGHT_TOKENS_MAX
 
 
 def text_of(body: bytes) -> str:
@@ -102,7 +121,7 @@ def read_value(text: str, pos: int) -> tuple[Any, int]:
     try:
         return _usual.raw_decode(text, pos)
     except RecursionError:
-        raise InvalidMessage(_TOO_DEEP) from None
+        raise InvalidMessage(TOO_DEEP) from None
     except ValueError:
         error = json_fault(text[pos:].encode("utf-8", _BROKEN))
     if error:
@@ -110,7 +129,7 @@ def read_value(text: str, pos: int) -> tuple[Any, int]:
     try:
         return _for_long_numbers.raw_decode(text, pos)
     except RecursionError:
-        raise InvalidMessage(_TOO_DEEP) from None
+        raise InvalidMessage(TOO_DEEP) from None
 
 
 def read_message(shape: Shape, body: bytes) -> bytes:
@@ -133,7 +152,7 @@ def encode_value(shape: Shape, value: Any) -> bytes:
     except (NotBase64, NotPlain) as error:
         raise InvalidMessage(str(error)) from None
     except RecursionError:
-        raise InvalidMessage(_TOO_DEEP) from None
+        raise InvalidMessage(TOO_DEEP) from None
 
 
 def _encode_message(shape: Shape, value: Any) -> bytes:
@@ -141,7 +160,24 @@ def _encode_message(shape: Shape, value: Any) -> bytes:
         return b""
     if type(value) is not dict:
         raise _mismatch(value, _MESSAGE)
-    given: dict[str, Any] = value
+    out: list[bytes] = []
+    oneof, oneof_at = "", 0
+    for _, row, inner in fields_of(shape, value):
+        if row.oneof:
+            if row.oneof == oneof:  # fields of a oneof are adjacent, so the last one wins
+                del out[oneof_at:]
+            oneof, oneof_at = row.oneof, len(out)
+        if type(inner) is Encoded:
+            out.append(inner.data)
+        elif row.is_list:
+            _encode_list(out, row, inner)
+        else:
+            encode_field(out, row, inner, False)
+    return b"".join(out)
+
+
+def fields_of(shape: Shape, given: dict[str, Any]) -> list[tuple[int, Row, Any]]:
+    """Return the number, row and value of each field that an object sets, ordered by number."""
     found: list[tuple[int, Row, Any]] = []
     last, is_ordered = 0, True
     for name, inner in given.items():
@@ -153,18 +189,7 @@ def _encode_message(shape: Shape, value: Any) -> bytes:
         found.append((last, row, inner))
     if not is_ordered:
         found.sort(key=_number_of)
-    out: list[bytes] = []
-    oneof, oneof_at = "", 0
-    for _, row, inner in found:
-        if row.oneof:
-            if row.oneof == oneof:  # fields of a oneof are adjacent, so the last one wins
-                del out[oneof_at:]
-            oneof, oneof_at = row.oneof, len(out)
-        if row.is_list:
-            _encode_list(out, row, inner)
-        else:
-            _encode_field(out, row, inner, row.oneof != "" or row.kind == MESSAGE)
-    return b"".join(out)
+    return found
 
 
 def _number_of(found: tuple[int, Row, Any]) -> int:
@@ -177,16 +202,15 @@ def _encode_list(out: list[bytes], row: Row, value: Any) -> None:
     elements: list[Any] = value
     if not row.is_packed:
         for element in elements:
-            _encode_field(out, row, element, True)
+            encode_field(out, row, element, True)
         return
-    run = b"".join([uvarint(_integer(row, element) & MASK_64) for element in elements])
+    run = b"".join([uvarint(read_integer(row, element) & MASK_64) for element in elements])
     if run:
         out += (row.tag, uvarint(len(run)), run)
 
 
-def _encode_field(out: list[bytes], row: Row, value: Any, writes_zero: bool) -> None:
-    """Append one field to `out`. A zero value is omitted, as usual in protobuf, unless
-    `writes_zero` is true."""
+def encode_field(out: list[bytes], row: Row, value: Any, is_element: bool) -> None:
+    """Append a field, or one element of a list that is not packed, to `out`."""
     kind = row.kind
     if kind >= BYTES:
         if row.is_text:
@@ -194,16 +218,21 @@ def _encode_field(out: list[bytes], row: Row, value: Any, writes_zero: bool) -> 
         elif kind == BYTES:
             body = decode_base64(value) if type(value) is str else _bytes_of(value)
         elif kind in (STRING, RAW_STRING):
-            body = _text_of(value)
+            body = encode_text(value)
         else:
             assert row.shape is not None
             body = _encode_message(row.shape, value)
-        if body or writes_zero:
-            out += (row.tag, uvarint(len(body)), body)
+        append_bytes(out, row, body, is_element)
         return
-    number = int(_truth_of(value)) if kind == BOOL else _integer(row, value)
-    if number or writes_zero:
+    number = int(_truth_of(value)) if kind == BOOL else read_integer(row, value)
+    if number or is_element or row.oneof:
         out += (row.tag, uvarint(number & MASK_64))
+
+
+def append_bytes(out: list[bytes], row: Row, body: bytes, is_element: bool) -> None:
+    """Append a length-delimited field to `out`, unless protobuf omits the field as empty."""
+    if body or is_element or row.oneof or row.kind == MESSAGE:
+        out += (row.tag, uvarint(len(body)), body)
 
 
 def _bytes_of(value: Any) -> bytes:
@@ -215,10 +244,11 @@ def _bytes_of(value: Any) -> bytes:
         return b""
     if type(value) is not list:
         raise _mismatch(value, "[]uint8")
-    return bytes([_in_range(element, "uint8", 0, 255) for element in value])
+    return bytes([in_range(element, "uint8", 0, 255) for element in value])
 
 
-def _text_of(value: Any) -> bytes:
+def encode_text(value: Any) -> bytes:
+    """Encode the JSON value of a string field as UTF-8."""
     if value is None:
         return b""
     if type(value) is not str:
@@ -238,21 +268,21 @@ def _truth_of(value: Any) -> bool:
     raise _mismatch(value, "bool")
 
 
-def _integer(row: Row, value: Any) -> int:
+def read_integer(row: Row, value: Any) -> int:
     """Convert the JSON value of an integer or enum field to an `int`, and check its range."""
     if type(value) is str:
         text: str = value
         if row.kind == ENUM:
             number = row.numbers.get(text)
             if number is None:
-                shown = quote(json.dumps(text, ensure_ascii=False))
+                shown = quote(json.dumps(shorten(text), ensure_ascii=False))
                 raise InvalidMessage(f"unknown value {shown} for enum {row.enum_name}")
             return number
         if len(text) <= _DIGITS_MAX and text.isdecimal() and text.isascii() and text[0] != "0":
             return int(text)
         value = _value_in_string(text)
     name, low, high = _NUMBERS[row.kind]
-    return _in_range(value, name, low, high)
+    return in_range(value, name, low, high)
 
 
 def _value_in_string(text: str) -> Any:
@@ -266,7 +296,8 @@ def _value_in_string(text: str) -> Any:
     return read_value(text, skip_space(text, 0))[0]
 
 
-def _in_range(value: Any, name: str, low: int, high: int) -> int:
+def in_range(value: Any, name: str, low: int, high: int) -> int:
+    """Return a JSON value as an integer of the Go type `name`, which spans `low` to `high`."""
     if value is None:
         return 0
     if type(value) is int:

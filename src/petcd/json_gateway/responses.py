@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from petcd.go_text.json_strings import quote_json
+from petcd.go_text.quoting import shorten
 from petcd.transport import grpc_status as status
 from petcd.transport.http import Header
 from petcd.transport.http1.responder import REASONS
@@ -50,7 +51,7 @@ def http_status(code: int) -> int:
 
 def error_body(code: int, text: str) -> bytes:
     """Return the JSON body for a failed request."""
-    quoted = quote_json(text.encode("utf-8", "replace"))
+    quoted = quote_json(shorten(text).encode("utf-8", "replace"))
     return b'{"error":%b,"code":%d,"message":%b}' % (quoted, code, quoted)
 
 
@@ -60,7 +61,7 @@ def error_line(code: int, text: str) -> bytes:
     return b'{"error":{"grpc_code":%d,"http_code":%d,"message":%b,"http_status":"%b"}}' % (
         code,
         http_code,
-        quote_json(text.encode("utf-8", "replace")),
+        quote_json(shorten(text).encode("utf-8", "replace")),
         REASONS[http_code],
     )
 

@@ -18,7 +18,6 @@ from typing import Any, Final
 
 from petcd.json_gateway.calls import JsonCall, json_bytes_max
 from petcd.json_gateway.origin_policy import is_same_origin
-from petcd.json_gateway.reading import text_of
 from petcd.json_gateway.responses import error_body, error_line, send_status
 from petcd.json_gateway.routes import Route
 from petcd.json_gateway.streams import JsonStream
@@ -26,6 +25,7 @@ from petcd.transport.http import Header, HttpRequest
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.http1.web_socket import (
     CLOSE,
+    CONTINUATION,
     NORMAL,
     PING,
     PONG,
@@ -104,6 +104,7 @@ class _Socket:
         "_request",
         "_respond",
         "_route",
+        "share",
         "stream",
     )
 
@@ -118,6 +119,7 @@ class _Socket:
     ) -> None:
         self._request = request
         self._respond = respond
+        self.share = respond.share
         self._route = route
         self._loop = loop
         self._message_bytes_max = message_bytes_max
@@ -149,7 +151,7 @@ class _Socket:
     def _handle_message(self, payload: bytes) -> None:
         stream = self.stream
         if stream is not None:
-            stream.receive(text_of(payload), False)
+            stream.receive(payload, False)
             if not stream.takes_more:
                 self._respond.take_more(False)
         elif not self._has_request:
@@ -173,6 +175,10 @@ class _Socket:
     def write(self, lines: list[bytes]) -> None:
         """Send each line as a text message."""
         self._respond.write(b"".join([frame(TEXT, line) for line in lines]))
+
+    def write_part(self, text: bytes, is_first: bool, is_last: bool) -> None:
+        """Send a part of one line as a fragment of a text message."""
+        self._respond.write(frame(TEXT if is_first else CONTINUATION, text, is_last))
 
     def end(self) -> None:
         """Close the WebSocket normally."""

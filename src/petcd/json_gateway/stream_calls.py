@@ -22,6 +22,8 @@ class StreamCall(GatewayCall):
 
     __slots__ = (
         "_is_over",
+        "_left_bytes",
+        "_message_bytes",
         "_respond",
         "on_half_close",
         "on_message",
@@ -32,9 +34,11 @@ class StreamCall(GatewayCall):
     def __init__(
         self, request: HttpRequest, respond: HttpResponder, method: Method, loop: AbstractEventLoop
     ) -> None:
-        super().__init__(request, method, loop)
+        super().__init__(request, method, loop, respond)
         self._respond = respond
         self._is_over = False
+        self._message_bytes = self._left_bytes = 0
+        """The size of the message that is being sent in parts, and the bytes still to come."""
         self.on_message: Callable[[bytes], Any] | None = None
         self.on_half_close: Callable[[], Any] | None = None
         self.read_paused = False
@@ -81,12 +85,36 @@ class StreamCall(GatewayCall):
             self.method.msg_sent += len(bodies)
             self._write(bodies)
 
+    def begin_message(self, size: int) -> None:
+        """Start a watch response of `size` bytes, whose content follows in `send_part` calls."""
+        self.method.msg_sent += 1
+        self._message_bytes = self._left_bytes = size
+
+    def send_part(self, data: bytes) -> None:
+        """Send a part of the response that `begin_message` started.
+
+        The first part holds all fields except the events. Each later part holds whole events.
+        """
+        is_first = self._left_bytes == self._message_bytes
+        self._left_bytes -= len(data)
+        if not self.has_ended:
+            self._write_part(data, is_first, self._left_bytes == 0)
+
+    def abort(self) -> None:
+        """Cut off the response, so that the client sees it as incomplete, and cancel the call."""
+        if not self.has_ended:
+            self._respond.cut()
+        self.cancel()
+
     def finish(self, code: int = OK, message: str = "") -> None:
         """Close the stream with a gRPC status code and message."""
         if not self.has_ended:
             self._is_over = True
             self.count(code)
-            self._close(code, message)
+            if self._left_bytes:
+                self._respond.cut()
+            else:
+                self._close(code, message)
 
     def end(self, code: int, message: str) -> None:
         """Close the stream from the server's side, and cancel the call to notify the handler."""
@@ -95,6 +123,10 @@ class StreamCall(GatewayCall):
 
     def _write(self, bodies: list[bytes]) -> None:
         """Write encoded response messages in the format of the subclass."""
+        raise NotImplementedError
+
+    def _write_part(self, data: bytes, is_first: bool, is_last: bool) -> None:
+        """Write a part of a watch response in the format of the subclass."""
         raise NotImplementedError
 
     def _close(self, code: int, text: str) -> None:

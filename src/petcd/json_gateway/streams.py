@@ -11,19 +11,28 @@ The lines are sent in a streamed HTTP response or over a WebSocket. Both transpo
 from __future__ import annotations
 
 from asyncio import AbstractEventLoop
+from collections import deque
+from collections.abc import Generator
 from typing import Final, Protocol
 
-from petcd.json_gateway.reading import InvalidMessage, encode_value, read_value, skip_space
+from petcd.json_gateway.reading import InvalidMessage
 from petcd.json_gateway.responses import JSON, RESPONSE_HEADERS, error_body, error_line, http_status
 from petcd.json_gateway.routes import Route
+from petcd.json_gateway.shapes import Shape
+from petcd.json_gateway.shared_json import converted
+from petcd.json_gateway.stepwise_reading import read_steps
 from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.writing import write_message
-from petcd.transport.grpc_status import INVALID_ARGUMENT, OK, UNKNOWN
+from petcd.scheduling.scheduler import CallerGone, run_for
+from petcd.transport.grpc_status import INTERNAL, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import SERVER_STREAM
+from petcd.wire.stepwise import Pace
 
-REQUESTS_PER_ITERATION: Final = 100
+# The cost of delivering one request, apart from its length, in the units of `Pace`.
+_REQUEST_ITEMS: Final = 32
+_EVENTS: Final = b'"events":['
 
 
 class Lines(Protocol):
@@ -31,6 +40,10 @@ class Lines(Protocol):
 
     def write(self, lines: list[bytes]) -> None:
         """Send lines, which are given without trailing newlines."""
+        ...
+
+    def write_part(self, text: bytes, is_first: bool, is_last: bool) -> None:
+        """Send a part of one line."""
         ...
 
     def end(self) -> None:
@@ -70,6 +83,11 @@ class HttpLines:
         self._begin(200, RESPONSE_HEADERS)
         self._respond.write(b"\n".join([*lines, b""]))
 
+    def write_part(self, text: bytes, is_first: bool, is_last: bool) -> None:
+        """Send a part of one line, preceded by the response headers on first use."""
+        self._begin(200, RESPONSE_HEADERS)
+        self._respond.write(text + b"\n" if is_last else text)
+
     def end(self) -> None:
         """End the response successfully."""
         self._begin(200, [JSON])
@@ -97,18 +115,21 @@ class JsonStream(StreamCall):
     """A streaming call with JSON requests and responses.
 
     The handler is not started until the first request is decoded or the input ends, so a malformed
-    first request is rejected without starting it.
+    first request is rejected without starting it. A later malformed request ends the stream with an
+    error line. etcd only logs that error, and ignores the rest of the input.
     """
 
     __slots__ = (
+        "_fault",
         "_has_all",
         "_has_opened",
+        "_input",
         "_is_feeding",
         "_is_last",
         "_lines",
         "_pos",
         "_route",
-        "_text",
+        "_separator",
     )
 
     def __init__(
@@ -123,31 +144,32 @@ class JsonStream(StreamCall):
         super().__init__(request, respond, route.method, loop)
         self._route = route
         self._lines = lines
-        self._text, self._pos = "", 0
-        """The buffered JSON input, and the position of the next request in it."""
+        self._separator = b""
+        self._input: deque[bytes] = deque()
+        """The buffered JSON input. Each item holds any number of complete requests."""
+        self._pos = 0
+        """The position of the next request in the first item of `_input`."""
+        self._fault = ""
+        """The error of a malformed request after the first request, which ends the stream."""
         self._is_last = False
-        """True if `_text` holds the end of the client's input, so no more will arrive."""
+        """True if `_input` holds the end of the client's input, so no more will arrive."""
         self._has_all = False
         """True once the handler has received every request."""
         self._has_opened = self._is_feeding = False
 
     # -- requests ----------------------------------------------------------------------------------
 
-    def receive(self, text: str, is_last: bool) -> None:
+    def receive(self, data: bytes, is_last: bool) -> None:
         """Buffer JSON input and deliver its requests. `is_last` marks the end of the input."""
-        if self._has_all:
-            return
-        rest = self._text[self._pos :]
-        self._text, self._pos = f"{rest}\n{text}" if rest else text, 0
-        self._is_last = is_last
-        self._feed()
+        if not self._is_last:
+            self._input.append(data)
+            self._is_last = is_last
+            self._feed()
 
     def resume_reading(self) -> None:
         """Resume delivering request messages, starting with the buffered input."""
         super().resume_reading()
         self._feed()
-        if self.takes_more:
-            self._lines.resume_reading()
 
     @property
     def takes_more(self) -> bool:
@@ -155,54 +177,58 @@ class JsonStream(StreamCall):
         return not (self.read_paused or self._is_feeding)
 
     def _feed(self) -> None:
+        if not self._is_feeding:
+            self._is_feeding = True
+            run_for(self, self._feed_steps(), self._fed, None, name="decode JSON stream")
+
+    def _feed_steps(self) -> Generator[None, None, None]:
         """Pass the buffered requests to the gRPC handler, until none is left or it pauses reading.
 
         After the last request of the input, tell the handler that the client has finished sending
-        (a gRPC half-close). Yields to the event loop after every `REQUESTS_PER_ITERATION` requests.
+        (a gRPC half-close).
         """
-        if self._is_feeding:
-            return
-        self._is_feeding = True
-        count = 0
+        pace = Pace()
         while not (self.read_paused or self.has_ended or self._has_all):
-            message = self._next()
-            if message is not None:
+            if not self._input:
+                if self._is_last:
+                    self._has_all = True
+                    self._end_requests()
+                return
+            start, shape = self._pos, self._route.request
+            try:
+                message, self._pos = yield from read_steps(shape, self._input[0], start)
+            except InvalidMessage as error:
+                self._stop_at_fault(str(error))
+                continue
+            items = _REQUEST_ITEMS + abs(self._pos - start)
+            if self._pos:
                 self._take(message)
-                count += 1
-                if count == REQUESTS_PER_ITERATION:
-                    self._loop.call_later(0.0, self._resume_feed)
-                    return
-            elif self._is_last:
-                self._has_all = True
-                self._end_requests()
             else:
-                break
-        self._is_feeding = False
+                self._input.popleft()
+            if pace.is_due(items):
+                yield
 
-    def _resume_feed(self) -> None:
+    def _fed(self, _: None, outcome: object) -> None:
         self._is_feeding = False
-        self._feed()
+        if isinstance(outcome, Exception) and not isinstance(outcome, CallerGone):
+            self.end(INTERNAL, "internal error")
+            raise outcome
         if self.takes_more:
             self._lines.resume_reading()
 
-    def _next(self) -> bytes | None:
-        """Return the next buffered request as encoded protobuf, or None if there is none.
+    def _stop_at_fault(self, fault: str) -> None:
+        """Ignore all input after a malformed request, and report the error to the client."""
+        self._drop_input()
+        if not self._has_opened:
+            self._reject(INVALID_ARGUMENT if self._is_single else UNKNOWN, fault)
+        elif self.on_half_close is None:
+            self.end(INVALID_ARGUMENT, fault)
+        else:
+            self._fault = fault  # the handler first responds to the earlier requests
 
-        After a malformed request, all further input is ignored. The client gets an error for a
-        malformed request only if it is the first request of the stream.
-        """
-        start = skip_space(self._text, self._pos)
-        if start == len(self._text):
-            self._text, self._pos = "", 0
-            return None
-        try:
-            value, self._pos = read_value(self._text, start)
-            return encode_value(self._route.request, value)
-        except InvalidMessage as error:
-            self._text, self._pos, self._is_last = "", 0, True
-            if not self._has_opened:
-                self._reject(INVALID_ARGUMENT if self._is_single else UNKNOWN, str(error))
-            return None
+    def _drop_input(self) -> None:
+        self._input.clear()
+        self._pos, self._is_last = 0, True
 
     def _reject(self, code: int, text: str) -> None:
         self._is_over = True
@@ -218,7 +244,7 @@ class JsonStream(StreamCall):
         self._open()
         self.method.msg_received += 1
         if self._is_single:
-            self._text, self._pos, self._is_last = "", 0, True
+            self._drop_input()
         if self.on_message is not None and not self.has_ended:
             self.on_message(message)
 
@@ -245,10 +271,33 @@ class JsonStream(StreamCall):
 
     def _write(self, bodies: list[bytes]) -> None:
         shape = self._route.response
-        self._lines.write([b'{"result":%b}' % write_message(shape, body) for body in bodies])
+        if self.method.name == "Watch":
+            self._lines.write([converted(_line, shape, body) for body in bodies])
+        else:
+            self._lines.write([_line(shape, body) for body in bodies])
+
+    def _write_part(self, data: bytes, is_first: bool, is_last: bool) -> None:
+        shape = self._route.response
+        if is_first:
+            text, self._separator = _line(shape, data), b""
+            text = text.removesuffix(b"}}").removesuffix(b"," + _EVENTS + b"]") + b"," + _EVENTS
+        else:
+            text, self._separator = self._separator + converted(_events, shape, data), b","
+        self._lines.write_part(text + b"]}}" if is_last else text, is_first, is_last)
 
     def _close(self, code: int, text: str) -> None:
-        if code == OK:
+        if code == OK and self._fault:
+            self._lines.fail(INVALID_ARGUMENT, self._fault)
+        elif code == OK:
             self._lines.end()
         else:
             self._lines.fail(code, text)
+
+
+def _line(shape: Shape, body: bytes) -> bytes:
+    return b'{"result":%b}' % write_message(shape, body)
+
+
+def _events(shape: Shape, part: bytes) -> bytes:
+    """Convert the events of a watch response to the elements of a JSON array."""
+    return write_message(shape, part).partition(_EVENTS)[2].removesuffix(b"]}")

@@ -18,10 +18,9 @@ from binascii import b2a_base64
 from collections.abc import Generator
 from typing import Final
 
-from petcd.go_text.json_strings import quote_json
+from petcd.go_text.json_strings import end_of_chunk, quote_json
 from petcd.json_gateway.plain_text import write_plain
 from petcd.json_gateway.shapes import Row, Shape, shape_of
-from petcd.slices import SLICE_BYTES
 from petcd.wire.header import ResponseHeader
 from petcd.wire.hot import decode_kv, header_prefix
 from petcd.wire.kv import KeyValue
@@ -39,7 +38,11 @@ from petcd.wire.walking import (
 )
 
 _TWO_64: Final = 1 << 64
-SLICE_FIELDS: Final = 500
+# `write_message` may convert a message of this length: it has at most about 2,000 fields.
+AT_ONCE_BYTES: Final = 4 << 10
+# A step of `write_slices` converts this many key-value pairs or other fields, or this many bytes.
+SLICE_FIELDS: Final = 200
+STEP_BYTES: Final = 128 << 10
 # Wire tags of ResponseHeader fields.
 REVISION_TAG: Final = 0x18
 TERM_TAG: Final = 0x20
@@ -138,7 +141,7 @@ def write_slices(
     Return the JSON as a list of parts. Used for ranges and transactions over many keys.
     """
     fields: dict[int, _Field] = {}
-    count, full_at = 0, pos + SLICE_BYTES
+    count, full_at = 0, pos + STEP_BYTES
     while pos < end:
         tag, pos = read_varint(data, pos)
         row = shape.by_tag.get(tag)
@@ -155,14 +158,19 @@ def write_slices(
             field.parts.append(_number(row, number))
         else:
             start, pos = pos, pos + number
-            if number > SLICE_BYTES and row.shape is not None and not row.shape.is_pair:
-                field.parts += yield from write_slices(row.shape, data, start, pos)
-                field.joined = len(field.parts)
+            inner = row.shape
+            if inner is not None and number > (STEP_BYTES if inner.is_pair else AT_ONCE_BYTES):
+                field.join()
+                field.parts += yield from write_slices(inner, data, start, pos)
+                field.joined, count = len(field.parts), SLICE_FIELDS
+            elif number > STEP_BYTES and row.kind >= BYTES:
+                field.parts += yield from _long_text(row, data, start, pos)
             else:
                 field.parts.append(_text(row, data, start, pos))
+                count += 0 if inner is None or inner.is_pair else number // 8
         count += 1
-        if count % SLICE_FIELDS == 0 or pos >= full_at:
-            full_at = pos + SLICE_BYTES
+        if count >= SLICE_FIELDS or pos >= full_at:
+            count, full_at = 0, pos + STEP_BYTES
             field.join()
             yield
     written: list[bytes] = []
@@ -175,6 +183,41 @@ def write_slices(
     written[:1] = [b"{"]
     written.append(b"}")
     return written
+
+
+def _long_text(row: Row, data: bytes, start: int, end: int) -> Generator[None, None, list[bytes]]:
+    """Convert a long key, value or string like `_text`, one chunk per step."""
+    if row.is_text and not (yield from _is_utf8(data, start, end)):
+        return [b'{"base64":', *(yield from _chunks(row, data, start, end, True)), b"}"]
+    return (yield from _chunks(row, data, start, end, row.kind == BYTES and not row.is_text))
+
+
+def _chunks(
+    row: Row, data: bytes, pos: int, end: int, as_base64: bool
+) -> Generator[None, None, list[bytes]]:
+    parts = [b'"']
+    while pos < end:
+        if as_base64:
+            stop = min(pos + STEP_BYTES // 3 * 3, end)
+            parts.append(b2a_base64(data[pos:stop], newline=False))
+        else:
+            stop = end_of_chunk(data, pos + STEP_BYTES, end)
+            parts.append(_text(row, data, pos, stop)[1:-1])
+        pos = stop
+        yield
+    return [*parts, b'"']
+
+
+def _is_utf8(data: bytes, pos: int, end: int) -> Generator[None, None, bool]:
+    while pos < end:
+        stop = end_of_chunk(data, pos + STEP_BYTES, end)
+        try:
+            data[pos:stop].decode()
+        except UnicodeDecodeError:
+            return False
+        pos = stop
+        yield
+    return True
 
 
 def _write_header(shape: Shape, data: bytes, start: int, end: int) -> bytes:

@@ -69,6 +69,7 @@ from petcd.server.metrics.collection import observe_clients, observe_member
 from petcd.server.metrics.overload_samples import memory_families
 from petcd.server.peer_port import PeerPort
 from petcd.server.peer_requests import STATUS_PATH
+from petcd.server.request_gate import gated
 from petcd.server.start.bootstrap import describe
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
@@ -304,6 +305,7 @@ class Server:
         if self._audit is not None:
             router = audited(router, self._audit, engine.member.lessor.keys_if_any)
             v2 = AuditedHandler(v2, self._audit) if v2 is not None else None
+        router = gated(router)
         if self._tracing is not None:
             router = traced(router, self._tracing)
         limits = replace(transport_limits(config), max_connections=self._connections_max)

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from petcd.json_gateway import base64
 from petcd.json_gateway.base64 import NotBase64, decode_base64
+from petcd.wire.stepwise import finish
 
 
 @pytest.mark.parametrize(
@@ -49,5 +50,5 @@ def test_the_fast_way_takes_what_the_careful_one_takes(text: str) -> None:
             return str(error)
 
     assert outcome(lambda: decode_base64(text)) == outcome(
-        lambda: base64._decode_slowly(text.encode())
+        lambda: finish(base64.base64_steps(text.encode()))
     )

@@ -10,6 +10,7 @@ from typing import Final
 from petcd.api.errors import status_of
 from petcd.auth import AuthError
 from petcd.go_text.json_strings import quote_json
+from petcd.go_text.quoting import shorten
 from petcd.member.errors import V2NotWritable
 from petcd.member.v2 import errors as v2
 
@@ -85,7 +86,9 @@ class KeysError(Exception):
         """Return the JSON body, including the trailing newline."""
         cause = b""
         if self.cause:
-            cause = b',"cause":' + quote_json(self.cause.encode("utf-8", "surrogateescape"))
+            cause = b',"cause":' + quote_json(
+                shorten(self.cause).encode("utf-8", "surrogateescape")
+            )
         return b'{"errorCode":%d,"message":"%s"%s,"index":%d}\n' % (
             self.number,
             _TABLE[self.number][1].encode(),

@@ -10,10 +10,11 @@ so silently truncates a value that contains a semicolon.
 """
 
 import re
-from binascii import a2b_qp
+from collections.abc import Generator, Sequence
 from typing import Final
 
 from petcd.go_text.quoting import quote
+from petcd.go_text.url_escapes import decode_escapes, find_bad_escape
 from petcd.transport.http import HttpRequest
 
 URLENCODED: Final = b"application/x-www-form-urlencoded"
@@ -24,9 +25,8 @@ URLENCODED: Final = b"application/x-www-form-urlencoded"
 PAIRS_MAX: Final = 100
 _PERCENT: Final = 0x25
 _PLUS: Final = 0x2B
-# `_ZEROS` maps every hexadecimal digit to 0, so that every valid escape becomes %00.
-_ZEROS: Final = bytes.maketrans(b"123456789abcdefABCDEF", b"0" * 21)
-_QUOTED_PRINTABLE: Final = bytes.maketrans(b"%", b"=")
+# A form of up to this many bytes is parsed in one step. `form_steps` parses longer forms.
+CHUNK_BYTES: Final = 16 << 10
 _TOKEN: Final = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]++"
 _token: Final = re.compile(_TOKEN).match
 # The possessive `*+` never backtracks, so a long run of whitespace is scanned only once.
@@ -63,14 +63,19 @@ class Form:
             return
         for pair in encoded.split(b"&"):
             name, _, value = pair.partition(b"=")
-            self._fields.setdefault(_decoded(name), _decoded(value))
+            self._fields.setdefault(decode_escapes(name), decode_escapes(value))
 
     def get(self, name: bytes) -> bytes | None:
         """Return the first value of a field, or None if the field is absent."""
         if not self._unsplit:
             return self._fields.get(name)
         found = re.search(b"&%b(?:=([^&]*))?&" % re.escape(name), self._unsplit)
-        return None if found is None else _decoded(found[1] or b"")
+        return None if found is None else decode_escapes(found[1] or b"")
+
+    def add(self, name: bytes, value: bytes | None) -> None:
+        """Add a decoded value to a form that was created empty, unless the field has a value."""
+        if value is not None:
+            self._fields.setdefault(name, value)
 
     def text(self, name: bytes) -> bytes:
         """Return the first value of a field, or b"" if the field is absent."""
@@ -86,31 +91,10 @@ def unescape(text: bytes) -> bytes:
 
 def unescape_path(text: bytes) -> bytes:
     """Decode a path, in which a plus sign is literal. Raises BadEscape."""
-    at = _broken_at(text)
+    at = find_bad_escape(text)
     if at >= 0:
         raise BadEscape(text[at : at + 3])
-    return _decoded(text)
-
-
-def _broken_at(text: bytes) -> int:
-    """Return the offset of the first invalid percent escape, or -1 if there is none."""
-    if text.find(b"%") < 0:
-        return -1
-    zeros = text.translate(_ZEROS)
-    if zeros.count(b"%00") == zeros.count(b"%"):
-        return -1
-    return zeros.replace(b"%00", b"000").find(b"%")
-
-
-def _decoded(text: bytes) -> bytes:
-    """Decode the percent escapes in `text`. The caller must have checked that all are valid.
-
-    For speed, this converts the text to quoted-printable, which Python decodes in C.
-    Quoted-printable has the same escapes, but with `=` instead of `%`.
-    """
-    if text.find(b"%") < 0:
-        return text
-    return a2b_qp(text.replace(b"=", b"%3D").translate(_QUOTED_PRINTABLE))
+    return decode_escapes(text)
 
 
 def _decoded_names(pairs: bytes) -> bytes:
@@ -121,12 +105,12 @@ def _decoded_names(pairs: bytes) -> bytes:
     """
     for kept in (b"%25", b"%26", b"%3D", b"%3d"):
         pairs = pairs.replace(kept, b"%25" + kept[1:])
-    return _decoded(pairs)
+    return decode_escapes(pairs)
 
 
 def _fault_of(pairs: bytes) -> str | None:
     """Return the error message for the first invalid escape, or None if there is none."""
-    at = _broken_at(pairs)
+    at = find_bad_escape(pairs)
     if at < 0:
         return None
     shown = pairs[at : at + 3].partition(b"&")[0]
@@ -157,6 +141,14 @@ def media_type_fault(kind: bytes) -> str:
 
 def form_of(request: HttpRequest, query: bytes) -> Form:
     """Return the form that combines a request's URL-encoded body and its query string."""
+    fault, encoded = _source_of(request, query)
+    form = Form(encoded)
+    form.error = fault or form.error
+    return form
+
+
+def _source_of(request: HttpRequest, query: bytes) -> tuple[str, bytes]:
+    """Return the error of the request's Content-Type, if any, and the text of its form."""
     fault, encoded = "", query
     if request.method in ("PUT", "POST", "PATCH"):
         kind = request.header(b"content-type") or b""
@@ -164,6 +156,55 @@ def form_of(request: HttpRequest, query: bytes) -> Form:
             fault = media_type_fault(kind)
         if request.body and kind.partition(b";")[0].strip().lower() == URLENCODED:
             encoded = b"%b&%b" % (request.body, query)
-    form = Form(encoded)
-    form.error = fault or form.error
+    return fault, encoded
+
+
+def form_steps(
+    request: HttpRequest, query: bytes, names: Sequence[bytes]
+) -> Generator[None, None, Form]:
+    """Parse a form of any length like `form_of`, in short steps. Keeps only the fields `names`."""
+    fault, encoded = _source_of(request, query)
+    form, pos = Form(b""), 0
+    form.error = fault or None
+    while pos < len(encoded) and form.error is None:
+        stop = min(pos + CHUNK_BYTES, len(encoded))
+        if stop < len(encoded):
+            stop = encoded.rfind(b"&", pos, stop)
+        if stop >= 0:
+            part = Form(encoded[pos:stop])
+            form.error = part.error
+            for name in names:
+                form.add(name, part.get(name))
+        else:
+            stop = _find(encoded, b"&", pos, len(encoded))
+            equals = _find(encoded, b"=", pos, stop)
+            try:
+                name = yield from _unescape_steps(encoded, pos, equals)
+                value = yield from _unescape_steps(encoded, equals + 1, stop)
+                form.add(name, value if name in names else None)
+            except BadEscape as error:
+                form.error = str(error)
+        pos = stop + 1
+        yield
     return form
+
+
+def _find(text: bytes, wanted: bytes, pos: int, end: int) -> int:
+    found = text.find(wanted, pos, end)
+    return end if found < 0 else found
+
+
+def _unescape_steps(text: bytes, pos: int, end: int) -> Generator[None, None, bytes]:
+    decoded = bytearray()
+    while pos < end:
+        stop = min(pos + CHUNK_BYTES, end)
+        if stop < end:
+            stop = _find(text, b"%", stop - 2, stop)  # do not split an escape
+        chunk = text[pos:stop].replace(b"+", b" ")
+        at = find_bad_escape(chunk)
+        if at >= 0:
+            raise BadEscape(text[pos + at : min(pos + at + 3, end)].replace(b"+", b" "))
+        decoded += decode_escapes(chunk)
+        pos = stop
+        yield
+    return bytes(decoded)

@@ -3,13 +3,17 @@
 Empty fields are omitted, and the field order matches etcd's.
 """
 
+from collections.abc import Generator
 from datetime import UTC, datetime
 from typing import Final
 
 from petcd.api.v2.listing_chunks import Fragment, Timed
-from petcd.go_text.json_strings import quote_json
+from petcd.go_text.json_strings import end_of_chunk, quote_json
 from petcd.member.v2.nodes import Event, Node
 
+# A longer value is encoded in chunks of this length. Escaping can take 50 ns per byte.
+LONG_BYTES: Final = 32 << 10
+_EMPTY_VALUE: Final = b'"value":""'
 _NS_PER_S: Final = 1_000_000_000
 
 
@@ -94,6 +98,38 @@ def event_json(event: Event, now_ns: int, with_nodes: bool = True) -> bytes:
     if event.prev is None:
         return b'%b,"node":%b}\n' % (action, node)
     return b'%b,"node":%b,"prevNode":%b}\n' % (action, node, node_json(event.prev, now_ns))
+
+
+def is_long(event: Event) -> bool:
+    """Return whether an event has a value that is too long for `event_json`."""
+    node, prev = event.node, event.prev
+    if node.value is not None and len(node.value) > LONG_BYTES:
+        return True
+    return prev is not None and prev.value is not None and len(prev.value) > LONG_BYTES
+
+
+def event_steps(event: Event, now_ns: int) -> Generator[None, None, list[bytes]]:
+    """Encode an event like `event_json`, in short steps, and return the parts of the JSON."""
+    prev = None if event.prev is None else _emptied(event.prev)
+    outline = event_json(Event(event.action, _emptied(event.node), prev, event.index), now_ns)
+    around = outline.split(_EMPTY_VALUE)
+    parts = [around.pop(0)]
+    for node in (event.node, event.prev):
+        if node is not None and node.value is not None:
+            parts.append(_EMPTY_VALUE[:-1])
+            value, pos = node.value, 0
+            while pos < len(value):
+                stop = end_of_chunk(value, pos + LONG_BYTES, len(value))
+                parts.append(quote_json(value[pos:stop])[1:-1])
+                pos = stop
+                yield
+            parts.append(b'"' + around.pop(0))
+    return parts
+
+
+def _emptied(node: Node) -> Node:
+    value = None if node.value is None else b""
+    return Node(node.path, value, node.is_dir, node.modified, node.created, node.expiration_ns)
 
 
 def time_text(time_ns: int) -> str:

@@ -22,9 +22,17 @@ from typing import Any, Final, NamedTuple
 from petcd.api.service_host import Finish, Host
 from petcd.api.v2.callers import Check, V2Callers
 from petcd.api.v2.errors import RAFT_INTERNAL, KeysError, keys_error
-from petcd.api.v2.form import URLENCODED, BadEscape, unescape
-from petcd.api.v2.go_json import event_json, file_json
-from petcd.api.v2.keys_request import KeysRequest
+from petcd.api.v2.form import (
+    CHUNK_BYTES,
+    URLENCODED,
+    BadEscape,
+    Form,
+    form_of,
+    form_steps,
+    unescape,
+)
+from petcd.api.v2.go_json import LONG_BYTES, event_json, event_steps, file_json, is_long
+from petcd.api.v2.keys_request import PARAMETERS, KeysRequest
 from petcd.api.v2.listing import Listing
 from petcd.api.v2.listings import Listings
 from petcd.api.v2.responses import Responses, send_not_allowed
@@ -40,6 +48,7 @@ from petcd.member.v2 import nodes, paths
 from petcd.member.v2.errors import V2Rejected
 from petcd.member.v2.nodes import Event
 from petcd.member.v2.watch import V2Watchers
+from petcd.scheduling.scheduler import run_for
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.wire.hot import decode_kv, internal_request
 from petcd.wire.v2hot import plain_set
@@ -156,10 +165,10 @@ class KeysHandler:
         """Return the body of the response to a GET of `path`, and cache the body if it is small.
 
         This fast path serves only an existing file (a v2 key that is not a directory) that has no
-        TTL. For any other path, the result is b"".
+        TTL and no long value. For any other path, the result is b"".
         """
         kv = self._store.get(path)
-        if kv is None:
+        if kv is None or len(kv) > LONG_BYTES:
             return b""
         key, _, modified, version, value, lease = decode_kv(kv)
         if lease:
@@ -192,6 +201,7 @@ class KeysHandler:
         body = request.body
         if (
             not body.startswith(b"value=")
+            or len(body) > CHUNK_BYTES
             or AMPERSAND in body
             or request.header(b"content-type") != URLENCODED
         ):
@@ -219,12 +229,25 @@ class KeysHandler:
 
         `path` is the percent-decoded part of the URL path after /v2/keys.
         """
-        method = request.method
-        if method not in _METHODS:
+        if request.method not in _METHODS:
             send_not_allowed(respond, ",".join(_METHODS), more)
+        elif len(request.body) + len(query) <= CHUNK_BYTES:
+            self._serve((path, request, respond, more), form_of(request, query))
+        else:
+            steps = form_steps(request, query, PARAMETERS)
+            run_for(respond, steps, self._serve, (path, request, respond, more), name="v2 form")
+
+    def _serve(
+        self, context: tuple[bytes, HttpRequest, HttpResponder, Sequence[Header]], form: object
+    ) -> None:
+        path, request, respond, more = context
+        if isinstance(form, Exception):
+            self._fail(respond, form, more)
             return
+        assert isinstance(form, Form), form
+        method = request.method
         try:
-            parsed = KeysRequest(request, paths.clean(path), query)
+            parsed = KeysRequest(request, paths.clean(path), b"", form)
         except KeysError as error:
             self._responses.fail(respond, error, more)
             return
@@ -301,7 +324,7 @@ class KeysHandler:
             data = internal_request(request_id, V2, body)
         else:
             data = internal_request(request_id, V2, body, *signed.who)
-        host.propose(request_id, data, self._finish_write, context)
+        host.propose(request_id, data, self._finish_write, context, context[0])
 
     def _respond_write(self, context: Context, outcome: object) -> None:
         respond, more, no_value, signed = context
@@ -316,8 +339,32 @@ class KeysHandler:
             return
         status = 201 if outcome.is_created else 200
         with_nodes = not (no_value and outcome.action in _DONE)
-        body = event_json(outcome, self._clock_ns(), with_nodes)
-        self._responses.send(respond, status, outcome.index, more, body)
+        self._send_event(respond, status, more, outcome, with_nodes)
+
+    def _send_event(
+        self,
+        respond: HttpResponder,
+        status: int,
+        more: Sequence[Header],
+        event: Event,
+        with_nodes: bool,
+    ) -> None:
+        if with_nodes and is_long(event):
+            steps, context = event_steps(event, self._clock_ns()), (respond, status, more, event)
+            run_for(respond, steps, self._send_parts, context, name="v2 response")
+        else:
+            body = event_json(event, self._clock_ns(), with_nodes)
+            self._responses.send(respond, status, event.index, more, body)
+
+    def _send_parts(
+        self, context: tuple[HttpResponder, int, Sequence[Header], Event], parts: object
+    ) -> None:
+        respond, status, more, event = context
+        if isinstance(parts, Exception):
+            self._fail(respond, parts, more)
+        else:
+            assert isinstance(parts, list), parts
+            self._responses.send_parts(respond, status, event.index, more, parts)
 
     def _fail_write(self, respond: HttpResponder, outcome: object, more: Sequence[Header]) -> None:
         if isinstance(outcome, NoSpace):
@@ -388,5 +435,4 @@ class KeysHandler:
             parts = [b'{"action":"get","node":', *listing.parts(node), b"}\n"]
             self._responses.send_parts(respond, 200, revision, more, parts)
             return
-        body = event_json(Event(nodes.GET, node, None, revision), self._clock_ns())
-        self._responses.send(respond, 200, revision, more, body)
+        self._send_event(respond, 200, more, Event(nodes.GET, node, None, revision), True)

@@ -28,6 +28,10 @@ from petcd.wire.v2request import Request
 
 _TRUE: Final = frozenset([text.encode() for text in TRUE])
 _FALSE: Final = frozenset([text.encode() for text in FALSE])
+PARAMETERS: Final = (
+    *(b"prevIndex", b"waitIndex", b"recursive", b"sorted", b"wait", b"dir", b"quorum", b"stream"),
+    *(b"prevValue", b"noValueOnSuccess", b"ttl", b"prevExist", b"refresh", b"value"),
+)
 _NS_PER_S: Final = 1_000_000_000
 
 
@@ -57,10 +61,13 @@ class KeysRequest:
         "wait_index",
     )
 
-    def __init__(self, request: HttpRequest, path: bytes, query: bytes) -> None:
+    def __init__(
+        self, request: HttpRequest, path: bytes, query: bytes, form: Form | None = None
+    ) -> None:
+        """Pass `form` if the request's form has already been parsed."""
         if path.count(b"/") > PARTS_MAX:
             raise KeysError(INVALID_FIELD, f"the path has more than {PARTS_MAX} segments")
-        form = form_of(request, query)
+        form = form or form_of(request, query)
         if form.error is not None:
             raise KeysError(INVALID_FORM, form.error)
         self.path = path

@@ -9,7 +9,15 @@ from collections.abc import Sequence
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.api.service_host import Host
-from petcd.api.v2.responses import JSON, TEXT, cluster_header, send_message, send_not_allowed
+from petcd.api.v2.responses import (
+    DOCUMENT_TOO_LARGE,
+    JSON,
+    TEXT,
+    cluster_header,
+    is_document_too_large,
+    send_message,
+    send_not_allowed,
+)
 from petcd.cluster import MemberExists, MemberInfo, MemberNotFound, PeerUrlExists, format_id
 from petcd.go_text.json_strings import quote_json
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -132,6 +140,9 @@ class MembersHandler:
         if kind.partition(";")[0].strip().lower() != "application/json":
             text = f"Bad Content-Type {kind}, accept application/json"
             send_message(respond, 415, text, headers)
+            return None
+        if is_document_too_large(request.body):
+            send_message(respond, 413, DOCUMENT_TOO_LARGE, headers)
             return None
         try:
             return peer_urls_of(request.body)

@@ -19,6 +19,7 @@ A v3 role has one permission per range, of type read, write or both. The v2 API 
 permission by putting its pattern in both the read list and the write list.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -78,9 +79,9 @@ class RoleAccess(NamedTuple):
         Raises AlreadyGranted if the role already has one of them, and BadPattern if a pattern is
         invalid.
         """
-        after = dict(self.of)
+        after, held = dict(self.of), self._by_pattern()
         for kind, pattern in _each(patterns):
-            keys = self._keys_of(pattern)
+            keys = held.get(pattern) or keys_of(pattern)
             if kind in after.get(keys, _NOTHING):
                 raise AlreadyGranted(kind, pattern)
             after[keys] = after.get(keys, _NOTHING) | {kind}
@@ -91,17 +92,14 @@ class RoleAccess(NamedTuple):
 
         A pattern that the role does not have is ignored. Raises BadPattern if a pattern is invalid.
         """
-        after = dict(self.of)
+        after, held = dict(self.of), self._by_pattern()
         for kind, pattern in _each(patterns):
-            keys = self._keys_of(pattern)
+            keys = held.get(pattern) or keys_of(pattern)
             after[keys] = after.get(keys, _NOTHING) - {kind}
         return RoleAccess({keys: kinds for keys, kinds in after.items() if kinds})
 
-    def _keys_of(self, pattern: str) -> Keys:
-        for keys in self.of:
-            if pattern_of(*keys) == pattern:
-                return keys
-        return keys_of(pattern)
+    def _by_pattern(self) -> dict[str, Keys]:
+        return {pattern_of(*keys): keys for keys in reversed(self.of)}
 
 
 def access_of(permissions: Iterable[Permission]) -> RoleAccess:
@@ -123,12 +121,13 @@ def changes(role: str, held: Sequence[Permission], after: RoleAccess) -> list[Ch
     new one.
     """
     before = access_of(held).of
+    starts = Counter(one.key for one in held)
     found: list[Change] = []
     for keys in sorted(before.keys() | after.of.keys()):
         old, new = before.get(keys, _NOTHING), after.of.get(keys, _NOTHING)
         if old == new:
             continue
-        if not new or (old - new and sum(one.key == keys[0] for one in held) > 1):
+        if not new or (old - new and starts[keys[0]] > 1):
             revoke = AuthRoleRevokePermissionRequest(role=role, key=keys[0], range_end=keys[1])
             found.append((log_fields.ROLE_REVOKE_PERMISSION, revoke))
         if new:

@@ -12,6 +12,7 @@ from petcd.api.service_host import Host
 from petcd.api.v2.errors import KeysError
 from petcd.cluster import format_id
 from petcd.go_text.json_strings import quote_json
+from petcd.go_text.quoting import shorten
 from petcd.transport.http import Header, HttpResponder
 
 JSON: Header = (b"content-type", b"application/json")
@@ -21,6 +22,13 @@ NOSNIFF: Header = (b"x-content-type-options", b"nosniff")
 # PORTION_BYTES as the client reads it.
 WHOLE_BYTES_MAX: Final = 2 << 20
 PORTION_BYTES: Final = 256 << 10
+# The JSON body of a members or auth request is handled in one step, so its size is limited.
+DOCUMENT_BYTES_MAX: Final = 128 << 10
+DOCUMENT_ITEMS_MAX: Final = 1000
+DOCUMENT_TOO_LARGE: Final = (
+    f"The request body exceeds {DOCUMENT_BYTES_MAX} bytes or {DOCUMENT_ITEMS_MAX} items. "
+    "Send the changes in several requests."
+)
 
 
 class Responses:
@@ -122,6 +130,13 @@ def send_not_found(respond: HttpResponder, headers: Sequence[Header]) -> None:
     respond.send(404, [TEXT, NOSNIFF, *headers], b"404 page not found\n")
 
 
+def is_document_too_large(body: bytes) -> bool:
+    """Return whether the JSON body of a members or auth request must get `DOCUMENT_TOO_LARGE`."""
+    if len(body) > DOCUMENT_BYTES_MAX:
+        return True
+    return body.count(b",") + body.count(b"[") + body.count(b"{") > DOCUMENT_ITEMS_MAX
+
+
 def send_message(respond: HttpResponder, status: int, text: str, headers: Sequence[Header]) -> None:
     """Send a JSON message. All v2 endpoints except /v2/keys report errors in this format."""
-    respond.send(status, [JSON, *headers], b'{"message":%b}' % quote_json(text.encode()))
+    respond.send(status, [JSON, *headers], b'{"message":%b}' % quote_json(shorten(text).encode()))

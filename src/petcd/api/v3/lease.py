@@ -4,14 +4,12 @@ Grants and revocations go through the Raft log. Renewals and TimeToLive requests
 leader.
 """
 
-from collections.abc import Generator, Iterable
-
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.keep_alive import Renewals
+from petcd.api.v3.long_responses import Building, reply_in_steps
 from petcd.api.v3.proposing import propose_body
-from petcd.auth import Identity
 from petcd.lease import LeaseNotFound
 from petcd.member.apply import LEASE_GRANT, LEASE_REVOKE
 from petcd.member.errors import NoSpace
@@ -30,12 +28,12 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
+from petcd.wire.stepwise import Pace
 
 _SERVICE = b"/etcdserverpb.Lease/"
 _POSITIVE_IDS = (1 << 63) - 1
-# LeaseLeases checks the caller's permission for every key of every lease. The check yields to the
-# event loop after this many leases and keys.
-KEYS_PER_SLICE = 500
+# The cost of checking the permissions for one key or lease, in the units of `Pace`.
+_CHECK_ITEMS = 6
 
 
 class LeaseService:
@@ -157,25 +155,26 @@ class LeaseService:
         self, context: tuple[Call, LeaseTimeToLiveResponse], rejection: object
     ) -> None:
         call, response = context
-        rejection = rejection or self._check_key_access(call, response.keys)
-        if rejection is None:
-            call.reply(response.encode())
-        else:
-            assert isinstance(rejection, Exception), rejection
+        if isinstance(rejection, Exception):
             call.fail(*status_of(rejection))
+        else:
+            reply_in_steps(call, self._check_keys_steps(call, response), "LeaseTimeToLive")
 
-    def _check_key_access(self, call: Call, keys: Iterable[bytes]) -> Exception | None:
-        """Return an error unless the caller has read permission for all of `keys`."""
-        if not self._users.enabled:
-            return None
-        callers = self._host.callers
+    def _check_keys_steps(self, call: Call, response: LeaseTimeToLiveResponse) -> Building:
+        """Return `response`. Raises AuthError unless the caller may read all of its keys."""
+        pace = Pace()
+        for key in response.keys:
+            if not self._must_check(call):
+                break
+            self._rules.check_range(self._host.callers.who(call), key)
+            if pace.is_due(_CHECK_ITEMS):
+                yield
+        return response
 
-        def check(who: Identity) -> None:
-            if not self._users.is_root(who.user):
-                for key in keys:
-                    self._rules.check_range(who, key)
-
-        return callers.denial(call, check)
+    def _must_check(self, call: Call) -> bool:
+        """Return whether the caller needs read permission for each key. Raises AuthError."""
+        users = self._users
+        return users.enabled and not users.is_root(self._host.callers.who(call).user)
 
     def leases(self, call: Call, body: bytes) -> None:
         """Handle LeaseLeases. Returns all lease IDs, ordered by expiry time."""
@@ -184,29 +183,16 @@ class LeaseService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        self._host.drive(self._list_steps(call), self._respond_leases, call)
+        reply_in_steps(call, self._list_steps(call), "LeaseLeases")
 
-    def _list_steps(self, call: Call) -> Generator[None, None, list[int]]:
-        """Return all lease IDs. Raises AuthError unless the caller may read every leased key."""
-        ids = self._lessor.leases()
-        if not self._users.enabled or self._users.is_root(self._host.callers.who(call).user):
-            return ids
-        checked = 0
-        for lease_id in ids:
-            for key in (b"", *self._lessor.keys_if_any(lease_id)):
-                rejection = self._check_key_access(call, (key,)) if key else None
-                if rejection is not None:
-                    raise rejection
-                checked += 1
-                if checked % KEYS_PER_SLICE == 0:
-                    yield
-        return ids
-
-    def _respond_leases(self, call: Call, outcome: object) -> None:
-        if isinstance(outcome, Exception):
-            call.fail(*status_of(outcome))
-            return
-        assert isinstance(outcome, list), outcome
-        header = header_message(self._host, self._host.member.store.revision)
-        leases = [LeaseStatus(ID=lease_id) for lease_id in outcome]
-        call.reply(LeaseLeasesResponse(header=header, leases=leases).encode())
+    def _list_steps(self, call: Call) -> Building:
+        """List all leases. Raises AuthError unless the caller may read every leased key."""
+        response, pace = LeaseLeasesResponse(), Pace()
+        for lease_id in (yield from self._lessor.leases_steps()):
+            if self._must_check(call):
+                self._rules.check_lease(self._host.callers.who(call), lease_id, read=True)
+            response.leases.append(LeaseStatus(ID=lease_id))
+            if pace.is_due(_CHECK_ITEMS):
+                yield
+        response.header = header_message(self._host, self._host.member.store.revision)
+        return response

@@ -121,6 +121,9 @@ class _AuditedResponder:
         self._respond = respond
         self._log = log
 
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._respond, name)
+
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         self._note(status, headers, body)
         self._respond.send(status, headers, body)

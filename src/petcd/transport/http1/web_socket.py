@@ -45,15 +45,15 @@ def accept_key(key: bytes) -> bytes:
     return b64encode(sha1(key + _GUID, usedforsecurity=False).digest())
 
 
-def frame(opcode: int, payload: bytes) -> bytes:
-    """Encode a message as a single frame."""
-    size = len(payload)
+def frame(opcode: int, payload: bytes, is_final: bool = True) -> bytes:
+    """Encode a frame. `is_final` is false for all fragments of a message except the last."""
+    size, first = len(payload), _FINAL | opcode if is_final else opcode
     if size < 126:
-        head = bytes((_FINAL | opcode, size))
+        head = bytes((first, size))
     elif size < 1 << 16:
-        head = bytes((_FINAL | opcode, 126)) + size.to_bytes(2, "big")
+        head = bytes((first, 126)) + size.to_bytes(2, "big")
     else:
-        head = bytes((_FINAL | opcode, 127)) + size.to_bytes(8, "big")
+        head = bytes((first, 127)) + size.to_bytes(8, "big")
     return head + payload
 
 
@@ -71,35 +71,50 @@ class WebSocketReader:
         self._rest = bytearray()
         self._opcode = 0
         self._parts = bytearray()
-        """The fragments received so far of an incomplete message. `_opcode` is that message's
+        """The payload received so far of an incomplete message. `_opcode` is that message's
         opcode, or 0 if no message is incomplete."""
+        self._left = 0
+        """How many payload bytes of the current data frame have not arrived yet."""
+        self._mask = b""
+        self._is_final = False
 
     def feed(self, data: bytes) -> list[tuple[int, bytes]]:
         """Consume `data`, and return the messages that it completes, as (opcode, payload). Raises
-        WebSocketError."""
-        self._rest += data
+        WebSocketError.
+
+        The work is proportional to `data`, because a long frame is unmasked as it arrives.
+        """
+        rest = self._rest
+        rest += data
         messages: list[tuple[int, bytes]] = []
         while True:
-            read = self._frame()
-            if read is None:
+            if not self._left:
+                opcode = self._read_header()
+                if opcode is None:
+                    return messages
+                if opcode >= CLOSE:
+                    messages.append((opcode, self._read_payload()))
+                    continue
+            self._parts += self._read_payload()
+            if self._left:
                 return messages
-            opcode, is_final, payload = read
-            if opcode >= CLOSE:
-                messages.append((opcode, payload))
-                continue
-            if (opcode == CONTINUATION) != (self._opcode != 0):
-                raise WebSocketError(PROTOCOL_ERROR, "invalid sequence of message fragments")
-            self._opcode = self._opcode or opcode
-            self._parts += payload
-            if len(self._parts) > self._message_bytes_max:
-                raise WebSocketError(TOO_BIG, "message too big")
-            if is_final:
+            if self._is_final:
                 messages.append((self._opcode, bytes(self._parts)))
                 self._opcode = 0
                 self._parts.clear()
 
-    def _frame(self) -> tuple[int, bool, bytes] | None:
-        """Return the next frame's opcode, FIN flag and payload, or None if it is incomplete."""
+    def _read_payload(self) -> bytes:
+        """Consume and unmask the part of the current frame's payload that has arrived."""
+        payload = _unmask(bytes(self._rest[: self._left]), self._mask)
+        del self._rest[: len(payload)]
+        self._left -= len(payload)
+        shift = len(payload) % 4
+        self._mask = self._mask[shift:] + self._mask[:shift]
+        return payload
+
+    def _read_header(self) -> int | None:
+        """Consume the next frame's header and return its opcode. Return None if the header, or the
+        payload of a control frame, is incomplete."""
         rest = self._rest
         if len(rest) < 2:
             return None
@@ -116,14 +131,17 @@ class WebSocketReader:
             if len(rest) < start:
                 return None
             size = int.from_bytes(rest[2:start], "big")
-        if size > self._message_bytes_max:
+        if size + (len(self._parts) if opcode < CLOSE else 0) > self._message_bytes_max:
             raise WebSocketError(TOO_BIG, "message too big")
-        end = start + 4 + size
-        if len(rest) < end:
+        if len(rest) < start + 4 + (size if opcode >= CLOSE else 0):
             return None
-        payload = _unmask(bytes(rest[start + 4 : end]), bytes(rest[start : start + 4]))
-        del rest[:end]
-        return opcode, is_final, payload
+        if opcode < CLOSE:
+            if (opcode == CONTINUATION) != (self._opcode != 0):
+                raise WebSocketError(PROTOCOL_ERROR, "invalid sequence of message fragments")
+            self._opcode, self._is_final = self._opcode or opcode, is_final
+        self._left, self._mask = size, bytes(rest[start : start + 4])
+        del rest[: start + 4]
+        return opcode
 
 
 def _unmask(payload: bytes, mask: bytes) -> bytes:
