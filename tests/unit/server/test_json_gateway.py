@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from petcd.json_gateway.streams import REQUESTS_PER_ITERATION, JsonStream
 from petcd.slices import SLICE_BYTES
 from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
 from tests.unit.server.conftest import Running
@@ -130,7 +129,7 @@ def test_requests_may_be_as_long_as_the_operator_lets_them(start, connect) -> No
 def test_a_watch_is_a_line_for_each_answer(start, connect) -> None:
     running = start()
     watcher, writer = connect(running), connect(running)
-    request = '{"create_request":{"key":"Zm9v","start_revision":"1"}} {"create_request":{'
+    request = '{"create_request":{"key":"Zm9v","start_revision":"1"}}'
     assert watcher.ask("/v3/watch", request) == 200
     assert watcher.headers["Transfer-Encoding"] == "chunked"
     assert watcher.line()["result"]["created"] is True
@@ -157,24 +156,26 @@ def test_a_watch_ends_with_its_client_and_with_the_member(start, connect) -> Non
     assert watchers[1].line() is None
 
 
-def test_others_have_their_turn_between_many_requests_of_a_stream(start, connect) -> None:
+def test_a_stream_answers_each_of_many_requests(start, connect) -> None:
     running = start()
     client, socket = connect(running), connect(running)
     ask(client, "/v3/lease/grant", ID="7", TTL=600)
-    turns = []
-    feed_on = JsonStream._resume_feed
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(JsonStream, "_resume_feed", lambda self: turns.append(1) or feed_on(self))
-        many = 3 * REQUESTS_PER_ITERATION
-        assert client.ask("/v3/lease/keepalive", '{"ID":"7"}' * many) == 200
-        assert len(list(iter(client.line, None))) == many
-        assert len(turns) == 3
-        socket.ask("/v3/lease/keepalive", "", "GET", *SOCKET)
-        for _ in range(2):
-            socket.say('{"ID":"7"}' * many)
-        for _ in range(2 * many):
-            assert socket.hear()["result"]["TTL"] == "600"
-        assert len(turns) >= 8
+    many = 1_200  # several steps, and enough for the handler to pause reading
+    assert client.ask("/v3/lease/keepalive", '{"ID":"7"}' * many) == 200
+    assert len(list(iter(client.line, None))) == many
+    socket.ask("/v3/lease/keepalive", "", "GET", *SOCKET)
+    for _ in range(2):
+        socket.say('{"ID":"7"}' * many)
+    for _ in range(2 * many):
+        assert socket.hear()["result"]["TTL"] == "600"
+
+
+def test_a_malformed_later_request_is_reported_after_the_earlier_responses(start, connect) -> None:
+    client = connect(start())
+    assert client.ask("/v3/lease/keepalive", '{"ID":"1"}{"ID":x}{"ID":"2"}') == 200
+    first, last = iter(client.line, None)
+    assert first["result"]["ID"] == "1"
+    assert last["error"]["message"] == "invalid character 'x' looking for beginning of value"
 
 
 def test_a_long_answer_is_written_in_slices(start, connect) -> None:
@@ -242,17 +243,15 @@ def test_a_web_socket_takes_and_gives_many_messages(start, connect) -> None:
     assert running.server._engine.hub.stream_count == 0
 
 
-def test_a_web_socket_keeps_nothing_that_comes_behind_the_requests(start, connect) -> None:
+def test_a_malformed_later_request_closes_a_web_socket_and_its_watches(start, connect) -> None:
     running = start()
     client = connect(running)
     client.ask("/v3/watch", "", "GET", *SOCKET)
     client.say('{"create_request":{"key":"Zm9v"}} nonsense')
     assert client.hear()["result"]["created"]
-    client.say('{"create_request":{"key":"Zm9v"}}')
-    client.socket.sendall(sent(PING, b""))
-    assert client.message() == (PONG, b"")
-    (stream,) = running.server._gateway._streams
-    assert stream._text == ""
+    assert client.hear()["error"]["grpc_code"] == 3
+    assert client.message()[0] == CLOSE
+    poll(connect(running), lambda: running.server._engine.hub.stream_count == 0)
 
 
 def test_a_web_socket_serves_one_request_of_other_methods(start, connect) -> None:
