@@ -14,6 +14,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Sequence
 from typing import Final
 
+from petcd.json_gateway.call_limit import CallLimit
 from petcd.json_gateway.calls import JsonCall
 from petcd.json_gateway.responses import send_status
 from petcd.json_gateway.routes import BLOCKING_PATHS, OLD_PREFIX, PREFIX, Route, routes_to
@@ -23,6 +24,7 @@ from petcd.json_gateway.streams import HttpLines, JsonStream
 from petcd.transport.grpc_status import UNAVAILABLE
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
+from petcd.transport.limits import UNLIMITED_STREAMS
 from petcd.transport.router import UNARY, Router
 
 # `JsonGateway.track` keeps the streaming calls in a set, and occasionally removes the finished
@@ -34,7 +36,15 @@ class JsonGateway:
     """Serves the v3 API as JSON over HTTP, by calling the gRPC methods that are registered in a
     router. `loop` is the member's event loop."""
 
-    def __init__(self, router: Router, loop: AbstractEventLoop, message_bytes_max: int) -> None:
+    def __init__(
+        self,
+        router: Router,
+        loop: AbstractEventLoop,
+        message_bytes_max: int,
+        calls_max: int = UNLIMITED_STREAMS,
+    ) -> None:
+        """At most `calls_max` requests are served concurrently. Further requests wait."""
+        self._limit = CallLimit(loop, calls_max) if calls_max < UNLIMITED_STREAMS else None
         self._routes = routes_to(router, is_plain=False)
         self._plain_routes = routes_to(router, is_plain=True)
         self.loop = loop
@@ -58,6 +68,14 @@ class JsonGateway:
         `more` lists the CORS headers to add to the response. If `is_plain` is true, keys and values
         are text instead of base64.
         """
+        if self._limit is None:
+            self._serve(request, respond, more, is_plain)
+        else:
+            self._limit.admit(respond, more, lambda: self._serve(request, respond, more, is_plain))
+
+    def _serve(
+        self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header], is_plain: bool
+    ) -> None:
         headers = list(more)
         path = request.target
         if "?" in path:
@@ -107,6 +125,8 @@ class JsonGateway:
 
     def close(self, why: str) -> None:
         """End all open streams with UNAVAILABLE because the server is stopping."""
+        if self._limit is not None:
+            self._limit.close(why)
         for stream in self._streams:
             stream.end(UNAVAILABLE, why)
         self._streams.clear()

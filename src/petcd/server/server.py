@@ -312,7 +312,9 @@ class Server:
         console = None
         if config.enable_grpc_gateway:
             loop = asyncio.get_running_loop()
-            self._gateway = JsonGateway(router, loop, limits.max_message_bytes)
+            self._gateway = JsonGateway(
+                router, loop, limits.max_message_bytes, limits.max_concurrent_streams
+            )
             if config.console:
                 pages = OriginPolicy(hosts=config.pages.hosts)
                 console = ConsoleRoutes(

@@ -121,7 +121,8 @@ MEMBER = (
         "max-concurrent-streams",
         U,
         "4294967295",
-        "Maximum number of concurrent streams on one client connection.",
+        "Maximum number of concurrent streams per client connection, and of JSON gateway calls in "
+        "total.",
     ),
     Flag(
         "grpc-keepalive-min-time",
