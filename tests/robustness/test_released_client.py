@@ -1,0 +1,238 @@
+"""The client of release 0.1.0 shares every recipe with this one, and its programs still run."""
+
+import asyncio
+import contextlib
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from external_tools import etcd_kind
+from released import extract_release
+
+import petcd
+from bench.servers import Server
+
+INTERPRETER = """
+import sys, petcd
+from concurrent.futures import ThreadPoolExecutor, wait
+from itertools import islice
+
+client = petcd.Client(sys.argv[1], timeout=30)
+later = ThreadPoolExecutor().submit
+def waits(future): return not wait([future], 0.3).done
+def enter(manager): return manager.__enter__()
+def leave(manager): manager.__exit__(None, None, None)
+def addresses(services): return [service.address for service in services]
+print(petcd.__file__, flush=True)
+for line in sys.stdin:
+    exec(line)
+    print("done", flush=True)
+"""
+
+# Each line starts with the process that runs it. Either process can be the released client.
+SHARED = {
+    "lock": """
+        a lock = enter(client.lock("name"))
+        b lock = client.lock("name"); assert not lock.acquire(0)
+        b waiter = later(lock.acquire); assert waits(waiter)
+        a client["token"] = str(lock.token); leave(lock)
+        b assert waiter.result(30) and lock.token > int(client["token"])
+    """,
+    "read_lock": """
+        a lock = enter(client.read_lock("name"))
+        b leave(enter(client.read_lock("name", timeout=30)))
+        b waiter = later(client.write_lock("name").acquire); assert waits(waiter)
+        a leave(lock)
+        b assert waiter.result(30)
+    """,
+    "write_lock": """
+        a lock = enter(client.write_lock("name"))
+        b assert not client.write_lock("name").acquire(0)
+        b waiter = later(client.read_lock("name").acquire); assert waits(waiter)
+        a leave(lock)
+        b assert waiter.result(30)
+    """,
+    "semaphore": """
+        a first = enter(client.semaphore("name", 2))
+        b second = enter(client.semaphore("name", 2))
+        a third = client.semaphore("name", 2); waiter = later(third.acquire); assert waits(waiter)
+        a while client.range(prefix="name/").count < 3: pass
+        b waiter = later(client.semaphore("name", 2).acquire); assert waits(waiter)
+        b leave(second)
+        a assert waiter.result(30)
+        b assert waits(waiter)
+        a third.release()
+        b assert waiter.result(30)
+    """,
+    "election": """
+        a election = client.election("name"); election.campaign("a")
+        b election = client.election("name"); assert election.leader().value == "a"
+        b waiter = later(election.campaign, "b"); assert waits(waiter)
+        a assert election.proclaim("a2")
+        b assert next(iter(election.observe())).value == "a2"
+        a election.resign()
+        b assert waiter.result(30)
+        a assert election.leader().value == "b"
+    """,
+    "barrier": """
+        a assert client.barrier("name").hold()
+        b assert not client.barrier("name").hold()
+        b waiter = later(client.barrier("name").wait); assert waits(waiter)
+        a client.barrier("name").release()
+        b assert waiter.result(30)
+    """,
+    "double_barrier": """
+        a barrier = client.double_barrier("name", 2); waiter = later(barrier.enter)
+        a assert waits(waiter)
+        b barrier = client.double_barrier("name", 2); assert barrier.enter(30)
+        a assert waiter.result(30); waiter = later(barrier.leave); assert waits(waiter)
+        b assert barrier.leave(30)
+        a assert waiter.result(30) and not client.range(prefix="name/")
+    """,
+    "counter": """
+        a counter = client.counter("name"); adds = [later(counter.add) for _ in range(20)]
+        b counter = client.counter("name"); adds = [later(counter.add, 100) for _ in range(20)]
+        a [add.result(30) for add in adds]
+        b [add.result(30) for add in adds]; assert counter.value() == 2020
+    """,
+    "registry": """
+        b registry = client.registry(); balancer = enter(registry.balancer("web"))
+        b lists = iter(registry.watch("web")); assert next(lists) == []
+        a registration = enter(client.registry().register("web", "a:80", metadata={"weight": 2}))
+        b assert addresses(next(lists)) == addresses(registry.discover("web")) == ["a:80"]
+        b while not balancer.services: pass
+        b assert balancer.pick().metadata == {"weight": 2}
+        a leave(registration)
+        b assert next(lists) == []
+    """,
+    "cache": """
+        b cache = enter(client.cache(prefix="name/"))
+        a client["name/a"] = "1"
+        b assert cache.changed(0, 30) and dict(cache) == {"name/a": "1"}
+    """,
+    "queue": """
+        a queue = client.queue("name", attempts=2); queue.push("late"); queue.push("x", priority=1)
+        b queue = client.queue("name", attempts=2); queue.push("later")
+        b job = queue.pull(30); assert (job.value, job.attempts) == ("x", 1)
+        a jobs = [queue.pull(30), queue.pull(30)]; assert queue.pull(0) is None
+        a assert [job.value for job in jobs] == ["late", "later"] and all(j.done() for j in jobs)
+        a waiter = later(queue.pull); assert waits(waiter)
+        b assert job.again()
+        a job = waiter.result(30); assert job.attempts == 2; queue.close()
+        b assert queue.pull(0) is None and [kv.value for kv in queue.dead()] == ["x"]
+        a queue = client.queue("name"); assert queue.revive() == 1
+        b assert queue.pull(30).done() and queue.size() == 0
+        b waiter = later(queue.pull); assert waits(waiter)
+        a queue.push("wakes the other version")
+        b assert waiter.result(30).value == "wakes the other version"
+    """,
+    "topic": """
+        a topic = client.topic("name"); topic.publish("1")
+        b topic = client.topic("name"); topic.publish("2")
+        a topic.publish("3"); group = topic.group("g", after=0); job = group.pull(30)
+        b assert [each.value for each in islice(topic.subscribe(after=0), 3)] == ["1", "2", "3"]
+        b group = topic.group("g"); assert [group.pull(30).value for _ in "23"] == ["2", "3"]
+        a assert job.value == "1" and job.done() and group.pull(0) is None
+        b waiter = later(group.pull); assert waits(waiter)
+        a topic.publish("4")
+        b assert waiter.result(30).value == "4"
+    """,
+}
+EXAMPLES = {
+    "balancing": ["3 to 10.0.0.1:80 12 to 10.0.0.2:80"],
+    "coordination": ["stop stop"],
+    "jobs": ["20 done, 0 left"],
+    "leader": ["ann saw 1 members up", "bob saw 1 members up"],
+    "lock": ["16 of 16 deposits are there"],
+    "messages": ["15 prices, the last is 114"] * 2,
+    "services": ["10.0.0.1:80 10.0.0.2:80 10.0.0.3:80", "10.0.0.1:80 10.0.0.2:80"],
+}
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory) -> Path:
+    return extract_release(tmp_path_factory.mktemp("release"), "src", "docs", "examples")
+
+
+@pytest.fixture(scope="module", params=["petcd", "etcd-3.7"])
+def server(request) -> Iterator[Server]:
+    kind = "petcd" if request.param == "petcd" else etcd_kind("3.7")
+    with contextlib.closing(Server(kind, "--unsafe-no-fsync")) as started:
+        asyncio.run(started.start())
+        yield started
+
+
+def emptied(server: Server) -> str:
+    endpoint = f"127.0.0.1:{server.port}"
+    with petcd.Client(endpoint, timeout=30) as client:
+        client.delete(prefix="")
+    return endpoint
+
+
+@contextlib.contextmanager
+def python(*arguments: str, **environment: str) -> Iterator[subprocess.Popen[str]]:
+    with subprocess.Popen(
+        [sys.executable, *arguments],
+        env=os.environ | environment,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def test_every_recipe_of_the_release_is_shared(release: Path) -> None:
+    methods = (release / "src/petcd/client/aio/recipes/methods.py").read_text()
+    assert set(re.findall(r"^    def ([a-z]\w+)", methods, re.MULTILINE)) == set(SHARED)
+
+
+@pytest.mark.parametrize("old", "ab")
+@pytest.mark.parametrize("recipe", SHARED)
+def test_both_versions_share_a_recipe(release: Path, server: Server, recipe: str, old: str) -> None:
+    command = ("-c", INTERPRETER, emptied(server))
+    with python(*command, PYTHONPATH=str(release / "src")) as released, python(*command) as current:
+        assert released.stdout.readline().startswith(str(release))
+        assert current.stdout.readline().strip() == petcd.__file__
+        for line in SHARED[recipe].strip().splitlines():
+            name, statement = line.split(maxsplit=1)
+            process = released if name == old else current
+            print(statement, file=process.stdin, flush=True)
+            assert process.stdout.readline() == "done\n", line
+
+
+def test_the_examples_of_the_release_run_unchanged(release: Path, server: Server) -> None:
+    endpoint = emptied(server)
+    with contextlib.ExitStack() as stack:
+        running = {
+            path.stem: stack.enter_context(python(str(path), endpoint))
+            for path in (release / "examples").glob("*.py")
+        }
+        for name, process in running.items():
+            lines = [line.partition(": ")[2] for line in process.stdout.read().splitlines()]
+            assert process.wait() == 0, name
+            if name == "leader" and len(lines) > 2:  # A status request took more than 0.3 s.
+                continue
+            assert lines == EXAMPLES[name]
+    assert set(running) == set(EXAMPLES)
+
+
+def test_the_programs_in_the_docs_of_the_release_run(release: Path, server: Server, capsys) -> None:
+    """Only the server's address is replaced."""
+    pages = "".join((release / "docs" / name).read_text() for name in ("client.md", "recipes.md"))
+    programs = re.findall(r"^```python\n(.*?)^```$", pages, re.MULTILINE | re.DOTALL)
+    assert len(programs) >= 20
+    for program in programs:
+        endpoint = emptied(server)
+        program = re.sub(r"(localhost|127\.0\.0\.1):2379", endpoint, program)
+        program = re.sub(r"((?:Async)?Client)\(\)", rf'\1("{endpoint}")', program)
+        exec(compile(program, "page", "exec"), {"__name__": "__main__"})
+        comments = re.findall(r"print\(.*\)  # (.*)$", program, re.MULTILINE)
+        expected = [line for comment in comments for line in comment.split(", then ")]
+        assert capsys.readouterr().out.splitlines() == expected, program
