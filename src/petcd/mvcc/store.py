@@ -165,17 +165,22 @@ class Store:
 
     def _while_current(self, steps: Generator[None, None, _T]) -> Generator[None, None, _T]:
         """Run the generator ``steps``, and raise StoreReplaced if `adopt` is called meanwhile."""
-        space = self._space
-        while True:
-            try:
-                next(steps)
-            except StopIteration as end:
-                result: _T = end.value
-                return result
-            yield
-            if self._space is not space:
-                steps.close()
-                raise StoreReplaced
+        return self._steps_on(self._space, steps)
+
+    def _steps_on(
+        self, space: KeySpace, steps: Generator[None, None, _T]
+    ) -> Generator[None, None, _T]:
+        try:
+            while self._space is space:
+                try:
+                    next(steps)
+                except StopIteration as end:
+                    result: _T = end.value
+                    return result
+                yield
+        finally:
+            steps.close()
+        raise StoreReplaced
 
     @property
     def counts(self) -> Counts:

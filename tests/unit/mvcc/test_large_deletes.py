@@ -3,10 +3,15 @@
 import tracemalloc
 from itertools import pairwise
 
+import pytest
+
 from petcd.lease import Lessor
+from petcd.mvcc.errors import StoreReplaced
 from petcd.mvcc.step_budget import StepBudget
 from petcd.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
+from petcd.wire.kv import DeleteRangeRequest
+from petcd.wire.stepwise import finish
 
 KEYS = 25_000
 
@@ -33,3 +38,13 @@ def test_a_revocation_allocates_little_per_key_and_per_step():
     assert max(after - before for before, after in pairwise(used_bytes)) < 400_000
     deleted = [change.key for change in store.history(store.revision, store.revision + 1)]
     assert deleted == sorted(b"%d" % number for number in range(KEYS))
+
+
+def test_a_deferred_response_notices_a_snapshot_before_its_first_step(store):
+    for number in range(1_000):
+        store.put_plain(b"%d" % number, b"")
+    outcome = store.delete_range(DeleteRangeRequest(key=b"0", range_end=b"\0", prev_kv=True))
+    steps = store.delete_response_steps(outcome)
+    store.adopt(finish(store.read_steps(store.backend)))
+    with pytest.raises(StoreReplaced):
+        finish(steps)
