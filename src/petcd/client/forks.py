@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging  # noqa: F401
 import os
 from typing import Protocol
-from weakref import WeakSet
+from weakref import ref
 
 
 class Owner:
@@ -35,17 +35,19 @@ class Resumable(Protocol):
         """Start the work again unless it is running."""
 
 
-_resumables: WeakSet[Resumable] = WeakSet()
+_resumables: set[ref[Resumable]] = set()
+"""Not a `WeakSet`, whose Python callback would swallow the exception of a signal handler."""
 
 
 def resume_in_children(resumable: Resumable) -> None:
     """Call `resumable.resume()` in every forked child, for as long as the object exists."""
-    _resumables.add(resumable)
+    _resumables.add(ref(resumable, _resumables.discard))
 
 
 def _resume_all() -> None:
-    for resumable in list(_resumables):
-        resumable.resume()
+    for reference in _resumables.copy():
+        if (resumable := reference()) is not None:
+            resumable.resume()
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.

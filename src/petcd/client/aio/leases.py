@@ -30,7 +30,7 @@ from functools import partial
 from math import inf
 from types import TracebackType
 from typing import Self
-from weakref import WeakKeyDictionary, ref
+from weakref import ref
 
 from petcd.client import errors as e
 from petcd.client.aio.calls import Calls
@@ -57,7 +57,7 @@ class AsyncLease:
     def __init__(self, leases: Leases, session: RenewalSession) -> None:
         self._leases = leases
         self._session = session
-        leases.sessions[session] = None
+        leases.sessions.add(ref(session, leases.sessions.discard))
         self._owner = Owner()
         self._renewal: _Renewal | None = None
         """The record of the automatic renewal, or None for a lease granted with `renew=False`."""
@@ -226,8 +226,9 @@ class Leases:
     def __init__(self, channel: Channel, timeout_s: float = inf) -> None:
         self.calls = Calls(channel, timeout_s)
         self.io = channel.io
-        self.sessions: WeakKeyDictionary[RenewalSession, None] = WeakKeyDictionary()
-        """The state of every lease object that exists, whether or not the lease is renewed."""
+        self.sessions: set[ref[RenewalSession]] = set()
+        """The state of every lease object that exists, whether or not the lease is renewed. The
+        Python callback of a `WeakSet` would swallow the exception of a signal handler."""
         self._start_empty()
         self.expiry_leases: dict[int, tuple[int, float]] = {}
         """Shared leases that recipes, such as queues, attach to keys so that the keys are deleted
@@ -250,7 +251,7 @@ class Leases:
 
     def skip(self, seconds: float) -> None:
         """Take `seconds` off the remaining time of every lease. May be called from any thread."""
-        for reference in self.sessions.keyrefs():
+        for reference in self.sessions.copy():
             if (session := reference()) is not None:
                 session.deadline -= seconds
         self.expiry_leases.clear()

@@ -112,7 +112,11 @@ class Io:
                 clock=self.now,
             )
             connection.endpoint = endpoint
-            fault = connection.greet(until, has_said_hello=not endpoint.tls)
+            try:
+                fault = connection.greet(until, has_said_hello=not endpoint.tls)
+            except BaseException:
+                sock.close()
+                raise
             if not fault:
                 return connection
             connection.close()
@@ -269,10 +273,11 @@ class Job:
     """A handle on a background thread."""
 
     def __init__(self, io: Io, work: Callable[[], None]) -> None:
-        from threading import Thread
-
         self._work: Callable[[], None] | None = work
-        self._thread: Thread = Thread(target=self._run, name="petcd client", daemon=True)
+        self._thread: Callable[[], Thread | None] = lambda: None
+        """A weak reference. Freeing a `Thread` runs a Python callback, which would swallow the
+        exception of a signal handler if the callback ran in the main thread."""
+        self._ident = 0
         self._ended = Event(io)
         self._process = os.getpid()
         self._is_greenlet = _thread.start_new_thread.__module__.startswith("gevent")
@@ -282,17 +287,25 @@ class Job:
         # If a signal handler raises inside `Thread.start`, the new thread can block forever on a
         # lock of `threading`. Signal handlers run only in the main thread, so a short-lived thread
         # makes the call.
+        import threading  # noqa: F401  Its first import must be in the application's thread.
+
         _thread.start_new_thread(self._start_thread, ())
 
     def _start_thread(self) -> None:
+        from threading import Thread
+        from weakref import ref
+
+        thread = Thread(target=self._run, name="petcd client", daemon=True)
+        self._thread = ref(thread)
         try:
-            self._thread.start()
+            thread.start()
         except RuntimeError:  # The process is exiting, or has too many threads.
             self._run()
 
     def _run(self) -> None:
         work, self._work = self._work, None
         assert work is not None
+        self._ident = _thread.get_ident()
         try:
             work()
         finally:
@@ -305,7 +318,7 @@ class Job:
 
     def join(self, until: float | None = None) -> None:
         """Wait for the thread to finish or for the deadline, unless called from that thread."""
-        if self._process != os.getpid() or self._thread.ident == _thread.get_ident():
+        if self._process != os.getpid() or self._ident == _thread.get_ident():
             return
-        if self._ended.wait(until) and self._thread.is_alive():
-            self._thread.join()
+        if self._ended.wait(until) and (thread := self._thread()) and thread.is_alive():
+            thread.join()
