@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from petcd.client.aio.recipes.registry import Registration as AsyncRegistration
     from petcd.client.aio.recipes.registry import Registry as AsyncRegistry
     from petcd.client.aio.recipes.service import Service as AsyncService
+    from petcd.client.aio.recipes.singleton import Leadership as AsyncLeadership
     from petcd.client.aio.recipes.singleton import Singleton as AsyncSingleton
     from petcd.client.aio.recipes.topic import Group as AsyncGroup
     from petcd.client.aio.recipes.topic import Message as AsyncMessage
@@ -55,7 +56,7 @@ if TYPE_CHECKING:
     from petcd.client.blocking.recipes.queue import Job, Queue
     from petcd.client.blocking.recipes.registry import Registration, Registry
     from petcd.client.blocking.recipes.service import Service
-    from petcd.client.blocking.recipes.singleton import Singleton
+    from petcd.client.blocking.recipes.singleton import Leadership, Singleton
     from petcd.client.blocking.recipes.topic import Group, Message, Topic
     from petcd.client.blocking.watches import Watch
     from petcd.client.codecs import BYTES, JSON, TEXT, Codec
@@ -81,6 +82,7 @@ __all__ = [
     "AsyncElection",
     "AsyncGroup",
     "AsyncJob",
+    "AsyncLeadership",
     "AsyncLease",
     "AsyncLock",
     "AsyncMaintenance",
@@ -112,6 +114,7 @@ __all__ = [
     "Job",
     "Key",
     "KeyValue",
+    "Leadership",
     "Lease",
     "Lock",
     "Maintenance",
@@ -160,7 +163,7 @@ _RETURNED_BY_CLIENTS = {
     "recipes.queue": ("Job", "Queue"),
     "recipes.registry": ("Registration", "Registry"),
     "recipes.service": ("Service",),
-    "recipes.singleton": ("Singleton",),
+    "recipes.singleton": ("Leadership", "Singleton"),
     "recipes.topic": ("Group", "Message", "Topic"),
 }
 """The classes that exist once for each client. The asyncio class has the prefix `Async`."""

@@ -11,7 +11,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.flags import DURATION, STRING, STRINGS, Flag
 from petcd.cli.recipes.cluster import open_client, seconds
 from petcd.client.endpoint import AddressError, split_host_port
-from petcd.client.errors import PermissionDenied
+from petcd.client.errors import ClientError, PermissionDenied
 from petcd.go_text.units import SECOND
 
 TYPE_CHECKING = False
@@ -99,6 +99,8 @@ def _serve(server: NameServer, zones: str, console: Console) -> None:
         raise CommandError(
             ERROR, f"{error}; use --skydns-zones '' to skip the SkyDNS keys"
         ) from None
+    except ClientError:  # A timeout is also an OSError, but not a failure to listen.
+        raise
     except OSError as error:
         hint = ""
         if isinstance(error, PermissionError):

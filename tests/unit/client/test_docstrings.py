@@ -36,6 +36,7 @@ RETURNED_BY_CLIENTS = {
     "recipes.lock": "Lock",
     "recipes.queue": "Job Queue",
     "recipes.registry": "Registration Registry Service",
+    "recipes.singleton": "Leadership Singleton",
     "recipes.topic": "Group Message Topic",
 }
 # Methods of public classes that only other modules of the client call.
