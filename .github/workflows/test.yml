@@ -22,6 +22,8 @@ jobs:
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # some tests run the code of release 0.1.0
       - uses: actions/setup-go@v5
         with:
           go-version-file: tests/etcd_releases/3.7/go.mod

@@ -13,7 +13,9 @@ COMMIT = "37fcd43"
 
 def extract_release(directory: Path, *paths: str) -> Path:
     """Writes the release's `paths` to `directory`. Calls `missing_tool` in a shallow clone."""
-    command = [require_tool("git"), "-C", str(ROOT), "archive", COMMIT, *paths]
+    # In a CI container, another user owns the checkout.
+    git = [require_tool("git"), "-c", f"safe.directory={ROOT}", "-C", str(ROOT)]
+    command = [*git, "archive", COMMIT, *paths]
     ended = subprocess.run(command, capture_output=True, check=False)
     if ended.returncode:
         missing_tool(f"the checkout lacks commit {COMMIT}; run `git fetch --unshallow`")

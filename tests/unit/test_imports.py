@@ -150,7 +150,7 @@ OUTSIDE = {
 }
 # Runs where there are these: in builds, in tests, and where somebody wants traces.
 OUTSIDE_OF_SERVERS = {
-    "petcd.pytest_plugin": {"pytest"},
+    "petcd.pytest_plugin": {"pytest", "pytest_asyncio"},
     "petcd.config_render.jinja": {"jinja2"},
     "petcd.server.tracing.collector": {"opentelemetry"},
     "petcd.server.tracing.provider": {"opentelemetry"},
