@@ -64,3 +64,14 @@ def test_a_child_that_leaves_the_with_block_does_not_release_the_lock():
             os.waitpid(child, 0)
             assert lock.is_acquired()
         assert not lock.is_acquired()
+
+
+@pytest.mark.slow
+def test_a_read_leaves_a_frozen_member():
+    with petcd.Server(members=3) as server:
+        members = sorted(server.members, key=server.leader().__eq__)
+        endpoints = [server.endpoints[server.members.index(name)] for name in members]
+        with etcd3.client(endpoints=endpoints, timeout=20) as client:
+            client.put("a", "1")
+            server.pause(members[0])
+            assert client.get("a")[0] == b"1"

@@ -71,8 +71,10 @@ class Transport:
             context = client_tls(members, tls)
         except e.InvalidArgument as error:
             raise ValueError(str(error)) from None
-        fail_fast = FailFastIo(tls=context, keepalive_s=KEEPALIVE_S)
-        reconnecting = Io(tls=context, keepalive_s=KEEPALIVE_S)
+        # With one endpoint, a request waits for a slow member, as it does in python-etcd3.
+        fails_over = len(members) > 1
+        fail_fast = FailFastIo(tls=context, keepalive_s=KEEPALIVE_S, checks_liveness=fails_over)
+        reconnecting = Io(tls=context, keepalive_s=KEEPALIVE_S, checks_liveness=fails_over)
         credentials = None
         if user is not None and password is not None:
             credentials = Credentials(user=user, password=password, io=fail_fast)
