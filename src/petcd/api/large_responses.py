@@ -170,8 +170,12 @@ class LargeResponses:
             self._count_unsent()  # the last count may be `IDLE_POLL_S` old
         return self._fits(size_bytes)
 
-    def hold(self, caller: Any, unsent: Unsent) -> None:
-        """Count a response that is being sent to `caller`, until the client has read it."""
+    def hold(self, caller: Any, response: Unsent | None = None) -> None:
+        """Count the response that is being sent to `caller`, until the client has read it.
+
+        Pass `response` if `caller` does not implement `Unsent` itself.
+        """
+        unsent: Unsent = caller if response is None else response
         earlier = self._sending.pop(caller, None)
         reservation = self._building.get(caller) or Reservation(caller)
         if earlier is not None and earlier[0] is not reservation:
@@ -275,7 +279,7 @@ class LargeResponses:
                 if self._building.get(caller) is not reservation or not is_unsent:
                     self._resize(reservation, 0)
                 if is_unsent:
-                    self.hold(caller, caller)
+                    self.hold(caller)
             self._end_turn(reservation)
 
     # -- turns and memory --------------------------------------------------------------------------

@@ -6,20 +6,22 @@ from __future__ import annotations
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, cast
 
 from petcd.json_gateway.reading import InvalidMessage, is_light_json, read_message
 from petcd.json_gateway.responses import JSON, RESPONSE_HEADERS, error_body, http_status
 from petcd.json_gateway.routes import Route
 from petcd.json_gateway.stepwise_reading import read_steps
+from petcd.json_gateway.streamed_json import WHOLE_BYTES_MAX, json_portions
 from petcd.json_gateway.writing import AT_ONCE_BYTES, write_message, write_slices
 from petcd.scheduling.scheduler import Share, run_for
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.hpack import Field
-from petcd.transport.http import Header, HttpRequest
+from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.transport.http2.stream import prefix_rejection
 from petcd.transport.router import Method
+from petcd.transport.streamed_body import StreamedBody
 
 Slices = Generator[None, None, list[bytes]]
 """A generator that builds a response body in steps and returns the body's parts. It yields after
@@ -145,7 +147,29 @@ class Responder(Protocol):
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None: ...
 
 
-class JsonCall(GatewayCall):
+class UnaryGatewayCall(GatewayCall):
+    """Base class of unary gateway calls. `streamed` is the response if it is sent in portions."""
+
+    __slots__ = ("streamed",)
+
+    def __init__(
+        self, request: HttpRequest, method: Method, loop: AbstractEventLoop, respond: object
+    ) -> None:
+        super().__init__(request, method, loop, respond)
+        self.streamed: StreamedBody | None = None
+
+    @property
+    def queued_bytes(self) -> int:
+        """The bytes of a large response that the client has not read yet."""
+        return 0 if self.streamed is None else self.streamed.queued_bytes
+
+    def abort(self) -> None:
+        """Discard the rest of a large response."""
+        if self.streamed is not None:
+            self.streamed.abort()
+
+
+class JsonCall(UnaryGatewayCall):
     """A unary call with a JSON request and response.
 
     The constructor's `more` argument lists extra headers to add to the HTTP response.
@@ -221,8 +245,19 @@ class JsonCall(GatewayCall):
             )
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """Send a response message that is given as a list of encoded parts."""
-        self.reply(b"".join(parts))
+        """Send a response message that is given as a list of encoded parts.
+
+        A large message is converted while the client reads it. A WebSocket needs it whole.
+        """
+        respond = self._respond
+        if sum(map(len, parts)) <= WHOLE_BYTES_MAX or not hasattr(respond, "cut"):
+            self.reply(b"".join(parts))
+        elif not respond.closed:
+            self.method.msg_sent += 1
+            self.count(OK)
+            respond.on_close = None
+            body = self.streamed = StreamedBody(cast(HttpResponder, respond), parts)
+            body.send(200, self._more + RESPONSE_HEADERS, json_portions(self._route.response, body))
 
     def fail(self, code: int, message: str) -> None:
         """Send an error response with a gRPC status code and message."""

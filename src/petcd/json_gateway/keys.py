@@ -13,19 +13,21 @@ response is one line of text that says what to do.
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from typing import Final
 
 from petcd.json_gateway.basic_auth import log_in
 from petcd.json_gateway.calls import Slices
 from petcd.json_gateway.key_errors import INDETERMINATE, SAFE, TEXT, describe_error, error_response
 from petcd.json_gateway.key_requests import KeyRequest, KeyRequestError
-from petcd.json_gateway.method_calls import HttpResponse, MethodError, Wait, Waits, Watch
+from petcd.json_gateway.method_calls import HttpResponse, MethodError, Portions, Wait, Waits, Watch
 from petcd.json_gateway.plain_text import write_plain
 from petcd.json_gateway.responses import JSON
 from petcd.json_gateway.shapes import Shape, shape_of
+from petcd.json_gateway.streamed_json import json_portions
 from petcd.json_gateway.writing import AT_ONCE_BYTES, STEP_BYTES, write_message, write_slices
 from petcd.transport.http import Header
+from petcd.transport.streamed_body import StreamedBody
 from petcd.wire.codec import Message
 from petcd.wire.header import ResponseHeader
 from petcd.wire.hot_client import Pair, read_put, read_range
@@ -145,6 +147,8 @@ def _list(request: KeyRequest) -> Waits:
         keys_only=request.is_on("keys_only"),
     )
     response = yield RANGE, wanted
+    if isinstance(response, StreamedBody):
+        return HttpResponse(200, [JSON, *SAFE], Portions(response, _streamed_page(response)))
     return HttpResponse(200, [JSON, *SAFE], page(response))
 
 
@@ -180,11 +184,24 @@ _page: Final = _without_header()
 
 def page(response: bytes) -> bytes | Slices:
     """Convert a RangeResponse to JSON, with a `revision` field in place of the header."""
-    header = RangeResponse.decode(response[: response[1] + 2]).header if response else None
-    start = b'{"revision":"%d",' % (ResponseHeader() if header is None else header).revision
+    start = _page_start(response)
     if len(response) > AT_ONCE_BYTES:
         return _long_page(start, write_slices(_page, response, 0, len(response)))
     return start + write_message(_page, response)[1:] + b"\n"
+
+
+def _page_start(response: bytes) -> bytes:
+    header = RangeResponse.decode(response[: response[1] + 2]).header if response else None
+    return b'{"revision":"%d",' % (ResponseHeader() if header is None else header).revision
+
+
+def _streamed_page(response: StreamedBody) -> Iterator[bytes]:
+    start = _page_start(response.peek())
+    for portion in json_portions(_page, response):
+        if start and portion:
+            portion, start = start + portion[1:], b""
+        yield portion
+    yield b"\n"
 
 
 def _long_page(start: bytes, slices: Slices) -> Slices:

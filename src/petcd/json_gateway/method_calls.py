@@ -13,15 +13,24 @@ permissions, limits, the audit log and metrics apply as they do to a gRPC client
 from __future__ import annotations
 
 from asyncio import AbstractEventLoop
-from collections.abc import Callable, Generator
-from typing import NamedTuple
+from collections.abc import Callable, Generator, Iterator
+from typing import Any, NamedTuple
 
-from petcd.json_gateway.calls import GatewayCall, Slices
+from petcd.json_gateway.calls import Slices, UnaryGatewayCall
 from petcd.transport.grpc_status import OK, UNIMPLEMENTED
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.router import Method, Router
+from petcd.transport.streamed_body import StreamedBody
 from petcd.wire.codec import Message
+from petcd.wire.kv import RangeRequest
 from petcd.wire.watch import WatchCreateRequest
+
+
+class Portions(NamedTuple):
+    """A response body that is converted from `source` while the client reads it."""
+
+    source: StreamedBody
+    portions: Iterator[bytes]
 
 
 class HttpResponse(NamedTuple):
@@ -29,7 +38,7 @@ class HttpResponse(NamedTuple):
 
     status: int
     headers: list[Header]
-    body: bytes | Slices
+    body: bytes | Slices | Portions
 
 
 class Watch(NamedTuple):
@@ -54,18 +63,19 @@ class MethodError(Exception):
 
 Wait = tuple[bytes, Message]
 """A gRPC call to make: the method's path and the request message."""
-Waits = Generator[Wait, bytes, HttpResponse | Watch]
-"""A generator that serves one HTTP request. It yields gRPC calls and receives their responses. A
+Waits = Generator[Wait, Any, HttpResponse | Watch]
+"""A generator that serves one HTTP request. It yields gRPC calls and receives their encoded
+responses. A large response to a read of several keys arrives as a `StreamedBody` instead. A
 failed call raises `MethodError` inside the generator."""
 
 
-class _MethodCall(GatewayCall):
+class _MethodCall(UnaryGatewayCall):
     """A unary call that passes its result to a callback.
 
     Implements the interface of `petcd.transport.http2.call.UnaryCall`.
     """
 
-    __slots__ = ("_done",)
+    __slots__ = ("_done", "_respond", "is_listing")
 
     def __init__(
         self,
@@ -74,10 +84,12 @@ class _MethodCall(GatewayCall):
         loop: AbstractEventLoop,
         *,
         respond: HttpResponder,
-        done: Callable[[bytes | MethodError], None],
+        done: Callable[[bytes | StreamedBody | MethodError], None],
     ) -> None:
         super().__init__(request, method, loop, respond)
         self._done = done
+        self._respond = respond
+        self.is_listing = False
 
     @property
     def has_ended(self) -> bool:
@@ -92,8 +104,14 @@ class _MethodCall(GatewayCall):
             self._done(body)
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """Join the parts of an encoded response message and pass it to the callback."""
-        self.reply(b"".join(parts))
+        """Pass a large encoded response message to the callback."""
+        if not self.is_listing:
+            self.reply(b"".join(parts))
+        elif not self.cancelled:
+            self.method.msg_sent += 1
+            self.count(OK)
+            self.streamed = StreamedBody(self._respond, parts)
+            self._done(self.streamed)
 
     def fail(self, code: int, message: str) -> None:
         """Pass an error with this gRPC status code and message to the callback."""
@@ -138,7 +156,7 @@ class CallSequence:
         self._waits = waits
         self._done = done
 
-    def resume(self, outcome: bytes | MethodError | None = None) -> None:
+    def resume(self, outcome: bytes | StreamedBody | MethodError | None = None) -> None:
         """Resume the generator with the result of the previous call, and make the next call."""
         self._respond.on_close = None
         try:
@@ -161,6 +179,7 @@ class CallSequence:
         call = _MethodCall(
             self._request, method, self._loop, respond=self._respond, done=self.resume
         )
+        call.is_listing = isinstance(message, RangeRequest) and bool(message.range_end)
         self._respond.on_close = call.cancel
         method.msg_received += 1
         method.handler(call, message.encode())

@@ -29,7 +29,7 @@ from petcd.json_gateway.key_requests import (
     KeyRequestError,
 )
 from petcd.json_gateway.keys import serve_key
-from petcd.json_gateway.method_calls import CallSequence, HttpResponse, Watch
+from petcd.json_gateway.method_calls import CallSequence, HttpResponse, Portions, Watch
 from petcd.json_gateway.open_api import PATH as OPEN_API
 from petcd.json_gateway.open_api import describe_api
 from petcd.json_gateway.origin_policy import OriginError, OriginPolicy
@@ -117,6 +117,9 @@ class PlainMode:
     ) -> None:
         if isinstance(response, Watch):
             self._watch(request, respond, more, response)
+        elif isinstance(response.body, Portions):
+            source, portions = response.body
+            source.send(response.status, [*response.headers, *more], portions)
         elif isinstance(response.body, bytes):
             if not send_retry(request, respond, response, more):
                 respond.send(response.status, [*response.headers, *more], response.body)

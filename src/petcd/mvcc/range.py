@@ -55,6 +55,8 @@ from petcd.wire.varint import uvarint
 
 # The number of keys to read between two yields. Reading one key takes 2 to 4 us.
 SLICE_KEYS: Final = 350
+# The memory that sorting or filtering holds for each selected key.
+_PICKED_BYTES: Final = 16
 # The protobuf tag of RangeResponse.kvs.
 RANGE_KVS: Final = b"\x12"
 
@@ -421,6 +423,7 @@ class _Reader:
             if self._filtered:
                 entries = [entry for entry in entries if self._passes(entry)]
             picked += entries
+            self._space.counts.read_bytes += _PICKED_BYTES * len(entries)
             if keep:
                 del picked[keep:]
         return picked, count
@@ -480,7 +483,10 @@ class _Reader:
         return merge(*runs, key=rank, reverse=descending)
 
     def _value_of(self, entry: Entry) -> bytes:
-        return kv_value(self._space.row(entry[2], entry[3]))
+        value = kv_value(self._space.row(entry[2], entry[3]))
+        # The sort retains one value for each `SLICE_BYTES` of values that it reads.
+        self._space.counts.read_bytes += len(value) * min(len(value), SLICE_BYTES) // SLICE_BYTES
+        return value
 
     def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
         """Append each entry's encoded KeyValue to the result.
@@ -509,9 +515,9 @@ class _Reader:
         self._read += len(kvs)
         tag = self._tag
         if tag:
-            self._kvs.append(b"".join([p for kv in kvs for p in (tag, uvarint(len(kv)), kv)]))
-        else:
-            self._kvs += kvs
+            kvs = [b"".join([p for kv in kvs for p in (tag, uvarint(len(kv)), kv)])]
+        self._kvs += kvs
+        self._space.counts.read_bytes += sum([len(kv) for kv in kvs])
 
 
 def _completed(entry: Entry, kv: bytes) -> Entry:
