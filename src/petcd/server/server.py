@@ -11,6 +11,7 @@ Startup and shutdown happen in this order:
 """
 
 import asyncio
+import os
 import random
 import socket
 import time
@@ -20,6 +21,8 @@ from dataclasses import replace
 
 from petcd.api.errors import status_of
 from petcd.api.http import HttpEndpoints, PrefixHandler
+from petcd.api.tenants.gate import TenantGate
+from petcd.api.tenants.limits import TenantLimits, TenantSettings
 from petcd.api.v2.endpoints import V2Endpoints
 from petcd.api.v3.auth import AuthService
 from petcd.api.v3.cluster import ClusterService
@@ -66,7 +69,7 @@ from petcd.server.long_steps import LongSteps, TimedLoop
 from petcd.server.loop_and_clocks import EndingLoop, Environment
 from petcd.server.memory_limits import MemoryMonitor
 from petcd.server.metrics.collection import observe_clients, observe_member
-from petcd.server.metrics.overload_samples import memory_families
+from petcd.server.metrics.overload_samples import memory_families, tenant_families
 from petcd.server.peer_port import PeerPort
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.request_gate import gated
@@ -300,6 +303,7 @@ class Server:
         LockService(queues).register(router)
         ElectionService(queues, observations).register(router)
         runtime.after_cycle += [watches.refresh, observations.refresh]
+        self._tenants = self._limit_tenants(engine, router)
         runtime.after_cycle.append(Gate(runtime, router, config.election_ms / 1000).refresh)
         v2: PrefixHandler | None = self._v2_endpoints(engine) if config.enable_v2 else None
         if self._audit is not None:
@@ -345,6 +349,22 @@ class Server:
                 tls = self._tls if has_tls else None
                 await self._listener.start_on(bound, tls, offer, allow_plaintext=has_plaintext)
         self.client_addresses += [address_of(port.socket) for port in sockets]
+
+    def _limit_tenants(self, engine: Engine, router: Router) -> TenantLimits | None:
+        """Apply the configured tenant limits to the router. Return None if there are none."""
+        config = self.config
+        bytes_max, keys_max = (
+            {os.fsencode(prefix): most for prefix, most in by_prefix.items()}
+            for by_prefix in (config.prefix_bytes_limits, config.prefix_keys_limits)
+        )
+        if not (config.user_rate_limits or bytes_max or keys_max):
+            return None
+        assert self._member_loop is not None
+        settings = TenantSettings(config.user_rate_limits, bytes_max, keys_max)
+        limits = TenantLimits(settings, engine.runtime, self._member_loop)
+        TenantGate(engine.runtime, limits).guard(router)
+        self._metrics.add(lambda: tenant_families(limits))
+        return limits
 
     def _lookups(self, engine: Engine) -> Router:
         """Return the router for the console's own methods, which gRPC clients cannot call."""

@@ -7,6 +7,7 @@ from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings, read_value
 from petcd.server.config.flag_values import check_bindable, read_retention
+from petcd.server.config.overload_flags import read_limits
 from petcd.server.config.tls_checks import check_tls
 
 ELECTION_MS_MAX = 50_000
@@ -41,11 +42,7 @@ def check(settings: Settings) -> None:
             raise ConfigError(f"--{name} must be >0 (set to 0ms)")
     _check_comparison(settings)
     _check_tracing(settings)
-    if settings.value("memory-budget-bytes") < BUDGET_BYTES_MIN:
-        raise ConfigError(
-            f"--memory-budget-bytes must be at least {BUDGET_BYTES_MIN} "
-            f"(set to {settings.text('memory-budget-bytes')})"
-        )
+    _check_overload(settings)
     heartbeat, election = settings.value("heartbeat-interval"), settings.value("election-timeout")
     if 5 * heartbeat > election:
         raise ConfigError(
@@ -101,6 +98,19 @@ def _check_http_ports(settings: Settings) -> None:
                 "cannot bind both --listen-client-urls and --listen-client-http-urls on the same "
                 f"url {url}"
             )
+
+
+def _check_overload(settings: Settings) -> None:
+    if settings.value("memory-budget-bytes") < BUDGET_BYTES_MIN:
+        raise ConfigError(
+            f"--memory-budget-bytes must be at least {BUDGET_BYTES_MIN} "
+            f"(set to {settings.text('memory-budget-bytes')})"
+        )
+    for name in ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits"):
+        try:
+            read_limits(settings.value(name))
+        except ValueError as error:
+            raise ConfigError(f"--{name}: {error}") from None
 
 
 def _check_tracing(settings: Settings) -> None:

@@ -3,6 +3,8 @@
 The `flag_table` module includes these flags and explains the fields of each declaration.
 """
 
+import re
+
 from petcd.memory_budget import DEFAULT_BYTES
 from petcd.server.config.flag import Flag, Kind
 
@@ -15,4 +17,39 @@ OVERLOAD = (
         "automatically to a quarter of the free memory.",
         note="petcd only",
     ),
+    Flag(
+        "user-rate-limits",
+        Kind.LIST,
+        "",
+        "Comma-separated USER=N pairs: the most requests per second that each user may send to "
+        "this member. The user '*' stands for each user that is not listed.",
+        note="petcd only",
+    ),
+    Flag(
+        "prefix-bytes-limits",
+        Kind.LIST,
+        "",
+        "Comma-separated PREFIX=N pairs: the most bytes of keys and values under each prefix.",
+        note="petcd only",
+    ),
+    Flag(
+        "prefix-keys-limits",
+        Kind.LIST,
+        "",
+        "Comma-separated PREFIX=N pairs: the most keys under each prefix.",
+        note="petcd only",
+    ),
 )
+
+
+def read_limits(pairs: tuple[str, ...]) -> dict[str, int]:
+    """Parse the NAME=N pairs of a tenant limit flag. Raises ValueError."""
+    limits: dict[str, int] = {}
+    for pair in filter(None, pairs):
+        name, _, number = (part.strip() for part in pair.rpartition("="))
+        if not name or not re.fullmatch("[1-9][0-9]{0,17}", number):
+            raise ValueError(f'"{pair}" is not NAME=N with a positive integer N without a unit')
+        if name in limits:
+            raise ValueError(f'"{name}" is listed twice')
+        limits[name] = int(number)
+    return limits

@@ -26,6 +26,7 @@ from petcd.server.config.feature_gates import GATES, apply_gates
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import Settings
 from petcd.server.config.log_flags import Rotation, log_rotation
+from petcd.server.config.overload_flags import read_limits
 from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
 from petcd.transport.tls.contexts import TlsSettings
 
@@ -133,6 +134,9 @@ class ServerConfig:
     max_request_bytes: int
     max_concurrent_streams: int
     memory_budget_bytes: int
+    user_rate_limits: Mapping[str, int] = field(hash=False)
+    prefix_bytes_limits: Mapping[str, int] = field(hash=False)
+    prefix_keys_limits: Mapping[str, int] = field(hash=False)
     keepalive_min_time_s: float
     keepalive_interval_s: float
     keepalive_timeout_s: float
@@ -259,7 +263,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         max_txn_ops=value("max-txn-ops"),
         max_request_bytes=value("max-request-bytes"),
         max_concurrent_streams=value("max-concurrent-streams"),
-        memory_budget_bytes=value("memory-budget-bytes"),
+        **_overload_limits(settings),
         keepalive_min_time_s=value("grpc-keepalive-min-time"),
         keepalive_interval_s=value("grpc-keepalive-interval"),
         keepalive_timeout_s=value("grpc-keepalive-timeout"),
@@ -322,6 +326,14 @@ def _listen_urls(settings: Settings) -> dict[str, Any]:
     return {
         name.replace("-", "_"): _deduplicated(settings.value(name))
         for name in (*names, "listen-metrics-urls")
+    }
+
+
+def _overload_limits(settings: Settings) -> dict[str, Any]:
+    names = ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits")
+    return {
+        "memory_budget_bytes": settings.value("memory-budget-bytes"),
+        **{name.replace("-", "_"): read_limits(settings.value(name)) for name in names},
     }
 
 

@@ -1,5 +1,6 @@
 """Metrics about overload protection."""
 
+from petcd.api.tenants.limits import BYTES, KEYS, TenantLimits
 from petcd.memory_budget import MemoryBudget
 from petcd.prometheus import Family
 
@@ -35,5 +36,41 @@ def memory_families(budget: MemoryBudget) -> list[Family]:
             "gauge",
             (),
             [((), budget.free_bytes)],
+        ),
+    ]
+
+
+def tenant_families(limits: TenantLimits) -> list[Family]:
+    """Return the limits and usage of each limited prefix, and the rejections of each tenant."""
+    settings, usages, labels = limits.settings, limits.usage.prefixes, ("limit", "tenant")
+    return [
+        Family(
+            "petcd_tenant_limit",
+            "The most bytes or keys that may be stored under a prefix.",
+            "gauge",
+            labels,
+            [
+                ((limit, prefix.decode("utf-8", "replace")), most)
+                for limit, by_prefix in ((BYTES, settings.bytes_max), (KEYS, settings.keys_max))
+                for prefix, most in by_prefix.items()
+            ],
+        ),
+        Family(
+            "petcd_tenant_usage",
+            "The bytes or keys that are stored under a limited prefix.",
+            "gauge",
+            labels,
+            [
+                ((limit, prefix.decode("utf-8", "replace")), used)
+                for prefix, usage in sorted(usages.items())
+                for limit, used in ((BYTES, usage.stored.size_bytes), (KEYS, usage.stored.keys))
+            ],
+        ),
+        Family(
+            "petcd_tenant_rejections_total",
+            "The total number of requests rejected because a user or a prefix exceeded a limit.",
+            "counter",
+            labels,
+            sorted(limits.rejected_total.items()),
         ),
     ]
