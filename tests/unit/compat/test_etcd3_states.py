@@ -67,11 +67,13 @@ def test_a_child_that_leaves_the_with_block_does_not_release_the_lock():
 
 
 @pytest.mark.slow
-def test_a_read_leaves_a_frozen_member():
+def test_a_call_to_a_frozen_member_fails_and_the_next_call_uses_another_member():
     with petcd.Server(members=3) as server:
         members = sorted(server.members, key=server.leader().__eq__)
         endpoints = [server.endpoints[server.members.index(name)] for name in members]
         with etcd3.client(endpoints=endpoints, timeout=20) as client:
             client.put("a", "1")
             server.pause(members[0])
+            with pytest.raises(etcd3.exceptions.ConnectionFailedError):  # not a timeout
+                client.get("a")
             assert client.get("a")[0] == b"1"
