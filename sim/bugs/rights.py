@@ -79,10 +79,10 @@ def _endless_watch_checked_as_one_key() -> list[Patch]:
 
 
 def _keys_of_leases_shown_to_all() -> list[Patch]:
-    def check_key_access(self: LeaseService, call: Call, keys: object) -> Exception | None:
-        return None
+    def must_check(self: LeaseService, call: Call) -> bool:
+        return False
 
-    return [Patch(LeaseService, "_check_key_access", check_key_access)]
+    return [Patch(LeaseService, "_must_check", must_check)]
 
 
 def _watches_outlive_rights() -> list[Patch]:

@@ -24,7 +24,6 @@ from petcd.api.v2.listings import Listings
 from petcd.api.v2.watching import Watching
 from petcd.api.v3.callers import Callers
 from petcd.api.v3.key_changes import KeyChanges
-from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.api.v3.watch_permissions import WatchPermissions
 from petcd.auth import AccessRules, AuthStore, Identity
@@ -65,6 +64,18 @@ from petcd.wire.watch import FilterType, WatchCreateRequest
 from tests.support.large_entries import ENTRIES, entry_steps
 
 SOURCE = Path(petcd.__file__).parent
+# tests/unit/server/test_step_bounds.py measures the steps of these modules through real requests.
+REQUEST_PATH = (
+    "api/",
+    "auth/",
+    "go_text/",
+    "json_gateway/",
+    "wire/",
+    "mvcc/validation",
+    "server/request_",
+    "scheduling/",
+    "transport/",
+)
 # Bytes of a value, and how many are written; every key is written twice.
 LENGTHS = {1_000: 2_400, 100_000: 60, 1_000_000: 12}
 PAST = 10  # a revision at which all or many of the keys have another value than now
@@ -399,15 +410,6 @@ class Caller:
         self.callers = Callers(self, lambda call: Identity("ann", users.revision))
 
 
-def listing_leases(world: World) -> Iterator[object]:
-    caller = Caller(world)
-    for lease_id in range(1, 600):
-        world.lessor.grant(lease_id, 60, 0.0)
-        for number in range(3):
-            world.lessor.attach(lease_id, b"%d" % number)
-    return LeaseService(caller)._list_steps(caller)
-
-
 def ending_watches(world: World) -> Iterator[object]:
     """Or not: all are looked at."""
     caller = Caller(world)
@@ -497,7 +499,6 @@ WORK: dict[str, Work] = {
     "compaction": compacting,
     "compaction of what is deleted": compacting_what_is_deleted,
     "dropping notes of API 2": dropping_notes,
-    "list of leases": listing_leases,
     "children for the console": listing_children,
     "search in keys": searching(),
     "search in all keys": searching(key=b"", range_end=b"\0"),
@@ -561,6 +562,8 @@ def test_no_slice_is_long(measured: Callable[[str, int], Meter], work: str, leng
 def pauses() -> Iterator[tuple[str, str, int]]:
     """(file, function, line) of each pause of a function that has steps; line 0: it is one step."""
     for path in SOURCE.rglob("*.py"):
+        if path.relative_to(SOURCE).as_posix().startswith(REQUEST_PATH):
+            continue
         text = path.read_text()
         if "yield" not in text and "step(" not in text:
             continue

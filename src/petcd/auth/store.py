@@ -173,9 +173,17 @@ class AuthStore:
 
     # -- reading ------------------------------------------------------------------------------
 
+    def record(self, bucket: bytes, name: str) -> bytes | None:
+        """Return the encoded record of a name in USERS or ROLES, or None if there is none."""
+        return self._backend.get(bucket, text_bytes(name)) if name else None
+
+    def names_from(self, bucket: bytes, start: bytes, limit: int) -> list[bytes]:
+        """Return up to `limit` names of `user_names` or `role_names`, from `start` on."""
+        return [name for name, _ in self._backend.scan(bucket, start, NAMES_END, limit)]
+
     def user(self, name: str) -> User | None:
         """Return the user's record, or None if the user does not exist."""
-        found = self._backend.get(USERS, text_bytes(name)) if name else None
+        found = self.record(USERS, name)
         return None if found is None else User.decode(found)
 
     def first_user_from(self, name: bytes) -> User | None:
@@ -197,7 +205,7 @@ class AuthStore:
 
     def role(self, name: str) -> Role | None:
         """Return the role's record, or None if the role does not exist."""
-        found = self._backend.get(ROLES, text_bytes(name)) if name else None
+        found = self.record(ROLES, name)
         return None if found is None else Role.decode(found)
 
     def user_roles(self, name: str) -> list[str]:

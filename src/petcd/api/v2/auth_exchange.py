@@ -6,16 +6,24 @@ A request is therefore not atomic: if one entry is rejected, the earlier entries
 """
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Any
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v2.patterns import READ, WRITE, Change, Patterns, RoleAccess
-from petcd.api.v2.responses import JSON, cluster_header, send_message
+from petcd.api.v2.responses import (
+    DOCUMENT_TOO_LARGE,
+    JSON,
+    cluster_header,
+    is_document_too_large,
+    send_message,
+)
 from petcd.auth import AuthError, Identity
 from petcd.auth.identity import NOBODY
+from petcd.auth.listings import at_one_revision
 from petcd.go_text.json_strings import quote_json, replace_surrogates
+from petcd.scheduling.scheduler import run_for
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.wire.hot import internal_request
 from petcd.wire.walking import text_bytes
@@ -58,6 +66,8 @@ class Exchange:
 
         Field names are lowercased, because Go matches them case-insensitively.
         """
+        if is_document_too_large(self._body):
+            raise Failure(413, DOCUMENT_TOO_LARGE)
         try:
             text = self._body.decode("utf-8", "replace").lstrip(_BLANKS)
             found, _ = json.JSONDecoder().raw_decode(text)
@@ -70,6 +80,18 @@ class Exchange:
     def reply(self, status: int, body: bytes = b"") -> None:
         """Send a successful response. A newline is appended to a non-empty body."""
         self._respond.send(status, [JSON, *self._headers], body and body + b"\n")
+
+    def reply_in_steps(self, build: Callable[[], Generator[None, None, bytes]]) -> None:
+        """Respond with status 200 and the body that the generator `build()` returns."""
+
+        def done(context: None, outcome: object) -> None:
+            if isinstance(outcome, bytes):
+                self.reply(200, outcome)
+            else:
+                assert isinstance(outcome, Exception), outcome
+                self.fail(outcome)
+
+        run_for(self._respond, at_one_revision(self.users, build), done, None, name="v2 auth")
 
     def fail(self, error: Exception) -> None:
         """Send an error response. Some of the request's changes may already be applied."""
@@ -139,11 +161,13 @@ def texts_json(texts: Sequence[str] | None) -> bytes:
 
 def role_json(name: str, read: Sequence[str] | None, write: Sequence[str] | None) -> bytes:
     """Encode a role and its read and write patterns as JSON."""
-    return b'{"role":%b,"permissions":{"kv":{"read":%b,"write":%b}}}' % (
-        quote_json(text_bytes(name)),
-        texts_json(read),
-        texts_json(write),
-    )
+    return role_lists_json(name, texts_json(read), texts_json(write))
+
+
+def role_lists_json(name: str, read: bytes, write: bytes) -> bytes:
+    """Encode a role whose lists of patterns are already encoded."""
+    template = b'{"role":%b,"permissions":{"kv":{"read":%b,"write":%b}}}'
+    return template % (quote_json(text_bytes(name)), read, write)
 
 
 def role_access_json(name: str, access: RoleAccess) -> bytes:

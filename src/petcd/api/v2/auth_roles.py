@@ -4,7 +4,7 @@ A v3 role has permissions on key ranges. The `patterns` module converts these ra
 path patterns such as `/foo/*`.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 
 from petcd.api.v2.auth_exchange import (
     Exchange,
@@ -12,6 +12,7 @@ from petcd.api.v2.auth_exchange import (
     patterns_of,
     role_access_json,
     role_json,
+    role_lists_json,
     text_of,
 )
 from petcd.api.v2.patterns import (
@@ -25,39 +26,73 @@ from petcd.api.v2.patterns import (
     access_of,
     changes,
 )
-from petcd.auth.store import GUEST, ROOT, AuthStore
+from petcd.auth.listings import names_steps, role_steps
+from petcd.auth.store import GUEST, ROLES, ROOT, AuthStore
+from petcd.go_text.json_strings import quote_json
 from petcd.member import user_requests as log_fields
 from petcd.wire import auth as a
+from petcd.wire.stepwise import ITEM_BYTES, Pace, sort_steps
+from petcd.wire.walking import text_bytes
 
 # The patterns shown for the root role, regardless of what was granted to it.
 _EVERYTHING = ["/*"]
+# The cost of reading and encoding a role, apart from its permissions, in the units of `Pace`.
+_ROLE_ITEMS = 32
 _NO_ACCESS = RoleAccess({})
 
 
-def shown(users: AuthStore, name: str) -> bytes | None:
-    """Return a role as JSON, or None if it does not exist."""
+def shown_steps(users: AuthStore, name: str, pace: Pace) -> Generator[None, None, bytes]:
+    """Return a role as JSON, or b"" if it does not exist."""
+    if pace.is_due(_ROLE_ITEMS):
+        yield
     if name == ROOT:
         return role_json(name, _EVERYTHING, _EVERYTHING)
-    role = users.role(name)
+    role = yield from role_steps(users, name)
     if role is None:
-        return None
-    access = access_of(role.keyPermission)
-    return role_access_json(name, access) if access.of else role_json(name, None, None)
+        return b""
+    if not role.keyPermission:
+        return role_json(name, None, None)
+    lists: list[bytes] = []
+    for kind in (READ, WRITE):
+        patterns: set[str] = set()
+        for permission in role.keyPermission:
+            patterns.update(access_of([permission]).patterns(kind))
+            if pace.is_due(8 + len(permission.key) // ITEM_BYTES):
+                yield
+        texts = bytearray()
+        for pattern in (yield from sort_steps(list(patterns))):
+            texts += b"," + quote_json(text_bytes(pattern))
+            if pace.is_due(2 + len(pattern) // ITEM_BYTES):
+                yield
+        lists.append(b"[%b]" % bytes(texts[1:]))
+    return role_lists_json(name, *lists)
 
 
 def list_all(exchange: Exchange) -> None:
     """GET /v2/auth/roles"""
-    users = exchange.users
-    roles = [shown(users, name) or b"" for name in sorted({ROOT, *users.role_names()})]
-    exchange.reply(200, b'{"roles":[%b]}' % b",".join(roles))
+
+    def build() -> Generator[None, None, bytes]:
+        names, roles, pace = (yield from names_steps(exchange.users, ROLES)), bytearray(), Pace()
+        if ROOT not in names:
+            names.append(ROOT)
+        for name in (yield from sort_steps(names)):
+            role = yield from shown_steps(exchange.users, name, pace)
+            roles += role and b"," + role
+        return b'{"roles":[%b]}' % bytes(roles[1:])
+
+    exchange.reply_in_steps(build)
 
 
 def get(exchange: Exchange, name: str) -> None:
     """GET /v2/auth/roles/NAME"""
-    found = shown(exchange.users, name)
-    if found is None:
-        raise missing(name)
-    exchange.reply(200, found)
+
+    def build() -> Generator[None, None, bytes]:
+        found = yield from shown_steps(exchange.users, name, Pace())
+        if not found:
+            raise missing(name)
+        return found
+
+    exchange.reply_in_steps(build)
 
 
 def delete(exchange: Exchange, name: str) -> None:

@@ -1,18 +1,23 @@
 """/v2/auth/users: the v2 interface to the v3 users."""
 
 import base64
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from typing import NamedTuple
 
 from petcd.api.v2 import auth_roles
 from petcd.api.v2.auth_exchange import Exchange, Failure, text_of, texts_json, texts_of
 from petcd.api.v2.patterns import Change
 from petcd.auth.errors import PasswordTooLong
-from petcd.auth.store import ROOT, AuthStore, has_password
+from petcd.auth.listings import names_steps, user_steps
+from petcd.auth.store import ROOT, USERS, AuthStore, has_password
 from petcd.go_text.json_strings import quote_json
 from petcd.member import user_requests as log_fields
 from petcd.wire import auth as a
+from petcd.wire.stepwise import Pace
 from petcd.wire.walking import text_bytes
+
+# The cost of reading and encoding a user, apart from the user's roles, in the units of `Pace`.
+_USER_ITEMS = 32
 
 
 class Wanted(NamedTuple):
@@ -27,20 +32,41 @@ class Wanted(NamedTuple):
 
 def list_all(exchange: Exchange) -> None:
     """GET /v2/auth/users"""
-    users = exchange.users
-    shown = [_shown(users, name, users.user_roles(name)) for name in users.user_names()]
-    exchange.reply(200, b'{"users":%b}' % (b"[%b]" % b",".join(shown) if shown else b"null"))
+
+    def build() -> Generator[None, None, bytes]:
+        shown, pace = bytearray(), Pace()
+        for name in (yield from names_steps(exchange.users, USERS)):
+            user = yield from _shown_steps(exchange.users, name, pace)
+            shown += user and b"," + user
+        return b'{"users":%b}' % (b"[%b]" % bytes(shown[1:]) if shown else b"null")
+
+    exchange.reply_in_steps(build)
 
 
 def get(exchange: Exchange, name: str) -> None:
     """GET /v2/auth/users/NAME"""
-    exchange.reply(200, _shown(exchange.users, name, _user(exchange, name).roles))
+
+    def build() -> Generator[None, None, bytes]:
+        found = yield from _shown_steps(exchange.users, name, Pace())
+        if not found:
+            raise _missing(name)
+        return found
+
+    exchange.reply_in_steps(build)
 
 
-def _shown(users: AuthStore, name: str, roles: Iterable[str]) -> bytes:
-    """Return a user as JSON, including the full definition of each role."""
-    found = [role for role in (auth_roles.shown(users, one) for one in roles) if role is not None]
-    shown = b',"roles":[%b]' % b",".join(found) if found else b""
+def _shown_steps(users: AuthStore, name: str, pace: Pace) -> Generator[None, None, bytes]:
+    """Return a user as JSON with the full definition of each role, or b"" for an unknown user."""
+    if pace.is_due(_USER_ITEMS):
+        yield
+    user = yield from user_steps(users, name)
+    if user is None:
+        return b""
+    roles = bytearray()
+    for role_name in user.roles:
+        role = yield from auth_roles.shown_steps(users, role_name, pace)
+        roles += role and b"," + role
+    shown = b',"roles":[%b]' % bytes(roles[1:]) if roles else b""
     return b'{"user":%b%b}' % (quote_json(text_bytes(name)), shown)
 
 
@@ -147,8 +173,12 @@ def _roles_after(roles: set[str], wanted: Wanted) -> list[str]:
 def _user(exchange: Exchange, name: str) -> a.User:
     user = exchange.users.user(name)
     if user is None:
-        raise Failure(404, f"auth: User {name} does not exist.")
+        raise _missing(name)
     return user
+
+
+def _missing(name: str) -> Failure:
+    return Failure(404, f"auth: User {name} does not exist.")
 
 
 def _check_roles(users: AuthStore, roles: Iterable[str]) -> None:

@@ -6,16 +6,18 @@ The Authenticate method is in the `login` module.
 import base64
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
+from petcd.api.v3.long_responses import Building, reply_in_steps
 from petcd.api.v3.proposing import propose_body
 from petcd.auth import AuthError, Identity
-from petcd.auth.errors import InvalidManagement
+from petcd.auth.errors import InvalidManagement, RoleNotFound, UserNotFound
+from petcd.auth.listings import at_one_revision, names_steps, role_steps, user_steps
 from petcd.auth.password_hashes import hash_from_client
-from petcd.auth.store import NAME_BYTES_MAX
+from petcd.auth.store import NAME_BYTES_MAX, ROLES, USERS
 from petcd.member import user_requests as log_fields
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
@@ -78,27 +80,28 @@ class AuthService:
     def _reader(
         self,
         kind: type[Message],
-        build: Callable[[Any], Message],
-        check: Callable[[Identity, Any], None] | None = None,
+        build: Callable[[Any], Building],
+        check: Callable[[Identity, Any], None],
     ) -> Callable[[Call, bytes], None]:
         """Return a handler that responds after a linearizable read barrier.
 
-        `check(user, request)` raises if the user lacks permission. If `check` is None, every user
-        is allowed.
+        `check(user, request)` raises if the user lacks permission.
         """
+
+        def checked(call: Call, request: Message) -> Building:
+            if self._users.enabled:
+                check(self._host.callers.who(call), request)
+            response: Any = yield from build(request)
+            response.header = header_message(self._host, self._host.member.store.revision)
+            return cast(Message, response)
 
         def serve(context: tuple[Call, Message], rejection: object) -> None:
             call, request = context
-            try:
-                if isinstance(rejection, Exception):
-                    raise rejection
-                if check is not None and self._users.enabled:
-                    check(self._host.callers.who(call), request)
-                response = build(request)
-            except Exception as error:
-                call.fail(*status_of(error))
-                return
-            _respond(self._host, call, response)
+            if isinstance(rejection, Exception):
+                call.fail(*status_of(rejection))
+            else:
+                building = at_one_revision(self._users, partial(checked, call, request))
+                reply_in_steps(call, building, kind.__name__)
 
         def handle(call: Call, body: bytes) -> None:
             try:
@@ -122,20 +125,27 @@ class AuthService:
         if user is None or request.role not in user.roles:
             self._users.check_root(who.user)
 
-    def _status(self, request: a.AuthStatusRequest) -> Message:
+    def _status(self, request: a.AuthStatusRequest) -> Building:
+        yield from ()
         return a.AuthStatusResponse(enabled=self._users.enabled, authRevision=self._users.revision)
 
-    def _user(self, request: a.AuthUserGetRequest) -> Message:
-        return a.AuthUserGetResponse(roles=self._users.user_roles(request.name))
+    def _user(self, request: a.AuthUserGetRequest) -> Building:
+        user = yield from user_steps(self._users, request.name)
+        if user is None:
+            raise UserNotFound
+        return a.AuthUserGetResponse(roles=user.roles)
 
-    def _all_users(self, request: a.AuthUserListRequest) -> Message:
-        return a.AuthUserListResponse(users=self._users.user_names())
+    def _all_users(self, request: a.AuthUserListRequest) -> Building:
+        return a.AuthUserListResponse(users=(yield from names_steps(self._users, USERS)))
 
-    def _role(self, request: a.AuthRoleGetRequest) -> Message:
-        return a.AuthRoleGetResponse(perm=self._users.role_permissions(request.role))
+    def _role(self, request: a.AuthRoleGetRequest) -> Building:
+        role = yield from role_steps(self._users, request.role)
+        if role is None:
+            raise RoleNotFound
+        return a.AuthRoleGetResponse(perm=role.keyPermission)
 
-    def _all_roles(self, request: a.AuthRoleListRequest) -> Message:
-        return a.AuthRoleListResponse(roles=self._users.role_names())
+    def _all_roles(self, request: a.AuthRoleListRequest) -> Building:
+        return a.AuthRoleListResponse(roles=(yield from names_steps(self._users, ROLES)))
 
     # -- changing -----------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ from typing import Final
 from petcd.api.errors import status_of
 from petcd.api.service_host import Finish, Host
 from petcd.api.v3.header import header_message
+from petcd.api.v3.large_txn import LargeTxn, Write
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.auth import Identity
@@ -57,6 +58,7 @@ from petcd.wire.kv import (
     RangeRequest,
     TxnRequest,
 )
+from petcd.wire.stepwise import is_light
 
 _SERVICE: Final = b"/etcdserverpb.KV/"
 # The byte "/". The v2 API marks each directory with a key that ends in "/". No other keys are
@@ -335,6 +337,10 @@ class KvService:
     def txn(self, call: UnaryCall, body: bytes) -> None:
         """Handle Txn. A read-only transaction is served as a read; any other is proposed."""
         host = self._host
+        if not is_light(TxnRequest, body):
+            steps = LargeTxn(host, call, body).steps()
+            host.scheduler.run(steps, self._txn_prepared, call, name="Txn", caller=call)
+            return
         puts = parse_puts(body)
         if puts is not None and are_valid_puts(puts, host.max_txn_ops):
             self._txn_of_puts(call, body, puts)
@@ -346,10 +352,7 @@ class KvService:
             call.fail(*status_of(error))
             return
         if is_readonly(request):
-            if is_serializable(request):
-                self._serve_txn((call, request), None)
-            else:
-                host.read(self._serve_txn, (call, request))
+            self._read_txn(call, request)
             return
         cost = txn_cost(request)
         if cost and cost >= host.headroom_bytes:
@@ -364,6 +367,21 @@ class KvService:
         if any(end in body for end in EMPTY_RANGE_ENDS):
             body = request.encode()
         propose_body(host, call, TXN, body, self._respond_txn, (call, body), request)
+
+    def _txn_prepared(self, call: UnaryCall, outcome: object) -> None:
+        if isinstance(outcome, Write):
+            body = outcome.body
+            propose_body(self._host, call, TXN, body, self._respond_txn, (call, body))
+        elif isinstance(outcome, TxnRequest):
+            self._read_txn(call, outcome)
+        else:
+            self._fail_write(call, outcome)
+
+    def _read_txn(self, call: UnaryCall, request: TxnRequest) -> None:
+        if is_serializable(request):
+            self._serve_txn((call, request), None)
+        else:
+            self._host.read(self._serve_txn, (call, request))
 
     def _txn_of_puts(self, call: UnaryCall, body: bytes, puts: Puts) -> None:
         if puts_cost(puts) >= self._host.headroom_bytes:

@@ -1,0 +1,104 @@
+"""Prepares a transaction that has too many fields to be handled in one step.
+
+    decode -> validate -> count against the quota -> check permissions -> encode -> free
+
+The checks and their order are those of `KvService.txn`. A legal nested transaction can have 200,000
+operations, and their objects take many times the size of the request. That memory is charged to the
+memory budget while the objects are being created.
+"""
+
+from collections.abc import Generator
+from typing import Final, NamedTuple
+
+from petcd.api.service_host import Host
+from petcd.auth import AuthError
+from petcd.auth.errors import OldRevision
+from petcd.member.errors import NoSpace
+from petcd.member.quota import txn_cost_steps
+from petcd.mvcc.errors import MvccError
+from petcd.mvcc.validation import check_txn_steps, is_readonly
+from petcd.scheduling.scheduler import Wakeup
+from petcd.transport.http2.call import UnaryCall
+from petcd.wire.kv import TxnRequest
+from petcd.wire.stepwise import decode_steps, encode_steps, release_steps
+
+# An estimate of the memory for the objects that one step of the decoder creates.
+STEP_MEMORY_BYTES: Final = 24 << 10
+
+
+class Write(NamedTuple):
+    """A checked transaction to propose. `body` has no padding and no empty `range_end` field."""
+
+    body: bytes
+
+
+class LargeTxn:
+    """The preparation of one transaction."""
+
+    def __init__(self, host: Host, call: UnaryCall, body: bytes) -> None:
+        self._host = host
+        self._call = call
+        self._body = body
+        self._reserved_bytes = 0
+
+    def steps(self) -> Generator[object, None, Write | TxnRequest]:
+        """Return the write to propose, or the decoded request if the transaction only reads.
+
+        Raises the error to respond with.
+        """
+        try:
+            request = yield from self._decode()
+            try:
+                yield from check_txn_steps(request, self._host.max_txn_ops)
+                if is_readonly(request):  # such a transaction is never nested, so it is small
+                    return request
+                outcome: Write | Exception = yield from self._write(request)
+            except (MvccError, NoSpace, AuthError) as error:
+                outcome = error.with_traceback(None)  # the traceback refers to the request
+            yield from release_steps(request)
+        finally:
+            self._host.memory.requests.release(self._reserved_bytes)
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
+
+    def _decode(self) -> Generator[None, None, TxnRequest]:
+        account = self._host.memory.requests
+        decoding = decode_steps(TxnRequest, self._body, self._host.max_txn_ops)
+        while True:
+            try:
+                next(decoding)
+            except StopIteration as end:
+                request: TxnRequest = end.value
+                return request
+            if not account.try_reserve(STEP_MEMORY_BYTES):
+                raise account.rejection()
+            self._reserved_bytes += STEP_MEMORY_BYTES
+            yield
+
+    def _write(self, request: TxnRequest) -> Generator[object, None, Write]:
+        cost = yield from txn_cost_steps(request)
+        if cost and cost >= self._host.headroom_bytes:
+            raise NoSpace
+        try:
+            yield from self._authorize(request)
+        except AuthError:
+            # As in `Callers.admit`, this member's users and roles may be stale.
+            if not self._host.member.leader_id:
+                raise
+            wakeup = Wakeup()
+            self._host.read(lambda context, rejection: wakeup.set(), None)
+            yield wakeup
+            yield from self._authorize(request)
+        return Write((yield from encode_steps(request)))
+
+    def _authorize(self, request: TxnRequest) -> Generator[None, None, None]:
+        callers, rules = self._host.callers, self._host.member.applier.access
+        while callers.are_checked:
+            who = callers.who(self._call)
+            try:
+                return (yield from rules.check_txn_steps(who, request))
+            except OldRevision:
+                if not callers.are_checked or callers.who(self._call) != who:
+                    continue  # users or roles changed between two steps
+                raise
