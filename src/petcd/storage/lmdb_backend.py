@@ -55,6 +55,7 @@ from petcd.storage.errors import (
     StorageFailed,
 )
 from petcd.storage.files import FILE_MODE, sync_directory
+from petcd.storage.guarded_copy import write_guarded
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
@@ -283,12 +284,22 @@ class LmdbBackend(PendingWrites):
         self._held = self._defragmenting = True
 
     def write_defragment(self) -> None:
-        """Write and sync a compacted copy of the file, on any thread. Raises CopyFailed."""
+        """Write and sync a compacted copy of the file, on any thread.
+
+        Raises CopyFailed, also if the copy would use the disk space that the WAL needs.
+        """
+        directory = os.path.dirname(self._path) or "."
+        self._write_copy(lambda fd: write_guarded(fd, directory, self._live_bytes, self._copy_to))
+
+    def _copy_to(self, fd: int) -> None:
+        self._env.copyfd(fd, compact=True)
+
+    def _write_copy(self, write: Callable[[int], None]) -> None:
         target = self._path + _DEFRAG
         try:
             fd = os.open(target, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
             try:
-                self._env.copyfd(fd, compact=True)
+                write(fd)
                 os.fsync(fd)
             finally:
                 os.close(fd)
@@ -309,7 +320,7 @@ class LmdbBackend(PendingWrites):
         """Defragment synchronously. Raises BackendBusy, CopyFailed, StorageFailed."""
         self.begin_defragment()
         try:
-            self.write_defragment()
+            self._write_copy(self._copy_to)  # offline, so the copy may use all free space
         except CopyFailed:
             self.cancel_defragment()
             raise
