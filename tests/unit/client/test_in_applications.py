@@ -87,6 +87,8 @@ def test_an_interrupted_watch_neither_skips_nor_repeats_an_event(server) -> None
 def test_a_lease_is_revoked_although_its_task_is_cancelled_again_and_again(server) -> None:
     async def hold(granted: asyncio.Event) -> None:
         async with petcd.AsyncClient(server.endpoint) as client, client.lease(60):
+            channel = client._calls.channel
+            channel.leave(channel._pool.take())  # The revocation must wait for a connection.
             granted.set()
             await asyncio.Event().wait()
 
