@@ -53,6 +53,7 @@ from sim.comparing import compare_with_others, counts, hash_of
 from sim.disk import Disk
 from sim.loop import Executor, Process, ProcessKilled, Schedule
 from sim.network import Port, Wires
+from sim.wal_thread import WalThread
 
 WAL_DIR = "/wal"
 # Since 1970, when a world begins.
@@ -60,6 +61,10 @@ EPOCH_S = 1_700_000_000
 WORLD_BEGINS_NS = EPOCH_S * 1_000_000_000
 # Duration of a commit of the backend, at most.
 COMMIT_S = 0.02
+# Each run of a member chooses one of these limits on the entries that one step applies.
+ENTRIES_PER_STEP = (1, 3, 1_000)
+# The longest duration of an apply step that leaves entries in the queue.
+APPLY_STEP_S = 0.002
 # How long a password is compared.
 CHECK_S = 0.06
 # The least that bcrypt does.
@@ -105,7 +110,7 @@ class Run:
         self._is_stopping = False
         rate = 1.0 + slot.drift * random.uniform(-1.0, 1.0)
         self.process = Process(slot.schedule, slot.number, rate, random.uniform(1.0, 1e6))
-        self.wal_worker = Executor(self.process, random, 1, lambda: slot.disk.sync_s())
+        self.wal_worker = WalThread(self.process, random, slot.disk)
         self.backend_worker = Executor(self.process, random, 2, lambda: random.uniform(0, COMMIT_S))
         self.password_worker = Executor(self.process, random, 1, lambda: CHECK_S)
         self.router = Router()
@@ -150,7 +155,10 @@ class Run:
             log=self.log,
             die=self._die,
             calls=self.port,
+            passwords=SeededHashing(process, slot.random),
         )
+        engine.member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
+        engine.cycles.hooks.append(self._spend_step)
         if slot.fragment_bytes:
             engine.hub._fragment_bytes = slot.fragment_bytes
         self.port.events = engine.mailbox
@@ -172,12 +180,16 @@ class Run:
         engine.start(self._published, slot.hosts)
         self._prepare_segment()
 
+    def _spend_step(self) -> None:
+        """Let time pass between two apply steps, so that messages and faults arrive meanwhile."""
+        if self.engine is not None and self.engine.member.has_unapplied:
+            self.process.stall(self.slot.random.uniform(0, APPLY_STEP_S))
+
     def _serve_users(self, engine: Engine, watches: WatchService, record: UsersRecord) -> None:
         """What stands between users and the services, and a record of what they may."""
         runtime, member = engine.runtime, engine.member
         for service in (AuthService, LoginService):
             service(runtime).register(self.router)
-        runtime.passwords = SeededHashing(self.process, self.slot.random)
         gate = Gate(runtime, self.router, self._config.election_ms / 1000)
         runtime.after_cycle += [watches.refresh, gate.refresh]
         users, number = member.applier.users, self.slot.number
@@ -282,7 +294,7 @@ class Run:
         """Once nothing is under way any more, everything is made durable."""
         engine, wal = self.engine, self.wal
         assert engine is not None and wal is not None
-        if engine.committer.is_running or self.wal_worker.is_busy:
+        if engine.is_busy:
             self.process.call_later(0.001, self._finish)
             return
         try:

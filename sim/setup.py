@@ -18,8 +18,8 @@ from setuptools import setup
 HOT: dict[str, tuple[str, ...]] = runpy.run_path("petcd/cli/compiling/hot_modules.py")["HOT"]
 BESIDES = {
     "server": (
-        "change_listeners", "committer", "engine", "linear_reads", "mailbox", "maintenance",
-        "peers", "pending_requests", "slow_requests", "timers", "wal_truncation",
+        "committer", "engine", "mailbox", "maintenance", "peers", "slow_requests", "timers",
+        "wal_truncation",
     ),
     "cluster": ("membership",),
     "lease": ("deadlines", "lessor"),

@@ -20,7 +20,7 @@ from sim.bugs.switch import Patch
 from sim.check.history import KeepAlive, Put
 
 _put = Applier._put
-_apply = Member._apply
+_enqueue = Member._enqueue
 _promote = Lessor.promote
 
 
@@ -39,15 +39,15 @@ def _apply_looks_at_the_clock() -> list[Patch]:
 def _entries_applied_out_of_order() -> list[Patch]:
     """The requests of one batch are applied from the last to the first."""
 
-    def apply(self: Member, entries: list[Entry], now_s: float) -> list[tuple[int, Outcome]]:
+    def enqueue(self: Member, entries: list[Entry]) -> None:
         places = [i for i, e in enumerate(entries) if e.type == EntryType.NORMAL and e.data]
         turned = list(entries)
         for place, other in zip(places, reversed(places), strict=True):
             entry = entries[place]
             turned[place] = Entry(entry.type, entry.term, entry.index, entries[other].data)
-        return _apply(self, turned, now_s)
+        _enqueue(self, turned)
 
-    return [Patch(Member, "_apply", apply)]
+    return [Patch(Member, "_enqueue", enqueue)]
 
 
 def _forwarded_twice_applied_twice() -> list[Patch]:
@@ -60,13 +60,10 @@ def _forwarded_twice_applied_twice() -> list[Patch]:
 def _late_means_not_done() -> list[Patch]:
     """A request that was not applied in time is said to have failed for certain."""
 
-    def expire(self: PendingRequests, now_s: float) -> list[int]:
-        limit_s = now_s - 0.3
-        late = [one for one, waiter in self.by_id.items() if waiter[2] <= limit_s]
-        for request_id in late:
-            finish, context, _ = self.by_id.pop(request_id)
-            finish(context, TooManyRequests())
-        return late
+    def expire(self: PendingRequests) -> None:
+        for proposal in self._oldest(self._now_s() - 0.3):
+            if proposal.id in self.by_id:
+                self.end(proposal, TooManyRequests())
 
     return [Patch(PendingRequests, "expire", expire)]
 

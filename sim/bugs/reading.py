@@ -5,11 +5,9 @@ from __future__ import annotations
 from petcd.raft import reads
 from petcd.raft.core import Raft
 from petcd.raft.read_only import ReadRequest
-from petcd.server.linear_reads import LinearReads
+from petcd.server.linear_reads import LinearReads, _Round
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
-
-_continue_round = LinearReads._continue_round
 
 
 def _read_before_the_first_commit() -> list[Patch]:
@@ -33,19 +31,18 @@ def _read_round_reuses_its_id() -> list[Patch]:
         request = bytes(8)
         self._round_ids[request] = now_s
         self._asked_s = now_s
+        self._leader_id = self._member.leader_id
         self._member.node.read_index(request)
 
     return [Patch(LinearReads, "_ask", ask)]
 
 
 def _read_does_not_wait_for_apply() -> list[Patch]:
-    def go_on(self: LinearReads, now_s: float) -> None:
-        if self._index is not None:
-            self._end(None)
-        else:
-            _continue_round(self, now_s)
+    def release(self: LinearReads, confirmed: _Round, now_s: float) -> bool:
+        self._serve(confirmed, now_s, None)
+        return True
 
-    return [Patch(LinearReads, "_continue_round", go_on)]
+    return [Patch(LinearReads, "_release", release)]
 
 
 _STALE = ("a stale read", "a session goes back", "a read was answered wrongly")

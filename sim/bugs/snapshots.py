@@ -13,7 +13,7 @@ from petcd.mvcc.loading import load_steps
 from petcd.mvcc.revision import KEY_BUCKET, unpack_row
 from petcd.mvcc.watch_groups import WatcherGroup
 from petcd.mvcc.watch_hub import WatchHub
-from petcd.raft.types import Snapshot, SnapshotMetadata
+from petcd.raft.types import HardState, Snapshot, SnapshotMetadata
 from petcd.server.snapshots import sender
 from petcd.server.snapshots.receiver import SnapshotReceiver
 from petcd.server.snapshots.sender import snapshot_of
@@ -25,7 +25,7 @@ from sim.bugs.switch import Patch, everywhere
 from sim.check.history import Compact, Delete
 from sim.disk import Disk
 
-_install = SnapshotReceiver.install
+_record = SnapshotReceiver.record
 _trim = KeyIndex.trim
 _crash = Disk.crash
 _skip_to = WatchHub.skip_to
@@ -57,14 +57,14 @@ def _install_not_finished() -> list[Patch]:
 def _crashes_during_installs() -> list[Patch]:
     """Every other install dies in the middle of one of its calls of the disk."""
 
-    def install(self: SnapshotReceiver, snapshot: Snapshot) -> None:
+    def record(self: SnapshotReceiver, snapshot: Snapshot, hard_state: HardState) -> None:
         wal: Any = self._wal
         disk = wal._wal._files
         if disk.random.random() < 0.5:
             disk.crash_in = disk.random.randint(1, 5)
-        _install(self, snapshot)
+        _record(self, snapshot, hard_state)
 
-    return [Patch(SnapshotReceiver, "install", install)]
+    return [Patch(SnapshotReceiver, "record", record)]
 
 
 def _watch_goes_back() -> list[Patch]:

@@ -58,11 +58,11 @@ def _index_after_data() -> list[Patch]:
 
 
 def _acknowledged_before_sync() -> list[Patch]:
-    def write(self: Effects, ready: Ready) -> bool:
-        self._wal.save(self._hard_state, ready.entries)
-        self._hard_state = None
-        self._loop.call_later(0.02, self._wal.sync)
-        return True
+    def write(self: Effects, ready: Ready) -> None:
+        writer = self._writer
+        writer.wal.save(writer.take_hard_state(), ready.entries)
+        self._loop.call_later(0.02, lambda: writer.wal.sync() if writer.is_free else None)
+        self._complete(ready)
 
     return [Patch(Effects, "_write", write)]
 
@@ -120,8 +120,9 @@ def _log_purged_before_the_backend_is_synced() -> list[Patch]:
         if self._cut_at:
             self._cut_at = self._member.applied_index
         _maybe_finish(self)
-        self._wal.release_to(self._last_cut)
-        self._wal.purge(1)
+        if self._writer.is_free:
+            self._wal.release_to(self._last_cut)
+            self._wal.purge(1)
 
     return [Patch(WalTruncation, "maybe_finish", maybe_finish)]
 

@@ -124,6 +124,21 @@ class Worker:
             future.set_result(result)
 
 
+class WalWorker:
+    """Runs a WAL job immediately if its delay is within the wait, and otherwise after the delay."""
+
+    def __init__(self, view, delay_s):
+        self._worker = Worker(view, delay_s)
+        self._delay_s = delay_s
+
+    def run(self, job, wait_s, ended):
+        if self._delay_s() <= wait_s:
+            job()
+            return True
+        self._worker.submit(job).add_done_callback(lambda future: ended(future.exception()))
+        return False
+
+
 class Net:
     """Delivers messages to whoever runs under the id, unless the way is cut."""
 
@@ -261,10 +276,10 @@ class Node:
             )
         environment = Environment(
             view,
-            Worker(view, lambda: self.slow_sync_s),
+            WalWorker(view, lambda: self.slow_sync_s),
             Worker(view, lambda: 0.002),
             (Worker(view, lambda: 0.06),),
-            self._stopwatch,
+            view.time,
             lambda: int(cluster.loop.now_s * 1e9) + cluster.wall_start_ns,
             cluster.random.randrange,
         )
@@ -278,7 +293,6 @@ class Node:
             die=self.deaths.append,
             calls=self.port,
         )
-        self._watched = 0.0
         self.running, self.published = True, False
         self.started_s = cluster.loop.now_s
         self.engine.removed = self._removed
@@ -289,11 +303,6 @@ class Node:
 
     def _publish(self):
         self.published = True
-
-    def _stopwatch(self):
-        """A slow disk shows on the stopwatch, so that syncs leave the loop."""
-        self._watched += self.slow_sync_s
-        return self.cluster.loop.now_s + self._watched
 
     def pause(self):
         """As by SIGSTOP; what is sent to the member meanwhile is lost."""

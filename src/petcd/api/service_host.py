@@ -9,6 +9,7 @@ plain call per result is much cheaper than resuming a task.
 from collections.abc import Callable, Generator, Sequence
 from typing import Any, Protocol
 
+from petcd.api.large_responses import LargeResponses
 from petcd.auth import Identity
 from petcd.auth.store import Login
 from petcd.member import Member
@@ -272,6 +273,7 @@ class Host(Protocol):
     member: Member
     scheduler: Scheduler
     memory: MemoryBudget
+    large_responses: LargeResponses
     maintenance: Maintenance
     member_changes: MemberChanges
     leases: Leases

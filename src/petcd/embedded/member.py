@@ -154,8 +154,6 @@ class Member:
     def slow_disk(self, sync_s: float) -> None:
         """Add `sync_s` seconds to each WAL sync from now on."""
         self._delay.sync_s = sync_s
-        if self.engine is not None:
-            self.engine.runtime.effects.expect_syncs(sync_s)
 
     def skip(self, span_s: float) -> None:
         """Advance the member's timers by `span_s` seconds. If the member is paused, its timers

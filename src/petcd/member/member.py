@@ -15,9 +15,10 @@ The runtime (or the simulator) drives the `Member` by repeating these steps, cal
 2. Call ready = take_ready(). If it returns None, there is nothing to do.
 3. Write ready.entries and ready.hard_state to the WAL, and sync if ready.must_sync. A leader may
    send ready.messages during the write. Other members must send them afterwards.
-4. Call outcomes = complete(ready, now_s) once the entries are durable. This applies the committed
-   entries.
-5. Repeat from step 2.
+4. Call complete(ready, now_s) once the entries are durable. This adds the committed entries to the
+   apply queue.
+5. Call outcomes = apply_some(...) while has_unapplied. Each call does a bounded amount of work, and
+   steps 1 to 4 may run between two calls.
 
 Invariants: a vote or an append is acknowledged only after it is durable. Only committed entries are
 applied. Data and the applied index are written to the backend in one transaction. A failed write
@@ -26,6 +27,7 @@ terminates the process and is never retried.
 This module uses no clock, random numbers, files or sockets.
 """
 
+from collections.abc import Callable
 from typing import Final
 
 from petcd.buckets import Buckets
@@ -35,6 +37,8 @@ from petcd.member.apply import Applier, Outcome
 from petcd.member.errors import NoLeader
 from petcd.member.membership_changes import change_membership
 from petcd.member.meta import save_applied, save_conf_state
+from petcd.member.unapplied_revocations import UnappliedRevocations
+from petcd.member.unfinished import Unfinished
 from petcd.raft.changes import decode_conf_change
 from petcd.raft.errors import ProposalDropped
 from petcd.raft.kinds import STATE_NAMES
@@ -55,6 +59,7 @@ from petcd.wire.raftpb import ConfChange as WireConfChange
 
 NORMAL: Final = EntryType.NORMAL
 PROP: Final = MessageType.PROP
+ENTRIES_PER_STEP: Final = 1_000
 
 
 class Member:
@@ -62,7 +67,9 @@ class Member:
 
     Invariants: `applied_index` is at most the commit index and equals the applied index in the
     backend's write buffer. Outcomes are returned in Raft log order, one for each entry that has a
-    request ID.
+    request ID. `applied_index` advances only when an entry is completely applied.
+
+    `entries_per_step` is the most entries that one call of `apply_some` applies.
     """
 
     def __init__(
@@ -83,6 +90,14 @@ class Member:
         self.membership: Membership = applier.membership
         self.alarms = applier.alarms
         self.applied_index, self.applied_term = applied
+        self.entries_per_step = ENTRIES_PER_STEP
+        applier.may_pause = True
+        # The apply queue: the committed entries from `_position` on are not completely applied.
+        self._committed: list[Entry] = []
+        self._position = 0
+        # The request ID and the remaining steps of the first queued entry, if it is half applied.
+        self._unfinished: tuple[int, Unfinished] | None = None
+        self._revocations = UnappliedRevocations(node.raft.log)
         self._backend = backend
         self._election_timeout_s = election_timeout_s
         self._first_commit_term = 0
@@ -130,6 +145,35 @@ class Member:
     def is_removed(self) -> bool:
         """Whether the cluster has removed this member."""
         return self.membership.is_removed(self.id)
+
+    @property
+    def has_unapplied(self) -> bool:
+        """Whether the apply queue has entries."""
+        return self._position < len(self._committed)
+
+    @property
+    def is_entry_unfinished(self) -> bool:
+        """Whether an entry is half applied. The backend must not commit meanwhile."""
+        return self._unfinished is not None
+
+    @property
+    def is_primary(self) -> bool:
+        """Whether this member is the leader and has applied all entries of earlier terms."""
+        raft = self.node.raft
+        return raft.state == StateType.LEADER and self._first_commit_term == raft.term
+
+    def is_lease_current(self, lease_id: int) -> bool:
+        """Whether this leader knows that a lease exists after all committed entries, even though it
+        may not have applied all of them.
+
+        The result is False for the lease of a v2 key, because any write may revoke that lease.
+        """
+        return (
+            self.is_primary
+            and self.lessor.exists(lease_id)
+            and lease_id not in self.applier.v2.expiries
+            and not self._revocations.may_include(lease_id)
+        )
 
     # -- events -------------------------------------------------------------------------------
 
@@ -183,13 +227,7 @@ class Member:
         This holds if the leader is the only voter, has committed an entry in its term, and has
         applied all committed entries. No other member can then have committed anything newer.
         """
-        raft = self.node.raft
-        return (
-            self._first_commit_term == raft.term
-            and raft.state == StateType.LEADER
-            and self.applied_index == raft.log.committed
-            and self.is_sole_voter
-        )
+        return self.is_sole_voter and self.is_primary and self.applied_index == self.committed_index
 
     def is_ahead_of(self, peer: int, index: int) -> bool:
         """Return whether this member is the leader and `peer` has not replicated up to `index`."""
@@ -201,6 +239,12 @@ class Member:
     def take_ready(self) -> Ready | None:
         """Return Raft's next Ready, or None. Call `complete` before taking another Ready."""
         return self.node.ready() if self.node.has_ready() else None
+
+    @property
+    def has_urgent(self) -> bool:
+        """Whether `take_urgent` or `take_read_states` would return anything."""
+        raft = self.node.raft
+        return bool(raft.read_states) or (raft.state == StateType.LEADER and bool(raft.msgs))
 
     def take_urgent(self) -> list[Message]:
         """Remove and return the outgoing Raft messages that need not wait for the current WAL
@@ -228,44 +272,92 @@ class Member:
 
         The caller must already have made `snapshot` durable in the WAL and the state machines.
         """
+        assert not self.has_unapplied, (self.applied_index, snapshot.metadata.index)
         metadata = snapshot.metadata
         self.raft_storage.apply_snapshot(snapshot)
         self.applied_index, self.applied_term = metadata.index, metadata.term
         self._update_sole_voter()
 
-    def complete(self, ready: Ready, now_s: float) -> list[tuple[int, Outcome]]:
-        """Finish a persisted Ready: store its entries and apply the committed ones.
-
-        Returns (request ID, outcome) for each applied request, in Raft log order.
-        """
+    def complete(self, ready: Ready, now_s: float) -> None:
+        """Finish a persisted Ready: store its entries and queue the committed ones."""
         if ready.entries:
             self.raft_storage.append(ready.entries)
         if ready.hard_state is not None:
             self.raft_storage.set_hard_state(ready.hard_state)
-        outcomes: list[tuple[int, Outcome]] = []
         if ready.committed_entries:
-            outcomes = self._apply(ready.committed_entries, now_s)
-        self.node.advance()
+            self._enqueue(ready.committed_entries)
+        self.node.advance_persisted()
         self._follow_leadership(now_s)
+
+    def _enqueue(self, entries: list[Entry]) -> None:
+        queued = len(self._committed) - self._position
+        assert entries[0].index == self.applied_index + queued + 1, (entries[0].index, queued)
+        if self._position >= queued:  # drop the applied entries, at an amortized constant cost
+            self._committed, self._position = self._committed[self._position :], 0
+        self._committed += entries
+
+    def apply_some(
+        self, now_s: float, stopwatch_s: Callable[[], float], until_s: float
+    ) -> list[tuple[int, Outcome]]:
+        """Apply queued entries until `stopwatch_s` passes `until_s`, or advance one large entry.
+
+        A call always makes progress. Returns (request ID, outcome) for each request that it
+        completed, in Raft log order. A lease that these entries grant starts at `now_s`.
+        """
+        assert self.has_unapplied
+        outcomes: list[tuple[int, Outcome]] = []
+        start = self._position
+        if self._unfinished is not None:
+            self._resume(outcomes)
+        else:
+            self._apply(outcomes, now_s, stopwatch_s, until_s)
+        if self._position > start:
+            last = self._committed[self._position - 1]
+            self.applied_index, self.applied_term = last.index, last.term
+            save_applied(self._backend, last.index, last.term)
+            self.node.applied_to(last.index)
+            if not self.has_unapplied:
+                self._committed, self._position = [], 0
         return outcomes
 
-    def _apply(self, entries: list[Entry], now_s: float) -> list[tuple[int, Outcome]]:
-        applier = self.applier
+    def _apply(
+        self,
+        outcomes: list[tuple[int, Outcome]],
+        now_s: float,
+        stopwatch_s: Callable[[], float],
+        until_s: float,
+    ) -> None:
+        applier, entries = self.applier, self._committed
         applier.begin_batch(now_s)
-        outcomes: list[tuple[int, Outcome]] = []
-        for entry in entries:
-            data = entry.data
+        end = min(len(entries), self._position + self.entries_per_step)
+        while True:
+            entry = entries[self._position]
             if entry.type != NORMAL:
                 outcomes.append(self._apply_conf_change(entry))
-            elif data:
-                outcomes.append(applier.apply(data, entry.index))
+                self._follow_leadership(now_s)
+            elif entry.data:
+                request_id, outcome = applier.apply(entry.data, entry.index)
+                if isinstance(outcome, Unfinished):
+                    self._unfinished = (request_id, outcome)
+                    return
+                outcomes.append((request_id, outcome))
             else:
                 self._first_commit_term = entry.term
-        last = entries[-1]
-        assert last.index == self.applied_index + len(entries), (last.index, len(entries))
-        self.applied_index, self.applied_term = last.index, last.term
-        save_applied(self._backend, last.index, last.term)
-        return outcomes
+                self._follow_leadership(now_s)
+            self._position += 1
+            if self._position == end or stopwatch_s() > until_s:
+                return
+
+    def _resume(self, outcomes: list[tuple[int, Outcome]]) -> None:
+        """Run one step of the half-applied entry."""
+        assert self._unfinished is not None
+        request_id, unfinished = self._unfinished
+        try:
+            next(unfinished.steps)
+        except StopIteration as end:
+            outcomes.append((request_id, end.value))
+            self._unfinished = None
+            self._position += 1
 
     def _apply_conf_change(self, entry: Entry) -> tuple[int, Outcome]:
         assert entry.type == EntryType.CONF_CHANGE, entry.type
@@ -292,7 +384,7 @@ class Member:
     def _follow_leadership(self, now_s: float) -> None:
         """Track leader changes, and start or stop expiring leases.
 
-        A leader expires leases only after it has committed an entry in its own term.
+        A leader expires leases only after it has applied an entry of its own term.
         """
         leader_id = self.leader_id
         if leader_id != self._last_leader_id:
@@ -300,7 +392,7 @@ class Member:
             if leader_id:
                 self.leader_changes += 1
                 self.leader_since_s = now_s
-        leads = self.is_leader and self._first_commit_term == self.term
+        leads = self.is_primary
         if leads and not self._was_leader:
             self.lessor.promote(now_s, self._election_timeout_s)
         elif self._was_leader and not leads:

@@ -334,6 +334,20 @@ class RawNode:
             self._apply_index = 0
             apply_done(r, index, 0, self._apply_payload)
 
+    def advance_persisted(self) -> None:
+        """Like `advance`, but the Ready's committed entries do not count as applied yet.
+
+        The caller reports them with `applied_to`. Until then, this node neither campaigns past an
+        unapplied configuration change nor accepts another change.
+        """
+        assert not self._apply_payload, "max_uncommitted_size is not supported here"
+        self._apply_index = 0
+        self.advance()
+
+    def applied_to(self, index: int) -> None:
+        """Report that the entries up to `index` are applied. See `advance_persisted`."""
+        apply_done(self.raft, index, 0, 0)
+
     def status(self) -> Status:
         """Return a copy of the node's state. Only a leader includes the progress of each node."""
         return make_status(self.raft)

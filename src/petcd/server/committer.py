@@ -4,8 +4,8 @@ Writes collect in the backend's buffer, where reads can see them. Every 100 ms, 
 MiB, a worker thread writes and syncs the buffer as one LMDB transaction. A crash before the commit
 loses nothing, because the entries are durable in the WAL and are applied again.
 
-Invariant: `synced_index` is the applied index that is known to be on disk, and WAL segments may be
-released only up to that index.
+Invariants: no commit starts while an entry is half applied. `synced_index` is the applied index
+that is known to be on disk, and WAL segments may be released only up to that index.
 
 One commit runs at a time. Writes made during a commit go into the next commit, even if the applied
 index has not changed. Two commits can therefore have the same applied index. To wait for the commit
@@ -33,17 +33,19 @@ class Committer:
         environment: Environment,
         backend: Backend,
         applied_index: Callable[[], int],
+        is_entry_unfinished: Callable[[], bool],
         on_failure: Callable[[BaseException], None],
         interval_s: float,
         operations_max: int,
     ) -> None:
         self.synced_index = applied_index()
-        self.durations_s: Callable[[float], None] = lambda duration_s: None
+        self.observers: list[Callable[[float], None]] = []  # receive each commit's duration
         self._loop = loop = environment.loop
         self._stopwatch_s = environment.stopwatch_s
         self._worker = environment.backend_worker
         self._backend = backend
         self._applied_index = applied_index
+        self._is_entry_unfinished = is_entry_unfinished
         self._on_failure = on_failure
         self._interval_s = interval_s
         self._operations_max = operations_max
@@ -56,12 +58,16 @@ class Committer:
         self._waiting: list[tuple[int, Callable[[], None]]] = []
 
     def maybe_commit(self) -> None:
-        """Start a commit if the buffer has reached its operation, size or age limit."""
+        """Start a commit if the buffer has reached its operation, size or age limit.
+
+        Call this after each apply step. A commit that had to wait for an entry then starts too.
+        """
         pending = self._backend.pending
         if not pending or self._running or self._held:
             return
         if (
-            pending >= self._operations_max
+            self._waiting
+            or pending >= self._operations_max
             or self._loop.time() - self._last_s >= self._interval_s
             or self._backend.pending_bytes() >= COMMIT_BYTES
         ):
@@ -119,7 +125,7 @@ class Committer:
 
     def commit_now(self) -> None:
         """Commit synchronously, for a clean shutdown. No commit may be running."""
-        assert not self._running
+        assert not self._running and not self._is_entry_unfinished()
         batch = self._backend.begin_commit()
         if batch is not None:
             self._backend.write_commit(batch)
@@ -132,6 +138,8 @@ class Committer:
         return self._running
 
     def _start(self) -> None:
+        if self._is_entry_unfinished():
+            return
         index = self._applied_index()
         self._begun += 1
         batch = self._backend.begin_commit()
@@ -154,7 +162,8 @@ class Committer:
             self._on_failure(error)
             return
         self._backend.end_commit(batch)
-        self.durations_s(self._stopwatch_s() - started_s)
+        for observer in self.observers:
+            observer(self._stopwatch_s() - started_s)
         self._finish(index)
 
     def _finish(self, index: int) -> None:

@@ -1,7 +1,9 @@
 """Assembles the components of one member. The real process and the simulator share this code.
 
     opened data, network, environment, settings  ->  Engine
-                                         runtime                 Raft cycles
+                                         runtime                 the services' interface
+                                         cycles                  Raft cycles
+                                         proposals, reads        requests that wait for Raft
                                          committer               backend commits
                                          wal_truncation          WAL truncation
                                          maintenance             long-running operations
@@ -15,35 +17,45 @@ passes in simulated ones.
 
 from collections.abc import Callable, Sequence
 
-from petcd.api.v3.callers import Callers
-from petcd.api.v3.credentials import Credentials
+from petcd.api.large_responses import LargeResponses
 from petcd.api.v3.maintenance import status_message
 from petcd.cluster import MemberInfo
 from petcd.member import Member
 from petcd.memory_budget import MemoryBudget
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.scheduling.scheduler import Scheduler
+from petcd.server.applying import Applying
 from petcd.server.auto_compaction import auto_compaction
 from petcd.server.change_listeners import ChangeListeners
 from petcd.server.cluster_events import ClusterEvents
 from petcd.server.cluster_version import AskVersions, ClusterVersion, assume_same_version
 from petcd.server.committer import Committer
 from petcd.server.config.settings import ServerConfig
+from petcd.server.cycle_trigger import CycleTrigger
+from petcd.server.effects import Effects
 from petcd.server.lease_renewal import Leases
+from petcd.server.linear_reads import LinearReads
 from petcd.server.log import LogLines
 from petcd.server.login.empty_passwords import EmptyPasswordCheck
 from petcd.server.login.logins import Logins
 from petcd.server.login.tokens import Tokens
 from petcd.server.long_jobs import LongJobs
 from petcd.server.loop_and_clocks import Environment
+from petcd.server.mailbox import Mailbox
 from petcd.server.maintenance import Maintenance
 from petcd.server.member_changes import MemberChanges
 from petcd.server.network import Network, NoCalls, PeerCalls
 from petcd.server.old_members import OldMembers
 from petcd.server.passwords import PasswordHashing
+from petcd.server.peer_connectivity import Connections
 from petcd.server.peer_requests import PeerRequests
 from petcd.server.peers import Peers
+from petcd.server.pending_requests import PendingRequests
+from petcd.server.proposals import Proposals
 from petcd.server.publication import Publication
+from petcd.server.raft_cycles import RaftCycles
+from petcd.server.read_serving import ReadServing
+from petcd.server.request_ids import RequestIds
 from petcd.server.runtime import Runtime
 from petcd.server.sliced_work import SlicedWork
 from petcd.server.slow_requests import SlowRequests
@@ -51,7 +63,9 @@ from petcd.server.snapshots.receiver import SnapshotReceiver
 from petcd.server.snapshots.sender import SnapshotSender
 from petcd.server.start.opening import Opened
 from petcd.server.timers import Timers, progress_interval_s
+from petcd.server.v2_entries import Withholding
 from petcd.server.wal_truncation import WalTruncation
+from petcd.server.wal_writer import WalWriter
 from petcd.storage.snapshot_store import snapshots_of
 from petcd.wire.hot import header_bytes, header_prefix
 
@@ -80,6 +94,7 @@ class Engine:
         ask_versions: AskVersions = assume_same_version,
         signed_tokens: Tokens | None = None,
         memory: MemoryBudget | None = None,
+        passwords: PasswordHashing | None = None,
     ) -> None:
         """`die` is called on a fatal error, and must ensure that no further Raft cycle runs."""
         self.scheduler = Scheduler(environment.loop, environment.stopwatch_s)
@@ -91,9 +106,10 @@ class Engine:
         self._config = config
         self.features = config.features
         self._log = log
+        self._die = die
         # Called once this member has applied its own removal.
         self.removed: Callable[[], None] = lambda: None
-        self._removal_reported = False
+        self._removal_reported = self._has_replayed = False
         self._ask_versions = ask_versions
         self._calls: PeerCalls = NoCalls() if calls is None else calls
         member = self.member
@@ -102,6 +118,7 @@ class Engine:
             environment=environment,
             backend=opened.backend,
             applied_index=lambda: member.applied_index,
+            is_entry_unfinished=lambda: member.is_entry_unfinished,
             on_failure=die,
             interval_s=config.backend_batch_interval_s,
             operations_max=config.backend_batch_limit,
@@ -134,7 +151,11 @@ class Engine:
             log=log,
         )
         self._assemble_watches()
-        self._assemble_runtime(network, die)
+        self._assemble_storage(network)
+        self._assemble_requests(network)
+        self._assemble_cycles()
+        self._assemble_operations()
+        self._assemble_runtime(network, passwords)
         self.timers = self._assemble_timers()
 
     def _assemble_watches(self) -> None:
@@ -149,32 +170,132 @@ class Engine:
         self._watch_catch_up = SlicedWork(self._environment.loop, self.hub.catch_up_step)
         self.change_listeners = ChangeListeners(self._environment.loop, self.hub, member.applier.v2)
 
-    def _assemble_runtime(self, network: Network, die: Callable[[BaseException], None]) -> None:
-        config, opened = self._config, self.opened
-        backend, quota = opened.backend, opened.quota
-        self.runtime = Runtime(
-            environment=self._environment,
-            scheduler=self.scheduler,
-            memory=self.memory,
+    def _assemble_storage(self, network: Network) -> None:
+        """Create the components that write the WAL, and those that exchange Raft messages."""
+        config, opened, environment = self._config, self.opened, self._environment
+        self.trigger: CycleTrigger = CycleTrigger(
+            environment.loop, lambda: self.cycles.run(), lambda: self.cycles.should_gather()
+        )
+        self.wal_writer = WalWriter(environment, opened.wal, self.trigger.run_now)
+        self._sender = SnapshotSender(
+            loop=environment.loop,
+            backend=opened.backend,
+            committer=self.committer,
+            jobs=self._jobs,
+            short_jobs=self._short_jobs,
+            store=self._snapshots,
             network=network,
             member=self.member,
+            failed=lambda peer_id: self.mailbox.snapshot_failed(peer_id),
+            log=self._log,
+        )
+        self._receiver = SnapshotReceiver(
+            member=self.member,
             wal=opened.wal,
+            committer=self.committer,
+            jobs=self._jobs,
+            store=self._snapshots,
+            scheduler=self.scheduler,
+            schedule_cycle=self.trigger.request,
+            installed=self._installed,
+            log=self._log,
+        )
+        withholding = Withholding(self.member.membership)
+        self.mailbox: Mailbox = Mailbox(
+            member=self.member,
+            network=network,
+            snapshot_sender=self._sender,
+            snapshot_receiver=self._receiver,
+            withholding=withholding,
+            schedule_cycle=self.trigger.request,
+            log=self._log,
+            heartbeat_sent=self.slow_requests.heartbeat_sent,
+        )
+        self.wal_truncation = WalTruncation(
+            member=self.member,
+            wal_writer=self.wal_writer,
+            backend=opened.backend,
+            committer=self.committer,
+            last_cut=opened.snapshot_index,
+            entries_between=config.snapshot_count,
+            entries_kept=config.snapshot_catchup_entries,
+            segments_max=config.max_wals,
+            is_wanted=self._sender.wants,
+            withholding=withholding,
+            stopwatch_s=environment.stopwatch_s,
+        )
+
+    def _assemble_requests(self, network: Network) -> None:
+        config, loop = self._config, self._environment.loop
+        ids = RequestIds(self.member.id, self._environment.wall_ns())
+        self._connections = Connections(self.member, network, config.election_ms / 1000)
+        pending = PendingRequests(
+            scheduler=self.scheduler,
+            memory=self.memory.requests,
+            now_s=loop.time,
+            timeout_s=config.request_timeout_s,
+            late=self._connections.late,
+            gave_up=self.slow_requests.gave_up,
+            die=self._die,
+        )
+        self.proposals = Proposals(
+            loop=loop,
+            trigger=self.trigger,
+            member=self.member,
+            ids=ids,
+            pending=pending,
+            transfer=self.mailbox.transfer,
+            election_timeout_s=config.election_ms / 1000,
+        )
+        self.reads = LinearReads(
+            member=self.member,
+            trigger=self.trigger,
+            ids=ids,
+            serving=ReadServing(self.member, self.scheduler, self._die),
+            request_timeout_s=config.request_timeout_s,
+            slow_requests=self.slow_requests,
+        )
+
+    def _assemble_cycles(self) -> None:
+        loop = self._environment.loop
+        self.applying = Applying(
+            environment=self._environment,
+            member=self.member,
+            pending=self.proposals.pending,
             watchers=self.change_listeners,
             committer=self.committer,
-            maintenance=self.maintenance,
-            headroom=lambda: quota.headroom_bytes(backend.size_in_use()),
-            quota_bytes=quota.bytes_max,
-            die=die,
-            log=self._log,
             slow_requests=self.slow_requests,
-            election_timeout_s=config.election_ms / 1000,
-            request_timeout_s=config.request_timeout_s,
-            max_request_bytes=config.max_request_bytes,
-            max_txn_ops=config.max_txn_ops,
         )
-        self.mailbox = self.runtime.mailbox
-        self.member_changes = self.runtime.member_changes = MemberChanges(
-            runtime=self.runtime,
+        effects = Effects(
+            loop=loop,
+            member=self.member,
+            mailbox=self.mailbox,
+            wal_writer=self.wal_writer,
+            snapshots=self._receiver,
+            reads=self.reads,
+            election_timeout_s=self._config.election_ms / 1000,
+        )
+        self.cycles: RaftCycles = RaftCycles(
+            loop=loop,
+            trigger=self.trigger,
+            member=self.member,
+            mailbox=self.mailbox,
+            proposals=self.proposals,
+            reads=self.reads,
+            wal_writer=self.wal_writer,
+            wal_truncation=self.wal_truncation,
+            effects=effects,
+            applying=self.applying,
+            die=self._die,
+        )
+
+    def _assemble_operations(self) -> None:
+        config, loop = self._config, self._environment.loop
+        self.member_changes = MemberChanges(
+            member=self.member,
+            proposals=self.proposals,
+            trigger=self.trigger,
+            connections=self._connections,
             environment=self._environment,
             calls=self._calls,
             log=self._log,
@@ -183,91 +304,70 @@ class Engine:
             election_timeout_s=config.election_ms / 1000,
             request_timeout_s=config.request_timeout_s,
         )
-        self.leases = self.runtime.leases = Leases(
-            runtime=self.runtime,
-            loop=self._environment.loop,
+        self.leases = Leases(
+            member=self.member,
+            proposals=self.proposals,
+            reads=self.reads,
+            scheduler=self.scheduler,
+            loop=loop,
             calls=self._calls,
             request_timeout_s=config.request_timeout_s,
             election_timeout_s=config.election_ms / 1000,
         )
-        self._assemble_users(die)
-        self.cluster_version = ClusterVersion(
-            self.runtime, self._environment.loop, self._ask_versions, self._log
+        self.old_members = OldMembers(
+            member=self.member,
+            loop=loop,
+            ask=self._ask_versions,
+            die=self._die,
+            remove=self.member_changes.remove,
+            log=self._log,
         )
         self.peer_requests = PeerRequests(self.member_changes, self.leases, self._status)
-        self.peers = Peers(self.member.membership, network, self.mailbox.send_held)
-        self._assemble_snapshots(network)
-        self.wal_truncation = WalTruncation(
-            member=self.member,
-            wal=opened.wal,
-            backend=backend,
-            committer=self.committer,
-            last_cut=opened.snapshot_index,
-            entries_between=config.snapshot_count,
-            entries_kept=config.snapshot_catchup_entries,
-            segments_max=config.max_wals,
-            save_hard_state=self.runtime.effects.save_hard_state,
-            is_wanted=self._sender.wants,
-            withholding=self.mailbox.withholding,
-            stopwatch_s=self._environment.stopwatch_s,
+
+    def _assemble_runtime(self, network: Network, passwords: PasswordHashing | None) -> None:
+        config, loop, member = self._config, self._environment.loop, self.member
+        self.large_responses = LargeResponses(
+            self.memory, self.scheduler, loop, lambda: member.store.counts.read_bytes
         )
-        self.runtime.after_cycle += [
-            self._receiver.cycle_ended,
-            self.old_members.check,
-            self._report_removal,
-            ClusterEvents(self.member, self._log).check,
-            self.peers.follow,
-            self.wal_truncation.maybe_start,
-            self.maintenance.maybe_compact,
-        ]
-        self.runtime.wal_is_free = self.wal_truncation.maybe_finish
+        self.runtime: Runtime = Runtime(
+            config=config,
+            loop=loop,
+            scheduler=self.scheduler,
+            memory=self.memory,
+            large_responses=self.large_responses,
+            member=member,
+            backend=self.opened.backend,
+            proposals=self.proposals,
+            reads=self.reads,
+            after_cycle=self.cycles.hooks,
+            transfer=self.mailbox.transfer,
+            maintenance=self.maintenance,
+            member_changes=self.member_changes,
+            leases=self.leases,
+            logins=self.logins,
+            old_members=self.old_members,
+            passwords=passwords or PasswordHashing(self._password_jobs, config.auth.bcrypt_cost),
+            slow_requests=self.slow_requests,
+        )
+        self.callers = self.runtime.callers
+        self.cluster_version = ClusterVersion(self.runtime, loop, self._ask_versions, self._log)
+        self.peers = Peers(member.membership, network, self.mailbox.send_held)
+        self.cycles.hooks.extend(
+            (
+                self.runtime.measure_headroom,
+                self._campaign_after_replay,
+                self.old_members.check,
+                self._report_removal,
+                ClusterEvents(member, self._log).check,
+                self.peers.follow,
+                self.wal_truncation.maybe_start,
+                self.maintenance.maybe_compact,
+            )
+        )
 
     def _status(self) -> bytes:
         """Return this member's encoded StatusResponse, for the web console of another member."""
         return status_message(self.runtime).encode()
-
-    def _assemble_users(self, die: Callable[[BaseException], None]) -> None:
-        runtime, config = self.runtime, self._config
-        runtime.passwords = PasswordHashing(self._password_jobs, config.auth.bcrypt_cost)
-        runtime.logins = self.logins
-        credentials = Credentials(runtime, config.client_tls.client_cert_auth)
-        self.callers = runtime.callers = Callers(runtime, credentials.identify)
-        self.old_members = runtime.old_members = OldMembers(
-            member=self.member,
-            loop=self._environment.loop,
-            ask=self._ask_versions,
-            die=die,
-            remove=self.member_changes.remove,
-            log=self._log,
-        )
-
-    def _assemble_snapshots(self, network: Network) -> None:
-        opened, mailbox, runtime = self.opened, self.mailbox, self.runtime
-        self._sender = SnapshotSender(
-            loop=self._environment.loop,
-            backend=opened.backend,
-            committer=self.committer,
-            jobs=self._jobs,
-            short_jobs=self._short_jobs,
-            store=self._snapshots,
-            network=network,
-            member=self.member,
-            failed=mailbox.snapshot_failed,
-            log=self._log,
-        )
-        self._receiver = SnapshotReceiver(
-            member=self.member,
-            wal=opened.wal,
-            save_hard_state=runtime.effects.save_hard_state,
-            committer=self.committer,
-            jobs=self._jobs,
-            store=self._snapshots,
-            drive=runtime.drive,
-            to_raft=mailbox.snapshot_ready,
-            installed=self._installed,
-            log=self._log,
-        )
-        mailbox.snapshot_sender, mailbox.snapshot_receiver = self._sender, self._receiver
 
     @property
     def is_receiving_snapshot(self) -> bool:
@@ -295,6 +395,8 @@ class Engine:
         return Timers(
             environment=self._environment,
             runtime=self.runtime,
+            tick=self.cycles.tick,
+            propose_as_leader=self.proposals.propose_as_leader,
             cluster_version=self.cluster_version,
             quota=self.quota,
             compaction=auto_compaction(
@@ -333,11 +435,19 @@ class Engine:
         self.timers.start()
         if config.initial_election_tick_advance:
             self._poll_peers(self._environment.loop.time() + PEERS_AWAITED_S)
-        runtime.run_cycle()  # the bootstrap entries must be applied before an election
-        if self.member.is_sole_voter:
-            self.member.node.campaign()
-        runtime.schedule_cycle()
+        # Replay the WAL before any peer connects, so that the member list is current by then.
+        self.trigger.run_now()
+        while self.member.has_unapplied and not self.trigger.is_stopped:
+            self.trigger.run_now()
         self._publication.start()
+
+    def _campaign_after_replay(self) -> None:
+        """Let a sole voter elect itself as soon as it has applied its bootstrap or WAL entries."""
+        member = self.member
+        if not self._has_replayed and member.applied_index >= member.committed_index:
+            self._has_replayed = True
+            if member.is_sole_voter:
+                member.node.campaign()
 
     def report_empty_passwords(self) -> None:
         """Start a background check that logs which users accept an empty password."""
@@ -359,22 +469,32 @@ class Engine:
         if member.leader_id or loop.time() > until_s:
             return
         others = [m.id for m in member.membership.members() if m.id != member.id]
-        if others and self.runtime.connections.count_connected(others, loop.time()) > 1:
+        if others and self._connections.count_connected(others, loop.time()) > 1:
             for _ in range(self._config.election_ms // self._config.heartbeat_ms - 2):
                 member.tick()
             return
         loop.call_later(PEERS_POLL_S, self._poll_peers, until_s)
 
     def stop(self) -> None:
-        """Fail pending requests and stop all work. Call `finish` once the workers are idle."""
+        """Fail pending requests and stop all work. Call `finish` once not `is_busy`."""
         self.timers.stop()
-        self.runtime.stop()
+        self.trigger.stop()
+        self.proposals.pending.stop()
         self._jobs.stop()
         self._short_jobs.stop()
         self._password_jobs.stop()
         self.logins.stop()
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a disk write is running, or requests are still pending."""
+        is_writing = self.committer.is_running or self.wal_writer.is_writing
+        return is_writing or bool(self.proposals.pending.by_id)
+
     def finish(self) -> None:
-        """Make all state durable. The workers must be idle."""
-        self.runtime.effects.save_hard_state()
+        """Make all state durable. Entries that are still queued are applied at the next start."""
+        member = self.member
+        while member.is_entry_unfinished:
+            member.apply_some(self._environment.loop.time(), self._environment.stopwatch_s, 0.0)
+        self.wal_writer.close()
         self.committer.commit_now()

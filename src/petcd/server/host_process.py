@@ -9,6 +9,7 @@ There are two implementations:
 """
 
 import gc
+import os
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -24,7 +25,6 @@ from petcd.server.log import Logger, reason
 from petcd.server.loop_and_clocks import EndingLoop, Loop, Worker
 from petcd.server.network import Network, PeerCalls
 from petcd.server.peer_port import PeerPort
-from petcd.server.runtime import die
 from petcd.server.start.opening import Opened
 
 # Thresholds for Python's cyclic garbage collector. Reference counting frees the objects of a
@@ -153,3 +153,14 @@ class OwnProcess:
         """Log the error and exit immediately: no code may run after a failed write."""
         self._log.fatal("exiting after a fatal error", error=reason(error))
         die(f"fatal error: {reason(error)}")
+
+
+def die(message: str) -> None:
+    """Print one line to standard error and exit immediately: no code may run after a failed write.
+
+    The process exits even if the line cannot be written, for example because the disk is full.
+    """
+    try:
+        os.write(2, f"etcd: {message}\n".encode())
+    finally:
+        os._exit(1)

@@ -3,23 +3,30 @@
     client -> any member -> leader (peer port: /leases, /leases/internal) -> response
 
 Only the leader knows when a lease expires, and it must confirm its leadership before it extends a
-lease. It does so with a linearizable read. That confirmation is valid only for as long as no other
+lease. It does so with a ReadIndex request. That confirmation is valid only for as long as no other
 leader can have been elected. A member that is not the leader, or cannot confirm its leadership,
 forwards the request to the leader it knows of, and retries until the request times out.
+
+A renewal waits for committed entries to be applied only if those entries may grant or revoke the
+renewed lease (see `Member.is_lease_current`).
 
 Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd's wire format.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import Any, NamedTuple
 
 from petcd.api.service_host import Finish
 from petcd.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
+from petcd.member import Member
 from petcd.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE
 from petcd.member.errors import NoLeader, Stopped, TimedOut, TimedOutByLeaderFailure
+from petcd.raft.kinds import NONE
+from petcd.scheduling.scheduler import URGENT, Scheduler
+from petcd.server.linear_reads import LinearReads
 from petcd.server.loop_and_clocks import Loop
 from petcd.server.network import PeerCalls
-from petcd.server.runtime import Runtime
+from petcd.server.proposals import Proposals
 from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
 from petcd.wire.hot import internal_request
@@ -38,6 +45,7 @@ RENEW_PATH = "/leases"
 TIME_TO_LIVE_PATH = "/leases/internal"
 # Delay between retries while the leader does not respond. etcd's value.
 RETRY_S = 0.05
+RETRIES_PER_STEP = 128
 # How long a leadership confirmation is valid, as a fraction of the election timeout. The fraction
 # is below 1 because a follower can start an election slightly early: it counts the timeout in whole
 # ticks, its first tick may come sooner than a full interval, and its clock may run fast.
@@ -85,15 +93,20 @@ class Leases:
     def __init__(
         self,
         *,
-        runtime: Runtime,
+        member: Member,
+        proposals: Proposals,
+        reads: LinearReads,
+        scheduler: Scheduler,
         loop: Loop,
         calls: PeerCalls,
         request_timeout_s: float,
         election_timeout_s: float,
     ) -> None:
-        self._runtime = runtime
-        self._member = runtime.member
-        self._lessor = runtime.member.lessor
+        self._member = member
+        self._lessor = member.lessor
+        self._proposals = proposals
+        self._reads = reads
+        self._scheduler = scheduler
         self._loop = loop
         self._calls = calls
         self._timeout_s = request_timeout_s
@@ -117,15 +130,33 @@ class Leases:
 
     def renew_as_leader(self, lease_id: int, finish: Finish, context: Any) -> None:
         """Renew a lease without forwarding. The outcome is NotPrimary on a follower."""
-        self._runtime.read(self._confirmed, (lease_id, finish, context))
+        self._reads.confirm(self._confirmed, (lease_id, finish, context))
 
-    def _confirmed(self, asked: tuple[int, Finish, Any], refusal: object) -> None:
+    def _confirmed(self, asked: tuple[int, Finish, Any], error: Exception | None) -> None:
+        """Continue a renewal once leadership is confirmed. Waits for entries only if necessary."""
+        if error is None and not self._member.is_lease_current(asked[0]):
+            self._reads.read(self._caught_up, asked)
+        else:
+            self._caught_up(asked, error)
+
+    @property
+    def _led_s(self) -> float:
+        """The latest loop time at which the leader is known to have still been the leader.
+
+        This is the send time of the last confirmed ReadIndex request, or the current time on a sole
+        voter. A linearizable read is correct however old this time is. A lease renewal needs a
+        recent time, because the leader may have been deposed since then without knowing it.
+        """
+        member = self._member
+        return self._loop.time() if member.is_leader and member.is_sole_voter else self._reads.led_s
+
+    def _caught_up(self, asked: tuple[int, Finish, Any], refusal: object) -> None:
         """Continue a renewal once leadership is confirmed and the lease state is up to date."""
         lease_id, finish, context = asked
         if isinstance(refusal, Exception):
             finish(context, refusal)
         else:
-            self._renew(_Renewal(lease_id, finish, context, self._runtime.led_s))
+            self._renew(_Renewal(lease_id, finish, context, self._led_s))
 
     def _renew(self, renewal: _Renewal) -> None:
         """Renew the lease, or revoke it if it has already expired.
@@ -134,7 +165,7 @@ class Leases:
         """
         lessor, lease_id = self._lessor, renewal.lease_id
         try:
-            if lessor.expiring(lease_id, self._runtime.now_s):
+            if lessor.expiring(lease_id, self._loop.time()):
                 # Revoke the lease before responding. Otherwise the client could be told that the
                 # lease has expired and still read its keys.
                 body = LeaseRevokeRequest(ID=lease_id).encode()
@@ -157,8 +188,10 @@ class Leases:
         `led_s` is the last time at which this member is known to have been the leader. Raises
         NotPrimary if another member may have become the leader since then.
         """
-        now_s = self._runtime.now_s
-        if now_s - led_s > self._confirmed_for_s or self._runtime.is_transferring_leadership:
+        now_s = self._loop.time()
+        member = self._member
+        is_leading = member.is_primary and member.node.raft.lead_transferee == NONE
+        if not is_leading or now_s - led_s > self._confirmed_for_s:
             raise NotPrimary
         return now_s
 
@@ -167,10 +200,10 @@ class Leases:
 
         The entry is based on this leader's lease expiry times, which another leader does not share.
         """
-        request_id = self._runtime.next_request_id()
+        request_id = self._proposals.ids.take()
         who = self._member.applier.users.as_root()
         data = internal_request(request_id, field_number, body, *who)
-        self._runtime.decide_as_leader(request_id, data, applied, renewal)
+        self._proposals.decide_as_leader(request_id, data, applied, renewal)
 
     def _clear_checkpoint(self, applied: Finish, renewal: _Renewal) -> None:
         """Propose clearing the lease's checkpoint.
@@ -181,7 +214,7 @@ class Leases:
         body = LeaseCheckpointRequest(checkpoints=checkpoints).encode()
         # If this member is still the leader when the checkpoint entry is applied, it must also have
         # been the leader when it proposed the entry. Record the proposal time as `led_s`.
-        self._propose(LEASE_CHECKPOINT, body, applied, renewal._replace(led_s=self._runtime.now_s))
+        self._propose(LEASE_CHECKPOINT, body, applied, renewal._replace(led_s=self._loop.time()))
 
     def _expired(self, renewal: _Renewal, outcome: object) -> None:
         is_refused = isinstance(outcome, Exception) and not isinstance(outcome, LeaseNotFound)
@@ -238,7 +271,7 @@ class Leases:
                 finish(context, refusal)
                 return
             try:
-                now_s = self._now_s_of_leader(self._runtime.led_s)
+                now_s = self._now_s_of_leader(self._led_s)
                 left = self._lessor.time_to_live(lease_id, now_s)
             except LeaseError as error:
                 finish(context, error)
@@ -247,7 +280,7 @@ class Leases:
                 shown = [k for k in self._lessor.keys(lease_id) if not hides(k)] if keys else []
                 finish(context, (left, shown))
 
-        self._runtime.read(confirmed, context)
+        self._reads.read(confirmed, context)
 
     # -- forwarding to the leader ------------------------------------------------------------------
 
@@ -265,7 +298,7 @@ class Leases:
 
         left_s = pending.until_s - self._loop.time()
         leader_id = self._member.leader_id
-        if self._runtime.is_stopped:
+        if self._proposals.is_stopped:
             pending.finish(pending.context, Stopped())
         elif left_s <= 0:
             pending.finish(pending.context, TimedOut() if leader_id else NoLeader())
@@ -288,14 +321,26 @@ class Leases:
         method only fails the requests that have timed out, and keeps the others waiting.
         """
         retries, self._unanswered = self._unanswered, []
-        if not self._member.leader_id and not self._runtime.is_stopped:
+        if not self._member.leader_id and not self._proposals.is_stopped:
             now_s = self._loop.time()
             self._unanswered = [each for each in retries if each.until_s > now_s]
             retries = [each for each in retries if each.until_s <= now_s]
             if self._unanswered:
                 self._loop.call_later(RETRY_S, self._retry_all)
-        for pending in retries:
+        self._scheduler.run(
+            self._retry_steps(retries), _raise_error, None, name="lease retries", priority=URGENT
+        )
+
+    def _retry_steps(self, retries: list[_LeaderRequest]) -> Generator[None, None, None]:
+        for number, pending in enumerate(retries, 1):
             self._dispatch(pending)
+            if number % RETRIES_PER_STEP == 0 or self._scheduler.is_step_over():
+                yield
+
+
+def _raise_error(context: None, outcome: object) -> None:
+    if isinstance(outcome, Exception):
+        raise outcome
 
 
 def _not_primary_if_deposed(refusal: object) -> object:

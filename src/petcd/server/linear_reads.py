@@ -1,36 +1,71 @@
 """Linearizable reads with ReadIndex, batched into rounds that share one leadership confirmation.
 
-A round is a group of reads that share one read index. Reads that arrive during a round wait for the
-next round, because the current round's index may be older than a write that they must see. Each
-ReadIndex request, including each retry, has its own ID, so that a late response cannot confirm a
-later round. When the leader changes, the request is resent to the new leader immediately, and
-clients see no error.
+    next round --ReadIndex request--> asking --confirmed--> waiting for its index --> served
+
+Reads that arrive while a round is asking join the next round, because the current round's index may
+be older than a write that they must see. A confirmed round does not delay the next round, so lease
+renewals, which need only the confirmation, never wait for entries to be applied.
+
+Each ReadIndex request, including each retry, has its own ID, so that a late response cannot confirm
+a later round. When the leader changes, the request is resent to the new leader immediately, and
+clients see no error. `read_serving` calls the callbacks.
 
 Source: Raft dissertation, section 6.4. The batching into rounds follows etcd.
 """
 
+from collections import deque
 from collections.abc import Callable
-from typing import Any
+from itertools import chain, islice
+from typing import Final, TypeVar
 
 from petcd.member import Member
-from petcd.member.errors import TimedOut
+from petcd.member.errors import Stopped, TimedOut
+from petcd.scheduling.scheduler import CLIENT, URGENT
+from petcd.server.cycle_trigger import CycleTrigger
+from petcd.server.read_serving import ByConnection, Read, ReadServing, add_by_connection
+from petcd.server.request_ids import RequestIds
 from petcd.server.slow_requests import SlowRequests
 
-RETRY_S = 0.5
+RETRY_S: Final = 0.5
 # While reads wait for entries to be applied, the leader reconfirms its leadership at this interval,
 # so that the time of the last confirmation (`LinearReads.led_s`) stays recent.
-CONFIRM_AGAIN_S = 0.1
+CONFIRM_AGAIN_S: Final = 0.1
+# The most reads of one round that are examined for the warning about a slow round.
+REPORTED_MAX: Final = 1_000
 
-Serve = Callable[[Any, object], None]
+ContextT = TypeVar("ContextT")
+
+
+class _Round:
+    """Reads that share one read index.
+
+    Attributes:
+        confirmations: Reads that need only the leadership confirmation.
+        of_clients: Reads with a caller.
+        of_member: Reads without a caller.
+        index: The read index, or -1 until the round is confirmed.
+    """
+
+    __slots__ = ("confirmations", "index", "of_clients", "of_member", "started_s")
+
+    def __init__(self) -> None:
+        self.confirmations: ByConnection = {}
+        self.of_clients: ByConnection = {}
+        self.of_member: list[Read] = []
+        self.index = -1
+        self.started_s = 0.0
 
 
 class LinearReads:
-    """The reads on one member that are waiting for a read index."""
+    """The reads on one member that are waiting for a read index, or for entries to be applied."""
 
     def __init__(
         self,
+        *,
         member: Member,
-        next_id: Callable[[], int],
+        trigger: CycleTrigger,
+        ids: RequestIds,
+        serving: ReadServing,
         request_timeout_s: float,
         slow_requests: SlowRequests,
     ) -> None:
@@ -42,111 +77,150 @@ class LinearReads:
         # was the leader at this time or later.
         self.led_s = 0.0
         self._member = member
-        self._next_id = next_id
+        self._trigger = trigger
+        self._ids = ids
+        self._serving = serving
         self._timeout_s = request_timeout_s
         self._slow_requests = slow_requests
-        self._waiting: list[tuple[Serve, Any]] = []
-        self._round: list[tuple[Serve, Any]] = []
-        # The ID and send time of each ReadIndex request that was sent for the current round of
-        # reads.
+        self._next: _Round | None = None
+        self._asking: _Round | None = None
+        self._confirmed: deque[_Round] = deque()
+        # The ID and send time of each ReadIndex request that was sent for the round that is asking.
         self._round_ids: dict[bytes, float] = {}
-        self._round_started_s = 0.0
         self._asked_s = 0.0
         self._asked_id = 0
         self._leader_id = 0
-        self._index: int | None = None
 
-    def add(self, serve: Serve, context: Any) -> None:
-        """Queue a read for the next round, which `pump` starts."""
-        self._waiting.append((serve, context))
+    def read(
+        self,
+        serve: Callable[[ContextT, Exception | None], None],
+        context: ContextT,
+        caller: object = None,
+    ) -> None:
+        """Call `serve` once a linearizable read may be served. See `Host.read`."""
+        if self._member.read_is_confirmed():
+            serve(context, None)
+        elif self._trigger.is_stopped:
+            serve(context, Stopped())
+        elif caller is None:
+            self._join().of_member.append(Read(serve, context, None))
+        else:
+            add_by_connection(self._join().of_clients, Read(serve, context, caller))
+
+    def confirm(
+        self,
+        serve: Callable[[ContextT, Exception | None], None],
+        context: ContextT,
+        caller: object = None,
+    ) -> None:
+        """Like `read`, but wait only for a leadership confirmation, and not for any entry."""
+        if self._trigger.is_stopped:
+            serve(context, Stopped())
+        elif self._member.is_primary and self._member.is_sole_voter:
+            serve(context, None)
+        else:
+            add_by_connection(self._join().confirmations, Read(serve, context, caller))
+
+    def _join(self) -> _Round:
+        joined = self._next
+        if joined is None:
+            joined = self._next = _Round()
+            self._trigger.request()
+        return joined
 
     @property
-    def is_idle(self) -> bool:
-        """Whether no read is waiting."""
-        return not self._waiting and not self._round
-
-    def pump(self, now_s: float) -> None:
-        """Serve, retry or time out the current round, and start the next round if possible."""
-        if self._round:
-            self._continue_round(now_s)
-        if not self._round and self._waiting:
-            self._round, self._waiting = self._waiting, []
-            self._round_started_s = now_s
-            self._leader_id = self._member.leader_id
-            self._index = None
-            self._ask(now_s)
+    def has_work(self) -> bool:
+        """Whether `advance` would make progress without any new event."""
+        asking = self._asking
+        can_move = self._next is not None if asking is None else asking.index >= 0
+        return can_move or self._serving.has_work
 
     def confirmed(self, context: bytes, index: int) -> None:
         """Record a read index that Raft confirmed. Responses to earlier rounds are ignored."""
+        asking = self._asking
+        if asking is None:
+            return
         asked_s = self._round_ids.get(context)
-        if asked_s is not None:
-            if self._index is None:  # keep the first read index that this round receives
-                self._index = index
-            self.led_s = max(self.led_s, asked_s)
-        elif self._round:
+        if asked_s is None:
             self.slow_total += 1
+            return
+        if asking.index < 0:  # keep the first read index that this round receives
+            asking.index = index
+        self.led_s = max(self.led_s, asked_s)
 
-    def refuse_all(self) -> None:
-        """Fail all reads because the disk has hung past the request timeout.
+    def advance(self, now_s: float) -> None:
+        """Serve, retry or time out the rounds in progress, and start the next round if possible."""
+        if self._asking is not None:
+            self._continue_asking(self._asking, now_s)
+        confirmed = self._confirmed
+        while confirmed and self._release(confirmed[0], now_s):
+            confirmed.popleft()
+        if confirmed and self._member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
+            self._join()
+        self._serving.serve_between_entries()
+        starting = self._next
+        if self._asking is None and starting is not None:
+            self._asking, self._next = starting, None
+            starting.started_s = now_s
+            self._ask(now_s)
+
+    def fail_if_disk_hangs(self, busy_s: float, now_s: float) -> None:
+        """Fail the unconfirmed reads if a WAL write has run for longer than the request timeout.
 
         The clients can then fail over to another member.
         """
-        waiting, self._waiting = self._waiting, []
-        refusal = TimedOut()
-        self._end(refusal)
-        for serve, context in waiting:
-            serve(context, refusal)
+        if busy_s <= self._timeout_s:
+            return
+        rounds, self._next = (self._asking, self._next), None
+        for failed in rounds:
+            if failed is not None:
+                failed.started_s = failed.started_s or now_s
+                self._stop_asking(failed, TimedOut())
+                self._serve(failed, now_s, TimedOut())
 
     def _ask(self, now_s: float) -> None:
-        request_id = self._next_id()
-        request = request_id.to_bytes(8, "big")
-        self._round_ids[request] = now_s
-        self._asked_s = now_s
-        self._asked_id = request_id
+        self._asked_id = self._ids.take()
+        request = self._asked_id.to_bytes(8, "big")
+        self._round_ids[request] = self._asked_s = now_s
+        self._leader_id = self._member.leader_id
         self._member.node.read_index(request)
 
-    def _continue_round(self, now_s: float) -> None:
-        member = self._member
-        took_s = now_s - self._round_started_s
-        if self._index is not None and member.applied_index >= self._index:
-            if took_s > self._slow_requests.apply_s:
-                self._report_slow_round(took_s, None)
-            self._end(None)
-        elif took_s > self._timeout_s:
-            if self._index is None:
-                self.failed_total += 1
-                self.slow_total += 1
-                self._slow_requests.read_index_failed(self._timeout_s)
-            refusal = TimedOut()
-            self._report_slow_round(took_s, refusal)
-            self._end(refusal)
-        elif self._index is not None:
-            # The current round of reads has its read index, but the entries up to that index are
-            # not applied yet. On a slow disk that takes a while. Meanwhile the leader keeps sending
-            # ReadIndex requests, so that its last leadership confirmation (`led_s`) stays recent.
-            if member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
-                self._ask(now_s)
-        elif now_s - self._asked_s >= RETRY_S or self._has_new_leader():
-            if now_s - self._asked_s >= RETRY_S:
-                self._slow_requests.read_index_retried(self._asked_id, RETRY_S)
-            self._leader_id = member.leader_id
+    def _continue_asking(self, asking: _Round, now_s: float) -> None:
+        if asking.index >= 0:
+            self._stop_asking(asking, None)
+            if asking.of_clients or asking.of_member:
+                self._confirmed.append(asking)
+        elif now_s - asking.started_s > self._timeout_s:
+            self.failed_total += 1
+            self.slow_total += 1
+            self._slow_requests.read_index_failed(self._timeout_s)
+            self._stop_asking(asking, TimedOut())
+            self._serve(asking, now_s, TimedOut())
+        elif now_s - self._asked_s >= RETRY_S:
+            self._slow_requests.read_index_retried(self._asked_id, RETRY_S)
             self._ask(now_s)
+        elif self._member.leader_id not in (0, self._leader_id):
+            self._ask(now_s)  # Raft drops the request when the leader changes
 
-    def _report_slow_round(self, took_s: float, refusal: Exception | None) -> None:
-        self._slow_requests.read_index_late(
-            took_s, [context for _, context in self._round], refusal
-        )
-
-    def _has_new_leader(self) -> bool:
-        """Whether the leader has changed since the ReadIndex request was sent.
-
-        Raft drops the request when the leader changes, so the caller must send it again.
-        """
-        return self._member.leader_id not in (0, self._leader_id)
-
-    def _end(self, refusal: Exception | None) -> None:
-        served, self._round = self._round, []
+    def _stop_asking(self, asking: _Round, error: Exception | None) -> None:
+        self._asking = None
         self._round_ids.clear()
-        self._index = None
-        for serve, context in served:
-            serve(context, refusal)
+        self._serving.schedule(asking.confirmations, error, URGENT)
+
+    def _release(self, confirmed: _Round, now_s: float) -> bool:
+        """Serve a confirmed round, or time it out. Returns False if the round must keep waiting."""
+        if self._member.applied_index >= confirmed.index:
+            self._serve(confirmed, now_s, None)
+        elif now_s - confirmed.started_s > self._timeout_s:
+            self._serve(confirmed, now_s, TimedOut())
+        else:
+            return False
+        return True
+
+    def _serve(self, ended: _Round, now_s: float, error: Exception | None) -> None:
+        took_s = now_s - ended.started_s
+        if took_s > self._slow_requests.apply_s:
+            reads = islice(chain(*ended.of_clients.values(), ended.of_member), REPORTED_MAX)
+            self._slow_requests.read_index_late(took_s, [read.context for read in reads], error)
+        self._serving.queue_between_entries(ended.of_member, error)
+        self._serving.schedule(ended.of_clients, error, CLIENT)

@@ -105,12 +105,26 @@ class Worker(Protocol):
         ...
 
 
+class WalWorker(Protocol):
+    """Runs WAL operations off the loop, one job at a time."""
+
+    def run(
+        self, job: Callable[[], None], wait_s: float, ended: Callable[[Exception | None], None]
+    ) -> bool:
+        """Start `job`, and wait for up to `wait_s` seconds.
+
+        If the job ends within that time, return True or raise the job's exception. Otherwise return
+        False, and later call `ended` on the loop with the job's exception or None.
+        """
+        ...
+
+
 @dataclass(frozen=True, slots=True)
 class Environment:
     """The loop, workers, clocks and random source of one member.
 
     Attributes:
-        wal_worker: Runs WAL fsyncs, one at a time.
+        wal_worker: Writes and syncs the WAL.
         backend_worker: Runs commits, copies and hashes of the backend.
         password_workers: Verify and hash passwords. Each runs one call at a time.
         stopwatch_s: A precise monotonic clock for measuring durations.
@@ -121,7 +135,7 @@ class Environment:
     """
 
     loop: Loop
-    wal_worker: Worker
+    wal_worker: WalWorker
     backend_worker: Worker
     password_workers: Sequence[Worker]
     stopwatch_s: Callable[[], float]

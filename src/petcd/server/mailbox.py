@@ -57,21 +57,22 @@ class Mailbox:
         *,
         member: Member,
         network: Network,
+        snapshot_sender: SnapshotSender,
+        snapshot_receiver: SnapshotReceiver,
+        withholding: Withholding,
         schedule_cycle: Callable[[], None],
         log: LogLines,
         heartbeat_sent: Callable[[int, int], None],
     ) -> None:
         """`heartbeat_sent` is called with the peer ID and the term for each outgoing heartbeat."""
-        # `Engine` sets the snapshot sender and receiver before Raft starts. They cannot be
-        # constructor arguments because they refer to this mailbox.
-        self.snapshot_sender: SnapshotSender
-        self.snapshot_receiver: SnapshotReceiver
+        self._snapshot_sender = snapshot_sender
+        self._snapshot_receiver = snapshot_receiver
         self._member = member
         self._network = network
         self._schedule_cycle = schedule_cycle
         self._log = log
         self._heartbeat_sent = heartbeat_sent
-        self.withholding = Withholding(member.membership)
+        self._withholding = withholding
         self.transfer = LeadershipTransfer(member)
         self._inbox: list[Message] = []
         self._held: list[Message] = []
@@ -86,14 +87,8 @@ class Mailbox:
         A snapshot message is ignored here, because it has no database copy with it. Snapshots
         arrive through `snapshot_received`.
         """
-        if message.type != _SNAP:
-            self._receive(message)
-
-    def snapshot_ready(self, message: Message) -> None:
-        """Queue a snapshot message whose data is ready to be installed."""
-        self._receive(message)
-
-    def _receive(self, message: Message) -> None:
+        if message.type == _SNAP:
+            return
         if len(self._inbox) < INBOX_MAX and not self.is_removed(message.from_):
             self._inbox.append(message)
             self._schedule_cycle()
@@ -105,7 +100,7 @@ class Mailbox:
 
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
         """Record that sending a snapshot to this peer succeeded or failed."""
-        self.snapshot_sender.ended(member_id, ok)
+        self._snapshot_sender.ended(member_id, ok)
         self._reports.append((member_id, SnapshotStatus.FINISH if ok else SnapshotStatus.FAILURE))
         self._schedule_cycle()
 
@@ -116,7 +111,7 @@ class Mailbox:
 
     def snapshot_received(self, message: Message, snapshot: Any) -> None:
         """Pass an incoming snapshot message and its body to the snapshot receiver."""
-        self.snapshot_receiver.received(message, snapshot)
+        self._snapshot_receiver.received(message, snapshot)
 
     def is_removed(self, member_id: int) -> bool:
         """Whether `member_id` has been removed from the cluster."""
@@ -124,8 +119,18 @@ class Mailbox:
 
     # -- Raft cycles -------------------------------------------------------------------------------
 
-    def step_received(self) -> None:
-        """Pass all queued messages and delivery reports to Raft."""
+    @property
+    def has_received(self) -> bool:
+        """Whether messages are waiting for the next Raft cycle."""
+        return bool(self._inbox)
+
+    def step_received(self, may_install: bool) -> None:
+        """Pass all queued messages and delivery reports to Raft.
+
+        `may_install` is whether a snapshot could replace the member's state now.
+        """
+        if self._snapshot_receiver.has_offer:
+            self._snapshot_receiver.offer(self._step_snapshot, may_install)
         if self._reports:
             reports, self._reports = self._reports, []
             node = self._member.node
@@ -141,13 +146,17 @@ class Mailbox:
         for message in self.transfer.take():
             self._give(message)
 
+    def _step_snapshot(self, message: Message) -> None:
+        if not self.is_removed(message.from_):
+            self._step(message)
+
     def _step(self, message: Message) -> None:
         kind = message.type
         if message.to != self._member.id or (kind == _PROP and self._is_copy(message)):
             return
         if kind == _PROP and not self._member.membership.is_all_petcd:
-            self.withholding.hear(message)
-        if kind == _APP and self.snapshot_receiver.is_coming(message.index):
+            self._withholding.hear(message)
+        if kind == _APP and self._snapshot_receiver.is_coming(message.index):
             # Drop this append, because it depends on a snapshot that is still being prepared. Raft
             # would reject it, and the rejection would make the leader send another snapshot.
             return
@@ -237,7 +246,7 @@ class Mailbox:
         messages = [m for m in messages if m.type == _SNAP or not removed(m.to)]
         if membership.is_all_petcd:
             return messages
-        shortened = self.withholding.shortened
+        shortened = self._withholding.shortened
         parted = [shortened(m) if m.type == _APP else m for m in messages]
         return [m for m in parted if m is not None]
 
@@ -245,7 +254,7 @@ class Mailbox:
         ordinary = []
         for message in messages:
             if message.type == _SNAP:
-                self.snapshot_sender.send(message)
+                self._snapshot_sender.send(message)
             else:
                 ordinary.append(message)
                 if message.type == _HEARTBEAT:

@@ -31,6 +31,7 @@ from petcd.cluster.quorum_check import (
     quorum,
     voters_of,
 )
+from petcd.member import Member
 from petcd.member.errors import (
     BadLeaderTransferee,
     LearnerNotReady,
@@ -43,10 +44,12 @@ from petcd.member.errors import (
 )
 from petcd.raft.kinds import NONE
 from petcd.raft.types import ConfChange, ConfChangeType
+from petcd.server.cycle_trigger import CycleTrigger
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Environment
 from petcd.server.network import PeerCalls
-from petcd.server.runtime import Runtime
+from petcd.server.peer_connectivity import Connections
+from petcd.server.proposals import Proposals
 
 # How long a peer must have been connected to count as healthy. etcd's value.
 HEALTH_INTERVAL_S = 5.0
@@ -69,7 +72,10 @@ class MemberChanges:
     def __init__(
         self,
         *,
-        runtime: Runtime,
+        member: Member,
+        proposals: Proposals,
+        trigger: CycleTrigger,
+        connections: Connections,
         environment: Environment,
         calls: PeerCalls,
         log: LogLines,
@@ -80,10 +86,11 @@ class MemberChanges:
     ) -> None:
         self.promotions_total = 0
         self.promotions_failed: dict[str, int] = {}
-        self._runtime = runtime
-        self._member = runtime.member
-        self._membership = runtime.member.membership
-        self._connections = runtime.connections
+        self._proposals = proposals
+        self._trigger = trigger
+        self._member = member
+        self._membership = member.membership
+        self._connections = connections
         self._loop = environment.loop
         self._wall_ns = environment.wall_ns
         self._calls = calls
@@ -201,15 +208,15 @@ class MemberChanges:
             nonlocal is_open
             if is_open:
                 is_open = False
-                self._runtime.withdraw_changes(asked)
+                self._proposals.withdraw(asked)
                 finish(context, outcome)
 
         def propose() -> None:
             is_checked = self._strict and why_not is not None
             text = checked_with(body, self._membership.members()) if is_checked else body
-            change = ConfChange(kind, member_id, text, self._runtime.next_request_id())
+            change = ConfChange(kind, member_id, text, self._proposals.ids.take())
             asked.add(change.id)
-            self._runtime.propose_change(change, ended, context)
+            self._proposals.propose_change(change, ended, context)
 
         def again(why_not: Callable[[], Exception | None]) -> None:
             if is_open:
@@ -323,7 +330,7 @@ class MemberChanges:
         }
         self._log.info("leadership transfer starting", **fields)
         self._member.node.transfer_leader(to)
-        self._runtime.schedule_cycle()
+        self._trigger.request()
 
         def poll() -> None:
             took_s = self._loop.time() - started_s
@@ -369,7 +376,7 @@ class MemberChanges:
     def _leave(self, to: int | None, until_s: float, done: Callable[[], None]) -> None:
         member = self._member
         left_s = until_s - self._loop.time()
-        is_needed = member.is_leader and not member.is_removed and not self._runtime.is_stopped
+        is_needed = member.is_leader and not member.is_removed and not self._trigger.is_stopped
         if to is None or left_s <= 0 or not is_needed:
             done()
             return

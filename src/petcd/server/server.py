@@ -78,6 +78,7 @@ from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
 from petcd.server.tracing import Tracing, start_tracing
 from petcd.server.tracing.calls import traced
+from petcd.server.wal_thread import WalThread
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
@@ -110,7 +111,7 @@ class Server:
         self._process = process or OwnProcess(config, log)
         self._long_steps = LongSteps(log, time.perf_counter)
         self._memory = MemoryMonitor(config.memory_budget_bytes, log)
-        self._wal_worker = ThreadPoolExecutor(1, "wal-sync")
+        self._wal_thread: WalThread | None = None
         self._backend_worker = ThreadPoolExecutor(3, "backend")
         # Password checks may use at most half of the CPUs.
         self._password_workers = [
@@ -239,9 +240,11 @@ class Server:
         """Build the member's environment from real threads, clocks and randomness."""
         self._member_loop = self._process.loop(loop)
         self._memory.start(self._member_loop)
+        timed_loop = TimedLoop(self._member_loop, self._long_steps)
+        self._wal_thread = WalThread(timed_loop)
         return Environment(
-            TimedLoop(self._member_loop, self._long_steps),
-            self._wal_worker,
+            timed_loop,
+            self._wal_thread,
             self._process.backend_worker(self._backend_worker),
             self._password_workers,
             time.perf_counter,
@@ -401,10 +404,9 @@ class Server:
     def _connect(self, listener: Listener, engine: Engine) -> None:
         """Connect the listener to the runtime.
 
-        Incoming requests trigger Raft cycles, and each cycle flushes the listener's responses.
+        Each Raft cycle flushes the listener's responses.
         """
-        runtime, measure = engine.runtime, self._long_steps.measure
-        runtime.after_cycle.append(listener.flush)
+        engine.runtime.after_cycle.append(listener.flush)
         may_poll = has_spare_cpu(self._process.processors)
         polling = BusyPolling(
             listener.loop, time.perf_counter, lambda: may_poll and engine.member.is_sole_voter
@@ -416,13 +418,13 @@ class Server:
 
         def receive() -> None:
             polling.received()
-            measure(runtime.received)
             # Responses are normally flushed by a Raft cycle. A single read may have been served
             # without one, so flush its response now.
             if listener.has_unbatched_response():
                 answer()
 
-        runtime.effects.flush, listener.after_receive = answer, receive
+        engine.applying.after_unbatched.append(answer)
+        listener.after_receive = receive
 
     def _v2_endpoints(self, engine: Engine) -> V2Endpoints:
         change_listeners, port = engine.change_listeners, self._peer_port
@@ -492,7 +494,7 @@ class Server:
         await self._end_connections()
         if engine is not None:
             engine.stop()
-            while engine.committer.is_running:
+            while engine.is_busy:
                 await asyncio.sleep(0.001)
         self._end_work()
         if engine is not None:
@@ -536,7 +538,8 @@ class Server:
         """Drop the member's pending callbacks and shut down its worker threads."""
         if self._member_loop is not None:
             self._member_loop.end()
-        self._wal_worker.shutdown(wait=True)
+        if self._wal_thread is not None:
+            self._wal_thread.stop()
         self._backend_worker.shutdown(wait=True)
         for worker in self._password_workers:
             worker.shutdown(wait=self._process.outlive, cancel_futures=True)

@@ -59,6 +59,8 @@ class Timers:
         *,
         environment: Environment,
         runtime: Runtime,
+        tick: Callable[[], None],
+        propose_as_leader: Callable[[list[bytes]], None],
         cluster_version: ClusterVersion,
         quota: Quota,
         compaction: AutoCompaction | None,
@@ -76,6 +78,8 @@ class Timers:
         self._loop = environment.loop
         self._wall_ns = environment.wall_ns
         self._runtime = runtime
+        self._tick = tick
+        self._propose_as_leader = propose_as_leader
         self._cluster_version = cluster_version
         self._quota = quota
         self._compaction = compaction
@@ -92,7 +96,7 @@ class Timers:
 
     def start(self) -> None:
         """Start all timers."""
-        self._every(TICK, self._heartbeat_s, self._runtime.tick)
+        self._every(TICK, self._heartbeat_s, self._tick)
         self._every("commit", self._commit_interval_s, self._commit)
         self._every("progress", self._progress_interval_s, self._progress)
         self._every("leases", LEASE_INTERVAL_S, self._run_periodic_checks)
@@ -215,7 +219,7 @@ class Timers:
                 request = LeaseCheckpointRequest(checkpoints=checkpoints)
                 payloads.append(self._request(LEASE_CHECKPOINT, request))
         if payloads:
-            self._runtime.propose_as_leader(payloads)
+            self._propose_as_leader(payloads)
         if lessor.unfinished:
             self._handles["leases again"] = self._loop.call_later(0, self._lead)
 

@@ -20,16 +20,18 @@ truncation. That is why the fourth step releases segments only up to the previou
 """
 
 from collections.abc import Callable
-from typing import Final, Protocol
+from functools import partial
+from typing import Final
 
 from petcd.buckets import Buckets
 from petcd.member import Member
 from petcd.member.meta import load_conf_state, save_wal_start
 from petcd.raft.sizes import payloads_size
 from petcd.raft.storage import MemoryStorage
-from petcd.raft.types import ConfState, Entry
+from petcd.raft.types import ConfState, Entry, HardState
 from petcd.server.committer import Committer
 from petcd.server.v2_entries import Withholding, last_v2_entry
+from petcd.server.wal_writer import WalWriter
 
 # The number of WAL bytes after which a truncation starts. This limit matters only for large
 # entries, because small entries reach --snapshot-count first.
@@ -39,19 +41,6 @@ SPAN_BYTES: Final = 16 << 20
 KEPT_BYTES: Final = 64 << 20
 
 
-class CuttableWal(Protocol):
-    """The WAL operations that truncation needs."""
-
-    @property
-    def bytes_written(self) -> int: ...
-
-    def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None: ...
-
-    def release_to(self, index: int) -> None: ...
-
-    def purge(self, segments_max: int) -> list[str]: ...
-
-
 class WalTruncation:
     """Decides when to truncate the WAL, and truncates it while no WAL write is in progress."""
 
@@ -59,14 +48,13 @@ class WalTruncation:
         self,
         *,
         member: Member,
-        wal: CuttableWal,
+        wal_writer: WalWriter,
         backend: Buckets,
         committer: Committer,
         last_cut: int,
         entries_between: int,
         entries_kept: int,
         segments_max: int,
-        save_hard_state: Callable[[], None],
         is_wanted: Callable[[int], bool],
         withholding: Withholding,
         stopwatch_s: Callable[[], float],
@@ -78,14 +66,14 @@ class WalTruncation:
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self._stopwatch_s = stopwatch_s
         self._member = member
-        self._wal = wal
+        self._writer = wal_writer
+        self._wal = wal = wal_writer.wal
         self._backend = backend
         self._committer = committer
         self._last_cut = last_cut
         self._entries_between = max(1, entries_between)
         self._entries_kept = entries_kept
         self._segments_max = segments_max
-        self._save_hard_state = save_hard_state
         self._is_wanted = is_wanted
         self._withholding = withholding
         self._waiting = False
@@ -94,6 +82,7 @@ class WalTruncation:
         self._bytes_at_cut = wal.bytes_written - payloads_size(_entries(member.raft_storage))
         self._bytes_at_start = 0  # `bytes_written` when the current truncation began
         self._cut_at = 0
+        self._sync_s = 0.0  # how long the last snapshot record took to sync
         self._seen_changes = -1
         self._v2_until = 0
 
@@ -150,32 +139,43 @@ class WalTruncation:
         """
         if not self._cut_at:
             return
-        index, self._cut_at, self._waiting = self._cut_at, 0, False
+        index, self._cut_at = self._cut_at, 0
         storage = self._member.raft_storage
         if index <= self._last_cut or index < storage.first_index():
+            self._waiting = False
             self._forget_entries()
             return
         term = storage.term(index)
         # The Raft configuration changes only when an entry is applied, so the configuration in the
         # backend includes every change up to `index`.
         conf_state = load_conf_state(self._backend)
-        started_s = self._stopwatch_s()
+        self._writer.start(
+            partial(self._cut, self._writer.take_hard_state(), index, term, conf_state),
+            partial(self._was_cut, index, term, conf_state, self._stopwatch_s()),
+        )
+
+    def _cut(self, state: HardState | None, index: int, term: int, conf_state: ConfState) -> None:
+        """Write the snapshot record and delete old segments. Runs in the WAL thread."""
         # Save the commit index first, because WAL readers ignore a snapshot record whose index is
         # above the commit index stored in the WAL.
-        self._save_hard_state()
-        syncing_s = self._stopwatch_s()
+        if state is not None:
+            self._wal.save(state, [])
+        started_s = self._stopwatch_s()
         self._wal.save_snapshot(index, term, conf_state)
-        self.sync_durations_s(self._stopwatch_s() - syncing_s)
-        save_wal_start(self._backend, index, term)
-        before, self._last_cut = self._last_cut, index
-        self._bytes_at_cut = self._bytes_at_start  # later writes count toward the next truncation
-        storage.create_snapshot(index, conf_state, b"")
-        self._forget_entries()
+        self._sync_s = self._stopwatch_s() - started_s
         # Release segments only up to the previous truncation index, because the backend has not yet
         # synced the new index as the start of the WAL.
-        self._wal.release_to(before)
+        self._wal.release_to(self._last_cut)
         if self._segments_max:
             self._wal.purge(self._segments_max)
+
+    def _was_cut(self, index: int, term: int, conf_state: ConfState, started_s: float) -> None:
+        save_wal_start(self._backend, index, term)
+        self._last_cut, self._waiting = index, False
+        self._bytes_at_cut = self._bytes_at_start  # later writes count toward the next truncation
+        self._member.raft_storage.create_snapshot(index, conf_state, b"")
+        self._forget_entries()
+        self.sync_durations_s(self._sync_s)
         self.durations_s(self._stopwatch_s() - started_s)
 
     def _forget_entries(self) -> None:
@@ -186,10 +186,8 @@ class WalTruncation:
         storage = self._member.raft_storage
         cut = self._last_cut
         kept_bytes = KEPT_BYTES if len(self._member.membership.members()) > 1 else 0
-        keep_from = max(
-            cut - self._entries_kept, self._v2_until, _kept_from(storage, cut, kept_bytes)
-        )
-        keep_from = min(keep_from, cut)
+        keep_from = min(max(cut - self._entries_kept, self._v2_until), cut)
+        keep_from = _kept_from(storage, keep_from, cut, kept_bytes)
         if keep_from >= storage.first_index() and not self._is_wanted(keep_from):
             storage.compact(keep_from)
 
@@ -209,12 +207,14 @@ def _entries(storage: MemoryStorage) -> list[Entry]:
     return storage.entries(first, end) if first < end else []
 
 
-def _kept_from(storage: MemoryStorage, index: int, bytes_max: int) -> int:
-    """Return the index up to which to compact the in-memory Raft log.
+def _kept_from(storage: MemoryStorage, least: int, index: int, bytes_max: int) -> int:
+    """Return the index up to which to compact the in-memory Raft log, at least `least`.
 
     The entries after the result, up to and including `index`, have at most `bytes_max` of data.
     """
-    first = storage.first_index()
+    first = max(storage.first_index(), least + 1)
+    if first > index:
+        return first - 1
     left = bytes_max
     for entry in reversed(storage.entries(first, index + 1)):
         left -= len(entry.data)

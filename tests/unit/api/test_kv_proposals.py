@@ -45,7 +45,7 @@ class FakeHost:
     def remember(self, request_id, body, request):
         assert request.encode() == TxnRequest.decode(body).encode()
 
-    def propose(self, request_id, data, finish, context):
+    def propose(self, request_id, data, finish, context, caller=None):
         self.proposed.append(parse_internal(data)[2])
         if self.outcome is not None:
             finish(context, self.outcome)

@@ -96,7 +96,9 @@ class Rig:
                 self.log[ready.entries[0].index - 1 :] = ready.entries
             if ready.hard_state is not None:
                 self.hard_state = ready.hard_state
-            self.outcomes.update(self.member.complete(ready, self.now_s))
+            self.member.complete(ready, self.now_s)
+            while self.member.has_unapplied:
+                self.outcomes.update(self.member.apply_some(self.now_s, lambda: 0.0, 0.0))
 
     def request(self, field_number: int, message: Message, user: str = "") -> object:
         """Take one request through the log; its outcome. `user` is identified as of now."""

@@ -132,10 +132,12 @@ def test_a_member_ends_at_an_entry_that_it_cannot_read(rig):
         operation = b"\x22" + uvarint(len(body)) + body
         body = b"\x12" + uvarint(len(operation)) + operation
         if depth == 127:  # what members of etcd take
-            rig.member.applier.apply(internal_request(1, TXN, body))
+            rig.member.propose([internal_request(1, TXN, body)])
+            rig.settle()
             assert rig.member.store.revision == 2
     with pytest.raises(UnreadableEntry, match="nested deeper"):
-        rig.member.applier.apply(internal_request(1, TXN, body))
+        rig.member.propose([internal_request(2, TXN, body)])
+        rig.settle()
 
 
 def test_an_entry_under_the_id_of_a_remembered_transaction_counts_by_its_own_bytes(rig):

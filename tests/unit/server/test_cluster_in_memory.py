@@ -4,7 +4,7 @@ import pytest
 
 from petcd.member.errors import TimedOut, TimedOutByLeaderFailure
 from petcd.raft.types import MessageType
-from petcd.server.runtime import BATCH_BYTES_MAX
+from petcd.server.proposal_queue import BATCH_BYTES_MAX
 from petcd.server.timers import ALARM_PAUSE_S
 
 

@@ -52,11 +52,13 @@ class Rig:
         self.loop, self.executor = FakeLoop(), FakeExecutor()
         self.backend = backend or MemoryBackend()
         self.applied = 0
+        self.is_entry_unfinished = False
         self.failures = []
         self.committer = Committer(
             environment=Environment(self.loop, None, self.executor, (), self.loop.time, None, None),
             backend=self.backend,
             applied_index=lambda: self.applied,
+            is_entry_unfinished=lambda: self.is_entry_unfinished,
             on_failure=self.failures.append,
             interval_s=0.1,
             operations_max=operations_max,

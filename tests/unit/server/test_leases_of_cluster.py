@@ -257,16 +257,16 @@ def checkpointed(in_memory_cluster):
 
 def at_the_first_checkpoint(cluster, do):
     """Do it when a checkpoint was put into the log and is not applied."""
-    runtime = cluster[cluster.leader()].engine.runtime
-    plain = runtime.propose_as_leader
+    timers = cluster[cluster.leader()].engine.timers
+    plain = timers._propose_as_leader
 
     def propose(payloads):
         plain(payloads)
-        runtime.propose_as_leader = plain
+        timers._propose_as_leader = plain
         do()
 
-    runtime.propose_as_leader = propose
-    cluster.run_until(lambda: runtime.propose_as_leader is plain)
+    timers._propose_as_leader = propose
+    cluster.run_until(lambda: timers._propose_as_leader is plain)
 
 
 def remainders(cluster):
@@ -287,7 +287,7 @@ def test_a_checkpoint_that_overtakes_its_withdrawal_is_withdrawn_too(checkpointe
     checkpointed.run_until(lambda: all(remainders(checkpointed)))
     leader = checkpointed[checkpointed.leader()]
     renew_without_asking(checkpointed, checkpointed.leader(), answers)
-    leader.engine.runtime.run_cycle()
+    leader.engine.trigger.run_now()
     checkpointed.loop.now_s += 0.7  # nothing of this is applied yet
     leader.engine.timers._expire_leases(None, None)
     assert not answers and leader.member.lessor._leases[7].checkpoint_due

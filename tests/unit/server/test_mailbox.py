@@ -7,6 +7,7 @@ from petcd.raft.ready import Ready
 from petcd.raft.types import Entry, Message
 from petcd.server.log import Logger
 from petcd.server.mailbox import INBOX_MAX, Mailbox, latest_acknowledgements
+from petcd.server.v2_entries import Withholding
 from petcd.wire.hot import internal_request
 
 APP, APP_RESP = MessageType.APP, MessageType.APP_RESP
@@ -53,6 +54,8 @@ class FakeNetwork:
 class NoSnapshots:
     """Sender and receiver of a member that has nothing to do with any."""
 
+    has_offer = False
+
     def ended(self, member_id, ok):
         pass
 
@@ -70,11 +73,13 @@ class Rig:
         self.mailbox = Mailbox(
             member=self.member,
             network=self.network,
+            snapshot_sender=NoSnapshots(),
+            snapshot_receiver=NoSnapshots(),
+            withholding=Withholding(self.member.membership),
             schedule_cycle=lambda: self.cycles.append(1),
             log=lines,
             heartbeat_sent=lambda to, term: self.heartbeats.append((to, term)),
         )
-        self.mailbox.snapshot_sender = self.mailbox.snapshot_receiver = NoSnapshots()
 
     def ready(self, *kinds):
         ready = Ready([], [])
@@ -150,7 +155,7 @@ def test_whom_the_turn_removes_is_told_what_was_held_back_for_him(rig):
 def test_a_removed_member_is_not_listened_to(rig):
     rig.mailbox.received(Message(APP, US, GONE))
     assert rig.cycles == []
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert rig.member.stepped == []
 
 
@@ -159,22 +164,22 @@ def test_messages_wait_for_the_turn_and_keep_their_order(rig):
     for message in messages:
         rig.mailbox.received(message)
     assert rig.cycles and rig.member.stepped == []
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert rig.member.stepped == messages
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert len(rig.member.stepped) == 3
 
 
 def test_a_message_to_somebody_else_is_dropped(rig):
     rig.mailbox.received(Message(APP, 77, PEER))
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert rig.member.stepped == []
 
 
 def test_more_messages_than_can_wait_are_dropped(rig):
     for index in range(INBOX_MAX + 10):
         rig.mailbox.received(Message(APP, US, PEER, index=index))
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert len(rig.member.stepped) == INBOX_MAX
 
 
@@ -182,7 +187,7 @@ def test_news_of_the_network_reach_raft_in_the_turn(rig):
     rig.mailbox.unreachable(PEER)
     rig.mailbox.snapshot_sent(PEER, False)
     assert rig.member.reports == []
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert rig.member.reports == [("unreachable", PEER), ("snapshot", PEER)]
 
 
@@ -194,7 +199,7 @@ def forwarded(sender, request_id):
 def test_a_copy_of_forwarded_proposals_is_dropped(rig):
     for message in (forwarded(PEER, 7), forwarded(PEER, 7), forwarded(PEER, 8), forwarded(4, 7)):
         rig.mailbox.received(message)
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert [m.from_ for m in rig.member.stepped] == [PEER, PEER, 4]
 
 
@@ -202,7 +207,7 @@ def test_proposals_that_nobody_can_name_are_all_taken(rig):
     for _ in range(2):
         strange = Message(MessageType.PROP, US, PEER, entries=[Entry(0, 0, 0, b"\xff")])
         rig.mailbox.received(strange)
-    rig.mailbox.step_received()
+    rig.mailbox.step_received(True)
     assert len(rig.member.stepped) == 2
 
 

@@ -1,85 +1,174 @@
-"""Who waits for an outcome, and when waiting ends without one."""
+"""Pending proposals: their limits, their order between connections, and how they fail."""
+
+import itertools
+from types import SimpleNamespace
 
 import pytest
 
-from petcd.member.errors import Stopped, TimedOut, TimedOutByLeaderFailure
-from petcd.server.pending_requests import PendingRequests
+from petcd.member.apply import DELETE_RANGE, LEASE_REVOKE, PUT, TXN
+from petcd.member.errors import Stopped, TimedOut, TimedOutByLeaderFailure, TooManyRequests
+from petcd.memory_budget import Account, Overloaded
+from petcd.scheduling.scheduler import Scheduler
+from petcd.server.pending_requests import FAILED_PER_STEP, PendingRequests
+from petcd.server.proposal_queue import (
+    PROPOSED,
+    WINDOW_BYTES,
+    WINDOW_IDLE,
+    WINDOW_MAX,
+    Proposal,
+)
+from petcd.wire.hot import internal_request
+from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from tests.support.in_memory_cluster import Clockwork
+
+A_PUT = internal_request(1, PUT, PutRequest(key=b"k").encode())
+
+
+class Rig:
+    def __init__(self):
+        self.loop, self.memory = Clockwork(), Account("requests")
+        self.memory.limit_bytes = 1 << 30
+        self.outcomes, self.given_up, self._ids = {}, [], itertools.count(1)
+        self.pending = PendingRequests(
+            scheduler=Scheduler(self.loop, self.loop.time),
+            memory=self.memory,
+            now_s=self.loop.time,
+            timeout_s=7.0,
+            late=lambda arrived_s: TimedOut(),
+            gave_up=lambda *told: self.given_up.append(told),
+            die=pytest.fail,
+        )
+        self.queue = self.pending.queue
+
+    def ask(self, connection=None, data=A_PUT):
+        number, caller = next(self._ids), SimpleNamespace(share=connection)
+        proposal = Proposal(
+            number, data, self.outcomes.__setitem__, number, caller, self.loop.now_s
+        )
+        self.pending.enqueue(proposal)
+        return proposal
+
+    def apply_batch(self, is_lagging=False):
+        batch = self.queue.take_batch()
+        self.queue.applied(len(batch), is_lagging)
+        self.pending.deliver([(proposal.id, None) for proposal in batch])
+        return batch
 
 
 @pytest.fixture
-def given_up():
-    return []
+def rig():
+    return Rig()
 
 
-@pytest.fixture
-def waiting(given_up):
-    return PendingRequests(7.0, lambda asked_s: TimedOut(), lambda *told: given_up.append(told))
+def test_requests_time_out_in_order_of_arrival(rig):
+    for rig.loop.now_s in (0.0, 1.0, 5.0):
+        rig.ask()
+    for rig.loop.now_s in (7.5, 8.0):
+        rig.pending.expire()
+    assert list(rig.outcomes) == [1, 2] and isinstance(rig.outcomes[1], TimedOut)
+    assert rig.pending.failed_total == 2 and list(rig.pending.by_id) == [3]
+    assert rig.given_up == [(7.5, 1), (8.0, 2)]
 
 
-@pytest.fixture
-def ask(waiting):
-    answers = {}
-
-    def ask(request_id, asked_s=0.0):
-        def finish(context, outcome):
-            answers[context] = outcome
-
-        waiting.by_id[request_id] = (finish, request_id, asked_s)
-        return answers
-
-    return ask
+def test_only_requests_that_were_sent_to_an_earlier_leader_fail_with_it(rig):
+    for leader_number in (1, 2, 3):
+        proposal = rig.ask()
+        proposal.stage, proposal.leader_number = PROPOSED, leader_number
+    rig.ask()
+    rig.pending.fail_orphans(3)
+    assert list(rig.outcomes) == [1, 2] and isinstance(rig.outcomes[1], TimedOutByLeaderFailure)
 
 
-def test_who_waited_too_long_is_refused_in_order(waiting, ask, given_up):
-    ask(1, 0.0)
-    ask(2, 1.0)
-    answers = ask(3, 5.0)
-    assert waiting.expire(7.5) == [1]
-    assert waiting.expire(8.0) == [2]
-    assert list(answers) == [1, 2] and isinstance(answers[1], TimedOut)
-    assert waiting.failed_total == 2 and list(waiting.by_id) == [3]
-    assert given_up == [(7.5, 1), (8.0, 2)]
+def test_a_callback_may_withdraw_another_request_that_has_timed_out(rig):
+    first, second, _ = rig.ask(), rig.ask(), rig.ask()
+    first.finish = lambda context, outcome: rig.pending.forget(second)
+    rig.loop.now_s = 8.0
+    rig.pending.expire()
+    assert list(rig.outcomes) == [3] and rig.pending.failed_total == 2
 
 
-def test_what_was_handed_to_the_last_leader_is_refused_once_the_next_one_has_an_entry(waiting, ask):
-    ask(1)
-    ask(2)
-    waiting.leader_changed([2])
-    answers = ask(3)
-    assert waiting.has_orphans and answers == {}
-    waiting.term_applied()
-    assert list(answers) == [1] and isinstance(answers[1], TimedOutByLeaderFailure)
-    assert list(waiting.by_id) == [2, 3] and not waiting.has_orphans
+@pytest.mark.parametrize(
+    ("fail", "error"),
+    [
+        (PendingRequests.expire, TimedOut),
+        (lambda pending: pending.fail_orphans(1), TimedOutByLeaderFailure),
+        (PendingRequests.stop, Stopped),
+    ],
+)
+def test_many_requests_fail_in_bounded_steps_and_release_their_memory(rig, fail, error):
+    for number in range(20_000):
+        if error is TimedOutByLeaderFailure:
+            rig.ask().stage = PROPOSED
+        else:
+            rig.ask(number % 3)
+    rig.loop.now_s = 8.0
+    fail(rig.pending)
+    before = 0
+    while rig.pending.by_id:
+        assert len(rig.outcomes) - before <= FAILED_PER_STEP
+        before = len(rig.outcomes)
+        rig.loop.step()
+    assert {type(outcome) for outcome in rig.outcomes.values()} == {error}
+    assert rig.memory.used_bytes == 0 and not rig.queue._lanes
 
 
-def test_what_was_applied_meanwhile_is_not_refused(waiting, ask):
-    answers = ask(1)
-    waiting.leader_changed([])
-    del waiting.by_id[1]
-    waiting.term_applied()
-    assert answers == {} and waiting.failed_total == 0
+def test_a_flood_keeps_its_order_and_does_not_queue_ahead_of_another_connection(rig):
+    flood = [rig.ask("flooder") for _ in range(20_000)]
+    applied = []
+    while len(applied) < len(flood):
+        other = rig.ask("other")
+        assert rig.queue.ready.index(other) <= WINDOW_MAX // 2
+        while other.id not in rig.outcomes:
+            applied += [each for each in rig.apply_batch() if each is not other]
+    assert applied == flood and rig.queue.window == WINDOW_MAX
+    for _ in range(10):
+        rig.queue.tick()
+    assert rig.queue.window == WINDOW_IDLE
 
 
-def test_two_changes_of_the_leader_add_up(waiting, ask):
-    ask(1)
-    waiting.leader_changed([])
-    answers = ask(2)
-    waiting.leader_changed([])
-    waiting.term_applied()
-    assert sorted(answers) == [1, 2]
+def test_large_proposals_of_one_connection_fill_only_half_of_the_window(rig):
+    for _ in range(10):
+        rig.ask("flooder", bytes(WINDOW_BYTES // 4))
+    assert len(rig.queue.ready) == 2
 
 
-def test_the_end_refuses_everybody(waiting, ask):
-    answers = ask(1)
-    waiting.stop()
-    assert isinstance(answers[1], Stopped) and not waiting.by_id
+def test_a_connection_has_one_proposal_in_the_log_while_a_large_entry_is_applied(rig):
+    rig.queue.applied(0, True)
+    for connection in "aaabbb":
+        rig.ask(connection)
+    assert [proposal.id for proposal in rig.queue.ready] == [1, 4]
 
 
-def test_who_is_refused_may_withdraw_what_else_he_asked(waiting, ask):
-    """A change of members is asked for several times, and has one answer."""
-    ask(2)
-    answers = ask(3)
-    waiting.by_id[1] = (lambda *outcome: waiting.forget([2, 99]), 1, 0.0)
-    waiting.by_id = {request_id: waiting.by_id[request_id] for request_id in (1, 2, 3)}
-    waiting.expire(8.0)
-    assert list(answers) == [3] and waiting.failed_total == 2
+def test_a_flood_is_rejected_before_it_uses_the_memory_of_other_connections(rig):
+    rig.memory.limit_bytes = 1 << 20
+    while not rig.outcomes:
+        last = rig.ask("flooder")
+    assert isinstance(rig.outcomes[last.id], Overloaded) and last.id not in rig.pending.by_id
+    assert rig.ask("other").id in rig.pending.by_id
+
+
+def test_a_flood_is_rejected_before_it_reaches_the_count_limit(rig, monkeypatch):
+    monkeypatch.setattr("petcd.server.pending_requests.PENDING_MAX", 10)
+    for _ in range(6):
+        rig.ask("flooder")
+    rig.ask("other")
+    assert list(rig.outcomes) == [6] and isinstance(rig.outcomes[6], TooManyRequests)
+
+
+DELETE = DeleteRangeRequest(key=b"k")
+
+
+@pytest.mark.parametrize(
+    ("field_number", "request_", "is_accepted"),
+    [
+        (PUT, PutRequest(key=b"k"), False),
+        (TXN, TxnRequest(failure=[RequestOp(request_put=PutRequest(key=b"k"))]), False),
+        (TXN, TxnRequest(success=[RequestOp(request_delete_range=DELETE)]), True),
+        (DELETE_RANGE, DELETE, True),
+        (LEASE_REVOKE, DELETE, True),
+    ],
+)
+def test_deleting_stays_possible_without_memory(rig, field_number, request_, is_accepted):
+    rig.memory.limit_bytes = 0
+    rig.ask("a", internal_request(1, field_number, request_.encode()))
+    assert bool(rig.pending.by_id) == is_accepted

@@ -44,6 +44,8 @@ def timers(loop):
     timers = Timers(
         environment=environment,
         runtime=none,
+        tick=none,
+        propose_as_leader=none,
         cluster_version=none,
         quota=none,
         compaction=None,

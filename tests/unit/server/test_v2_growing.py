@@ -171,7 +171,7 @@ def test_an_entry_that_was_on_its_way_reaches_a_member_of_etcd_as_data(
     leader = cluster[cluster.leader()].engine
     request = Request(Method="PUT", Path="/1/late", Val="x")
     leader.member.propose([internal_request(1, V2, request.encode())])
-    leader.runtime.schedule_cycle()
+    leader.trigger.request()
     cluster.run_until(lambda: cluster["d"].member.store.get(b"/late") is not None, 60.0)
     assert_alike(cluster, "abcd")
     assert not seen

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from petcd.server.wal_writer import WRITING
 from sim.__main__ import Reporter
 from sim.campaign import Summary, command_of, failure_lines, run_seed, saved_regressions
 from sim.cluster import running
@@ -63,7 +64,7 @@ def test_a_term_that_is_not_on_the_disk_yet_is_no_promise() -> None:
     members.clear()
     engine = slots[0].engine
     assert engine is not None
-    engine.runtime.effects.is_syncing = True
+    engine.wal_writer._state = WRITING
     world._sample()
     assert {sample.member for sample in members} == {slot.number for slot in slots[1:]}
 

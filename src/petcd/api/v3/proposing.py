@@ -33,4 +33,4 @@ def propose_body(
         return
     if decoded is not None:
         host.member.applier.remember(request_id, body, decoded)
-    host.propose(request_id, data, finish, context)
+    host.propose(request_id, data, finish, context, call)

@@ -56,7 +56,9 @@ HOT: dict[str, tuple[str, ...]] = {
         "listing_chunks", "listing", "listings",
     ),
     "server": (
-        "busy_polling", "change_listeners", "effects", "linear_reads", "long_steps", "runtime",
+        "applying", "busy_polling", "change_listeners", "cycle_trigger", "effects", "linear_reads",
+        "long_steps", "pending_requests", "proposal_queue", "proposals", "raft_cycles",
+        "read_serving", "request_ids", "runtime", "wal_thread", "wal_writer",
     ),
 }  # fmt: skip
 
@@ -72,7 +74,7 @@ HOTTEST: dict[str, tuple[str, ...]] = {
     "transport/http2": ("server", "responses", "stream", "call"),
     "member": ("apply", "member"),
     "api/v3": ("kv",),
-    "server": ("effects", "runtime"),
+    "server": ("pending_requests", "proposal_queue", "proposals", "runtime"),
 }
 
 

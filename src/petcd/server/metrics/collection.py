@@ -30,15 +30,14 @@ def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:
         gauges=[*gauges(engine), *disk_gauges(engine), *store_gauges(engine)],
         counters=[*counters(engine), *store_counters(engine)],
     )
-    wal_fsync, slow = metrics.wal_fsync.observe, engine.slow_requests.synced
 
-    def synced(duration_s: float) -> None:
-        wal_fsync(duration_s)
-        slow(duration_s)
+    def appended(write_s: float, sync_s: float) -> None:
+        metrics.wal_write.observe(write_s)
+        metrics.wal_fsync.observe(sync_s)
+        engine.slow_requests.synced(sync_s)
 
-    engine.runtime.effects.sync_durations_s = synced
-    engine.runtime.effects.write_durations_s = metrics.wal_write.observe
-    engine.committer.durations_s = metrics.backend_commit.observe
+    engine.wal_writer.observers.append(appended)
+    engine.committer.observers.append(metrics.backend_commit.observe)
     engine.timers.delays_s = metrics.loop_delay.observe
     engine.wal_truncation.durations_s = metrics.snap_save.observe
     engine.wal_truncation.sync_durations_s = metrics.snap_fsync.observe

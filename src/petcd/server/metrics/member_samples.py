@@ -16,7 +16,7 @@ def gauges(engine: Engine) -> list[Sample]:
 
     Some names end in `_total`, the usual suffix of counters, because etcd names these gauges so.
     """
-    member, runtime, timers = engine.member, engine.runtime, engine.timers
+    member, pending, timers = engine.member, engine.proposals.pending, engine.timers
     return [
         (
             "etcd_server_has_leader",
@@ -46,7 +46,7 @@ def gauges(engine: Engine) -> list[Sample]:
         (
             "etcd_server_proposals_pending",
             "The current number of pending proposals to commit.",
-            lambda: runtime.proposals_pending,
+            lambda: len(pending.by_id),
         ),
         (
             "etcd_server_snapshot_apply_in_progress_total",
@@ -95,7 +95,7 @@ def disk_gauges(engine: Engine) -> list[Sample]:
 
 def counters(engine: Engine) -> list[Sample]:
     """Return the counters for leader changes, failures and slow operations."""
-    member, runtime, slow_requests = engine.member, engine.runtime, engine.slow_requests
+    member, reads, slow_requests = engine.member, engine.reads, engine.slow_requests
     return [
         (
             "etcd_server_leader_changes_seen_total",
@@ -105,18 +105,18 @@ def counters(engine: Engine) -> list[Sample]:
         (
             "etcd_server_proposals_failed_total",
             "The total number of failed proposals seen.",
-            lambda: runtime.proposals_failed,
+            lambda: engine.proposals.pending.failed_total,
         ),
         (
             "etcd_server_read_indexes_failed_total",
             "The total number of failed read indexes seen.",
-            lambda: runtime.reads_failed,
+            lambda: reads.failed_total,
         ),
         (
             "etcd_server_slow_read_indexes_total",
             "The total number of pending read indexes not in sync with leader's or timed out read "
             "index requests.",
-            lambda: runtime.reads_slow,
+            lambda: reads.slow_total,
         ),
         (
             "etcd_server_slow_apply_total",

@@ -6,9 +6,10 @@
 A snapshot's "body" is the copy of the database that follows the Raft message. Preparing a snapshot
 means building a temporary database from the body ("staging") and indexing its keys. All slow work
 happens before Raft sees the snapshot. Meanwhile the member keeps serving the old state and applying
-entries to it. The installation itself happens within one Raft cycle, in this order:
+entries to it. Raft sees the snapshot only once the apply queue is empty, because accepting a
+snapshot replaces Raft's configuration. The installation then happens in this order:
 
-    WAL: snapshot record, hard state, one fsync       the commit point of the installation
+    WAL thread: snapshot record, hard state, fsync    the commit point of the installation
     backend: replaced by the staged database          redone at startup after a crash
     state machines reload; watchers skip to the new revision
 
@@ -16,7 +17,7 @@ This module neither reads the body from the network (the peer transport does) no
 install the snapshot (Raft does).
 """
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 from typing import Any, NamedTuple, Protocol
@@ -29,20 +30,21 @@ from petcd.member import Member
 from petcd.member.meta import save_applied, save_conf_state, save_wal_start
 from petcd.member.v2.markers import mark_noted
 from petcd.mvcc.keyspace import KeySpace
-from petcd.raft.types import ConfState, Message, Snapshot
+from petcd.raft.types import ConfState, Entry, HardState, Message, Snapshot
+from petcd.scheduling.scheduler import RAFT, Scheduler
 from petcd.server.committer import Committer
 from petcd.server.log import LogLines
 from petcd.server.long_jobs import LongJobs
 from petcd.storage.backend import Backend
 from petcd.storage.snapshot_store import SnapshotStore
 
-Drive = Callable[[Generator[object, None, Any], Callable[[Any, object], None], Any], None]
-
 
 class InstallWal(Protocol):
     """The WAL operations that installing a snapshot needs."""
 
     def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None: ...
+
+    def save(self, hard_state: HardState | None, entries: list[Entry]) -> None: ...
 
     def sync(self) -> None: ...
 
@@ -58,8 +60,8 @@ class Prepared(NamedTuple):
 class SnapshotReceiver:
     """Prepares snapshots from the leader, one at a time, and installs those that Raft accepts.
 
-    Preparing a snapshot builds a temporary database from it and indexes its keys. All methods run
-    on the event loop thread.
+    Preparing a snapshot builds a temporary database from it and indexes its keys. Methods run on
+    the event loop thread unless they say otherwise.
     """
 
     def __init__(
@@ -67,34 +69,34 @@ class SnapshotReceiver:
         *,
         member: Member,
         wal: InstallWal,
-        save_hard_state: Callable[[], None],
         committer: Committer,
         jobs: LongJobs,
         store: SnapshotStore,
-        drive: Drive,
-        to_raft: Callable[[Message], None],
+        scheduler: Scheduler,
+        schedule_cycle: Callable[[], None],
         installed: Callable[[int], None],
         log: LogLines,
     ) -> None:
         """Set up the callbacks.
 
-        `to_raft` queues a message for Raft. `installed` is called with the index of each installed
-        snapshot.
+        `schedule_cycle` requests a Raft cycle, which calls `offer`. `installed` is called with the
+        index of each installed snapshot.
         """
         self._member = member
         self._wal = wal
-        self._save_hard_state = save_hard_state
         self._committer = committer
         self._jobs = jobs
         self._store = store
-        self._drive = drive
-        self._to_raft = to_raft
+        self._scheduler = scheduler
+        self._schedule_cycle = schedule_cycle
         self._installed = installed
         self._log = log
         self._busy = False
         self._coming_index = 0
         self._next: tuple[Message, Any] | None = None
         self._prepared: Prepared | None = None
+        self._offered: Message | None = None  # the prepared snapshot's message, until Raft sees it
+        self._outdated: Message | None = None
 
     # -- preparation -------------------------------------------------------------------------------
 
@@ -108,7 +110,8 @@ class SnapshotReceiver:
             self._discard(body)
             # Pass the outdated snapshot message to Raft anyway, so that Raft tells the leader this
             # member's current index.
-            self._to_raft(message)
+            self._outdated = message
+            self._schedule_cycle()
         elif self._busy:
             self._keep_newer(message, body)
         else:
@@ -173,7 +176,8 @@ class SnapshotReceiver:
         def read(context: None, outcome: object) -> None:
             self._read(message, staged, outcome)
 
-        self._drive(self._member.store.read_steps(staged), read, None)
+        steps = self._member.store.read_steps(staged)
+        self._scheduler.run(steps, read, None, name="index a snapshot", priority=RAFT)
 
     def _read(self, message: Message, staged: Backend, outcome: object) -> None:
         if isinstance(outcome, Exception):
@@ -187,29 +191,49 @@ class SnapshotReceiver:
         self._committer.hold(lambda: self._pass_to_raft(message, prepared))
 
     def _pass_to_raft(self, message: Message, prepared: Prepared) -> None:
-        """Pass the prepared snapshot to Raft, which decides whether to install it."""
-        self._prepared = prepared
-        self._to_raft(message)
+        """Queue the prepared snapshot for Raft, which decides whether to install it."""
+        self._prepared, self._offered = prepared, message
+        self._schedule_cycle()
 
     # -- installation ------------------------------------------------------------------------------
 
-    def cycle_ended(self) -> None:
-        """Drop the prepared snapshot if Raft did not accept it. Call after every Raft cycle."""
-        prepared = self._prepared
-        if prepared is None or self._member.node.raft.log.unstable.snapshot is not None:
+    @property
+    def has_offer(self) -> bool:
+        """Whether a snapshot message is waiting for `offer`."""
+        return self._offered is not None or self._outdated is not None
+
+    def offer(self, step: Callable[[Message], None], may_install: bool) -> None:
+        """Pass the waiting snapshot messages to Raft, and drop a snapshot that Raft rejects.
+
+        Unless `may_install`, a snapshot that Raft could accept keeps waiting.
+        """
+        outdated, self._outdated = self._outdated, None
+        if outdated is not None:
+            step(outdated)
+        message, prepared = self._offered, self._prepared
+        if message is None or prepared is None:
             return
-        self._prepared = None
-        self._committer.resume()
-        self._drop(prepared.staged)
+        if not may_install and _index(message) > self._member.committed_index:
+            return
+        self._offered = None
+        step(message)
+        if self._member.node.raft.log.unstable.snapshot is None:
+            self._prepared = None
+            self._committer.resume()
+            self._drop(prepared.staged)
+
+    def record(self, snapshot: Snapshot, hard_state: HardState) -> None:
+        """Make an accepted snapshot durable in the WAL. Runs in the WAL thread."""
+        metadata = snapshot.metadata
+        self._wal.save_snapshot(metadata.index, metadata.term, metadata.conf_state)
+        self._wal.save(hard_state, [])
+        self._wal.sync()
 
     def install(self, snapshot: Snapshot) -> None:
-        """Replace the member's state with the prepared snapshot. Raises StorageFailed."""
+        """Replace the member's state with the snapshot, after `record`. Raises StorageFailed."""
         prepared, self._prepared = self._prepared, None
         assert prepared is not None and prepared.snapshot == snapshot, snapshot
         metadata, member = snapshot.metadata, self._member
-        self._wal.save_snapshot(metadata.index, metadata.term, metadata.conf_state)
-        self._save_hard_state()
-        self._wal.sync()
         self._jobs.clean_up(self._store.install(prepared.staged))
         # Load leases first, because the store attaches its keys to their leases.
         member.lessor.load()

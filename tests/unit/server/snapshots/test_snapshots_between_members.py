@@ -106,8 +106,8 @@ def test_who_was_away_too_long_gets_a_snapshot(trio: Any) -> None:
 def test_one_snapshot_is_enough_however_long_it_takes_to_get_it_ready(trio: Any) -> None:
     name = lose_one(trio)
     receiver = trio[name].engine._receiver
-    plain = receiver._drive
-    receiver._drive = lambda *arguments: trio.loop.call_later(5.0, plain, *arguments)
+    plain = receiver._read
+    receiver._read = lambda *arguments: trio.loop.call_later(5.0, plain, *arguments)
     sent: list[int] = []
     post = trio.net.post_snapshot
 
@@ -146,8 +146,8 @@ def test_who_was_published_in_a_snapshot_need_not_wait_for_its_entry(trio: Any) 
     trio.start(name)
     node = trio[name]
     receiver = node.engine._receiver
-    plain = receiver._drive
-    receiver._drive = lambda *arguments: trio.loop.call_later(0.5, plain, *arguments)
+    plain = receiver._read
+    receiver._read = lambda *arguments: trio.loop.call_later(0.5, plain, *arguments)
     trio.run_until(lambda: node.member.applied_index > 50)
     assert node.published
 
@@ -181,8 +181,8 @@ def test_under_load_one_snapshot_is_enough(trio: Any) -> None:
     """To read it takes longer than the leader keeps entries otherwise."""
     name = lose_one(trio)
     node, leader = trio[name], trio.leader()
-    plain = node.engine._receiver._drive
-    node.engine._receiver._drive = lambda *arguments: trio.loop.call_later(2.0, plain, *arguments)
+    plain = node.engine._receiver._read
+    node.engine._receiver._read = lambda *arguments: trio.loop.call_later(2.0, plain, *arguments)
     seen = installs(trio)
     trio.net.heal()
     until_s = trio.loop.now_s + 10.0
@@ -289,8 +289,8 @@ def test_entries_that_arrive_while_it_is_prepared_make_a_snapshot_superfluous(tr
     ((message, body),) = taken
     assert message.snapshot.metadata.index > node.member.applied_index
     receiver = node.engine._receiver
-    plain = receiver._drive
-    receiver._drive = lambda *arguments: trio.loop.call_later(3.0, plain, *arguments)
+    plain = receiver._read
+    receiver._read = lambda *arguments: trio.loop.call_later(3.0, plain, *arguments)
     receiver.is_coming = lambda index: False
     seen = installs(trio)
     node.engine.mailbox.snapshot_received(message, body)

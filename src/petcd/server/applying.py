@@ -1,0 +1,102 @@
+"""Applies committed entries in bounded steps, one step per Raft cycle, and delivers the outcomes.
+
+A step applies small entries for up to `STEP_S`, or advances one large entry. Raft keeps persisting,
+acknowledging and sending heartbeats between two steps, however long the apply queue is.
+
+Invariant: a request's outcome is delivered only after its entry is durable and completely applied.
+`petcd.member.member` has the apply queue.
+"""
+
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from petcd.member import Member
+from petcd.member.apply import Outcome
+from petcd.mvcc.revision import Change
+from petcd.raft.types import Entry
+from petcd.server.committer import Committer
+from petcd.server.loop_and_clocks import Environment
+from petcd.server.pending_requests import PendingRequests
+from petcd.server.slow_requests import SlowRequests
+
+STEP_S: Final = 0.003
+# A step that applies at most this many requests counts as unbatched.
+UNBATCHED_REQUESTS_MAX: Final = 2
+
+
+class Watchers(Protocol):
+    """Receives the key changes of the revisions that a step has completed."""
+
+    def notify(self, changes: list[Change]) -> None: ...
+
+
+class Applying:
+    """Drains the apply queue of one member. All methods run on the loop thread.
+
+    Attributes:
+        after_unbatched: Called right after the outcomes of an unbatched step are delivered, so that
+            the responses can be sent without waiting for the end of the Raft cycle.
+    """
+
+    def __init__(
+        self,
+        *,
+        environment: Environment,
+        member: Member,
+        pending: PendingRequests,
+        watchers: Watchers,
+        committer: Committer,
+        slow_requests: SlowRequests,
+    ) -> None:
+        self.after_unbatched: list[Callable[[], None]] = []
+        self._loop = environment.loop
+        self._stopwatch_s = environment.stopwatch_s
+        self._member = member
+        self._pending = pending
+        self._watchers = watchers
+        self._committer = committer
+        self._slow_requests = slow_requests
+        self._slow_apply_s = slow_requests.apply_s
+        self._slow_call_s = slow_requests.call_s
+        self._first_index = 0  # the first entry of the last step
+        self._started_s = 0.0  # when the last step started, or the first step of a large entry
+
+    def step(self) -> bool:
+        """Apply entries for one step. Returns False if there was nothing to apply."""
+        member = self._member
+        if not member.has_unapplied:
+            return False
+        first_index = self._first_index = member.applied_index + 1
+        started_s, was_unfinished = self._stopwatch_s(), member.is_entry_unfinished
+        if not was_unfinished:
+            self._started_s = started_s
+        outcomes = member.apply_some(self._loop.time(), self._stopwatch_s, started_s + STEP_S)
+        count = member.applied_index + 1 - first_index
+        self._pending.queue.applied(count, was_unfinished or member.has_unapplied)
+        if outcomes:
+            self._deliver(outcomes)
+        changes = member.store.take_changes()
+        if changes:
+            self._watchers.notify(changes)
+        self._committer.maybe_commit()
+        return True
+
+    def _deliver(self, outcomes: list[tuple[int, Outcome]]) -> None:
+        pending = self._pending
+        took_s = self._stopwatch_s() - self._started_s
+        if took_s > self._slow_apply_s:
+            self._slow_requests.applied(took_s, self._entries())
+        first = pending.by_id.get(outcomes[0][0])
+        if first is not None:
+            now_s = self._loop.time()
+            if now_s - first.arrived_s > self._slow_call_s:
+                self._slow_requests.answered(now_s, first.context, self._entries())
+        pending.deliver(outcomes)
+        if len(outcomes) <= UNBATCHED_REQUESTS_MAX:
+            for hook in self.after_unbatched:
+                hook()
+
+    def _entries(self) -> list[Entry]:
+        """Return the entries that the last step completed."""
+        member = self._member
+        return member.raft_storage.entries(self._first_index, member.applied_index + 1)
