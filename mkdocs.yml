@@ -72,6 +72,7 @@ nav:
       - Containers: operating/containers.md
       - Kubernetes: operating/kubernetes.md
       - Sizing: operating/sizing.md
+      - Overload protection: operating/overload.md
       - Cluster discovery: operating/discovery.md
       - TLS: operating/tls.md
       - Authentication: operating/authentication.md
