@@ -10,7 +10,6 @@ from collections.abc import Callable
 from typing import Any
 
 import petcd
-from petcd.client.blocking.recipes.singleton import Leadership
 
 INTERVAL_S = float(os.environ.get("JOB_INTERVAL", "1"))
 
@@ -18,7 +17,7 @@ client = petcd.Client(os.environ.get("ETCDCTL_ENDPOINTS", "localhost:2379"))
 
 
 @client.singleton("example/scheduler", ttl=5)
-def scheduler(leadership: Leadership) -> None:
+def scheduler(leadership: petcd.Leadership) -> None:
     """Run the job until this worker exits or loses leadership."""
     while not leadership.wait(INTERVAL_S):
         # With the guard, the write fails if another worker has become the leader in the meantime.
