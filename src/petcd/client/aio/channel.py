@@ -561,6 +561,10 @@ class Channel:
         while True:
             try:
                 return await self.log_in(until)
+            except e.Cancelled as error:  # etcd resets the stream when the deadline passes.
+                if until is None or self.io.now() < until - EARLY_S:
+                    raise
+                raise e.out_of_time(error.message, True, error.endpoint) from None
             except e.Unavailable as error:
                 # If the error has `unprocessed` set, the channel's `Io` object has given up
                 # connecting, so do not retry the login. For example,

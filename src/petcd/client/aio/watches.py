@@ -201,7 +201,8 @@ class Feed:
         """Remove a watch. Another task or thread may be reading from the stream at this moment."""
         self._forget_inherited_readers()
         is_open = self.watches.pop(state, None) is not None
-        if is_open and self.watches:
+        # A shared feed outlives its last watch, and its next stream must not recreate that watch.
+        if is_open and (self.watches or self.channel.io.shares_connections):
             self.watcher.session.cancel(state)
             self.watcher.send()
         if self._reader is watch:
