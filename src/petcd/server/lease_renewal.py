@@ -40,6 +40,8 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
+from petcd.wire.stepwise import STEP_ITEMS, decode_steps, encode_steps, is_light
+from petcd.wire.stepwise import finish as finish_steps
 
 RENEW_PATH = "/leases"
 TIME_TO_LIVE_PATH = "/leases/internal"
@@ -276,11 +278,40 @@ class Leases:
             except LeaseError as error:
                 finish(context, error)
             else:
-                hides = self._member.store.hides
-                shown = [k for k in self._lessor.keys(lease_id) if not hides(k)] if keys else []
-                finish(context, (left, shown))
+                if keys:
+                    steps = self._with_keys_steps(left, self._lessor.keys(lease_id))
+                    self._scheduler.run(steps, finish, context, name="lease keys")
+                else:
+                    finish(context, (left, []))
 
         self._reads.read(confirmed, context)
+
+    def answer_time_to_live(
+        self, lease_id: int, keys: bool, respond: Callable[[int, bytes], None]
+    ) -> None:
+        """Serve a TTL query that a follower forwarded. `respond` gets the HTTP status and body."""
+
+        def found(_: None, outcome: object) -> None:
+            steps = time_to_live_response_steps(lease_id, outcome)
+            self._scheduler.run(steps, encoded, None, name="lease keys")
+
+        def encoded(_: None, outcome: object) -> None:
+            assert isinstance(outcome, tuple), outcome
+            respond(*outcome)
+
+        self.time_to_live_as_leader(lease_id, keys, found, None)
+
+    def _with_keys_steps(
+        self, left: TimeToLive, keys: list[bytes]
+    ) -> Generator[None, None, tuple[TimeToLive, list[bytes]]]:
+        """Return the outcome of a TTL query, without the keys that v3 clients do not see."""
+        shown: list[bytes] = []
+        for start in range(0, len(keys), STEP_ITEMS):
+            if start:
+                yield
+            hides = self._member.store.hides
+            shown += [key for key in keys[start : start + STEP_ITEMS] if not hides(key)]
+        return left, shown
 
     # -- forwarding to the leader ------------------------------------------------------------------
 
@@ -288,7 +319,11 @@ class Leases:
         """Serve locally on the leader, or forward to the leader. Retries until the deadline."""
 
         def answered(status: int, body: bytes) -> None:
-            done(None, pending.read(status, body))
+            outcome = pending.read(status, body)
+            if isinstance(outcome, Generator):
+                self._scheduler.run(outcome, done, None, name="lease keys")
+            else:
+                done(None, outcome)
 
         def done(_: object, outcome: object | None) -> None:
             if outcome is None or isinstance(outcome, NotPrimary):
@@ -373,19 +408,29 @@ def renewal_response(lease_id: int, outcome: object) -> tuple[int, bytes]:
 
 
 def parse_time_to_live(lease_id: int, status: int, body: bytes) -> object | None:
-    """Parse the leader's TTL response: (TimeToLive, keys), LeaseNotFound, or None to retry."""
+    """Parse the leader's TTL response: (TimeToLive, keys), LeaseNotFound, or None to retry.
+
+    For a response with many keys, returns a generator of steps whose return value is that result.
+    """
     if (status, body) == (404, NOT_FOUND):
         return LeaseNotFound(lease_id)
+    if status != 200:
+        return None
+    steps = _time_to_live_steps(body)
+    return finish_steps(steps) if is_light(LeaseInternalResponse, body) else steps
+
+
+def _time_to_live_steps(body: bytes) -> Generator[None, None, object | None]:
     try:
-        answer = LeaseInternalResponse.decode(body).LeaseTimeToLiveResponse
+        answer = (yield from decode_steps(LeaseInternalResponse, body)).LeaseTimeToLiveResponse
     except DecodeError:
         return None
-    if status != 200 or answer is None:
-        return None
-    return TimeToLive(answer.TTL, answer.grantedTTL), answer.keys
+    return None if answer is None else (TimeToLive(answer.TTL, answer.grantedTTL), answer.keys)
 
 
-def time_to_live_response(lease_id: int, outcome: object) -> tuple[int, bytes]:
+def time_to_live_response_steps(
+    lease_id: int, outcome: object
+) -> Generator[None, None, tuple[int, bytes]]:
     """Return the HTTP status and body of the response to a forwarded TTL query."""
     if isinstance(outcome, LeaseNotFound):
         return 404, NOT_FOUND
@@ -400,7 +445,7 @@ def time_to_live_response(lease_id: int, outcome: object) -> tuple[int, bytes]:
         grantedTTL=left.granted_s,
         keys=keys,
     )
-    return 200, LeaseInternalResponse(LeaseTimeToLiveResponse=answer).encode()
+    return 200, (yield from encode_steps(LeaseInternalResponse(LeaseTimeToLiveResponse=answer)))
 
 
 def _error_response(refusal: Exception) -> tuple[int, bytes]:

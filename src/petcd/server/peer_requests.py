@@ -17,7 +17,6 @@ from petcd.server.lease_renewal import (
     TIME_TO_LIVE_PATH,
     Leases,
     renewal_response,
-    time_to_live_response,
 )
 from petcd.server.member_changes import PROMOTE_PATH, MemberChanges, promotion_response
 from petcd.wire.codec import DecodeError
@@ -72,13 +71,7 @@ class PeerRequests:
         if request is None:
             respond(*_BAD_REQUEST)
             return
-        lease_id = request.ID
-        self._leases.time_to_live_as_leader(
-            lease_id,
-            request.keys,
-            lambda _, outcome: respond(*time_to_live_response(lease_id, outcome)),
-            None,
-        )
+        self._leases.answer_time_to_live(request.ID, request.keys, respond)
 
     def _promote(self, name: str, respond: Respond) -> None:
         if not name.isascii() or not name.isdigit():

@@ -15,9 +15,11 @@ from petcd.wire import auth as a
 from petcd.wire import kv, lease
 from petcd.wire.stepwise import finish
 from tests.support.large_requests import nested_txn
+from tests.support.server_cluster import ServerCluster
 from tests.unit.transport.test_web_socket import sent
 
 KV, AUTH = b"/etcdserverpb.KV/", b"/etcdserverpb.Auth/"
+LEASE = b"/etcdserverpb.Lease/"
 PADDING = b"\x78\1" * 5_000
 
 
@@ -110,3 +112,20 @@ def test_a_web_socket_frame_is_unmasked_as_it_arrives() -> None:
     data, reader = sent(TEXT, payload) * 2, WebSocketReader(1 << 20)
     messages = [one for at in range(0, len(data), 7) for one in reader.feed(data[at : at + 7])]
     assert messages == [(TEXT, payload)] * 2
+
+
+def test_a_follower_lists_the_many_keys_of_a_lease(tmp_path) -> None:
+    cluster = ServerCluster(tmp_path, ["a", "b"])
+    try:
+        cluster.start("a", "b")
+        grant = lease.LeaseGrantRequest(ID=7, TTL=600)
+        cluster.call("a", LEASE + b"LeaseGrant", grant, lease.LeaseGrantResponse)
+        puts = (kv.RequestOp(request_put=kv.PutRequest(key=b"%05d" % n, lease=7)) for n in count())
+        cluster.call("a", KV + b"Txn", nested_txn(puts, 40_000), kv.TxnResponse)
+        query = lease.LeaseTimeToLiveRequest(ID=7, keys=True)
+        for name in "ab":
+            path = LEASE + b"LeaseTimeToLive"
+            keys = cluster.call(name, path, query, lease.LeaseTimeToLiveResponse).keys
+            assert len(keys) > 2_000 and keys == [b"%05d" % n for n in range(len(keys))]
+    finally:
+        cluster.close()
