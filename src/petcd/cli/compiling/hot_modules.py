@@ -14,6 +14,7 @@ from importlib.util import find_spec
 HOT: dict[str, tuple[str, ...]] = {
     "wire": (
         "varint", "walking", "hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot",
+        "stepwise",
     ),
     "raft": (
         "candidate", "config", "core", "election", "follower", "inflights", "kinds", "leader",
