@@ -137,6 +137,20 @@ class Nemesis:
         slot.disk.crash_in = self._random.randint(1, 12)
         return True
 
+    def crash_while_applying(self) -> bool:
+        """The process dies during its next entry of several steps, or shortly after that entry."""
+        slot = self._victim()
+        if slot is None or not self._world.features.small_steps:
+            return False
+        run, delay_s = slot.run, self._random.choice((0.0, 0.05)) * self._random.random()
+
+        def crash() -> None:
+            if slot.run is run:
+                self._end(slot, slot.power_lost)
+
+        self._world.small_steps.when_paused[slot.number] = lambda: self._after(delay_s, crash)
+        return True
+
     def stop_cleanly(self) -> bool:
         """SIGTERM, and a start soon after."""
         slot = self._victim()
@@ -339,7 +353,13 @@ def _at_once() -> float:
 
 # Kinds that are younger than the first campaigns are drawn apart from the others, so that a world
 # that has none of them is what it was.
-LATER_KINDS = ("bit rot", "misplaced write", "garbled message", "rotten row")
+LATER_KINDS = (
+    "bit rot",
+    "misplaced write",
+    "garbled message",
+    "rotten row",
+    "crash while applying",
+)
 LATER_CHANCE = 0.25
 # Only where the options name them: every other world stays what it was in the campaigns.
 NAMED_KINDS = ("two leave",)
@@ -349,6 +369,7 @@ FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "power cut": Nemesis.cut_power,
     "power cut of all": Nemesis.cut_power_of_all,
     "crash in a disk call": Nemesis.crash_in_a_call,
+    "crash while applying": Nemesis.crash_while_applying,
     "clean stop": Nemesis.stop_cleanly,
     "pause": Nemesis.pause,
     "failed sync": Nemesis.fail_a_sync,

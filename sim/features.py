@@ -2,6 +2,7 @@
 
     quota           a backend that reaches its quota, and an operator who frees space
     slow-watchers   watch clients that temporarily stop reading
+    small-steps     members that apply entries in tiny steps, and requests for many keys
     v2              v2 API clients that use conditional writes, TTLs and watches
     users           clients with changing permissions, and anonymous clients; excludes v2
 
@@ -21,6 +22,8 @@ from sim.options import Options
 
 # How often a world has a feature, when the seed chooses.
 CHANCES = {"quota": 0.25, "slow-watchers": 0.4, "v2": 0.4}
+SMALL_STEPS = "small-steps"
+SMALL_STEPS_CHANCE = 0.5
 USERS = "users"
 USERS_CHANCE = 0.35
 NONE = "none"
@@ -38,6 +41,7 @@ class Features(NamedTuple):
     slow_watchers: bool
     v2: bool
     users: bool
+    small_steps: bool = False
 
     def text(self) -> str:
         """For the story of a world."""
@@ -50,6 +54,8 @@ class Features(NamedTuple):
             parts.append("v2 API clients")
         if self.users:
             parts.append("users with changing permissions")
+        if self.small_steps:
+            parts.append("entries applied in small steps")
         return ", ".join(parts)
 
 
@@ -61,9 +67,11 @@ def features_of(options: Options) -> Features:
     members = random.choices(MEMBERS, MEMBERS_WEIGHTS)[0]
     if "v2" not in drawn and Random(f"users {options.seed}").random() < USERS_CHANCE:
         drawn.add(USERS)
+    if Random(f"small steps {options.seed}").random() < SMALL_STEPS_CHANCE:
+        drawn.add(SMALL_STEPS)
     if options.features:
         drawn = set() if options.features == NONE else set(options.features.split(","))
-    unknown = sorted(drawn - {*CHANCES, USERS})
+    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS})
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if drawn >= {"v2", USERS}:
@@ -74,4 +82,5 @@ def features_of(options: Options) -> Features:
         "slow-watchers" in drawn,
         "v2" in drawn,
         USERS in drawn,
+        SMALL_STEPS in drawn,
     )

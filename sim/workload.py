@@ -32,6 +32,8 @@ PATIENCE_S = 3.0
 RECONNECT_S = 0.2
 LEASE_TTL_S = (2, 3, 5, 10)
 LEASES_KEPT = 8
+# The share of requests for many keys, in runs that apply entries in small steps.
+WIDE_CHANCE = 0.15
 
 Maker = Callable[["Client"], Any]
 
@@ -127,6 +129,8 @@ class Client:
             connection.call(path, body, answered, lambda _, text: self._failed(operation, text))
 
     def _next_request(self) -> Any:
+        if self._world.features.small_steps and self.random.random() < WIDE_CHANCE:
+            return _wide(self)
         make: Maker = self.random.choices(MAKERS, cum_weights=WEIGHTS)[0]
         return make(self)
 
@@ -229,6 +233,17 @@ def _swap(client: Client) -> Any:
         if other != key:
             then = (h.Put(key, client.value()), h.Put(other, client.value()))
     return h.Txn((guess,), then, (h.Range(key),))
+
+
+def _wide(client: Client) -> Any:
+    """Return a write of many keys, or a read that could see a part of such a write."""
+    random, dice = client.random, client.random.random()
+    if dice < 0.6:
+        return h.Range(*ALL_KEYS, serializable=True, count_only=dice < 0.15)
+    if dice < 0.75:
+        return h.Delete(random.choice(KEYS[:6]), ALL_KEYS[1], prev_kv=dice < 0.65)
+    puts = [h.Put(key, client.value()) for key in random.sample(KEYS, 8)]
+    return h.Txn((), (*puts[:4], h.Range(*ALL_KEYS), *puts[4:]))
 
 
 def v2_put(client: Client) -> Any:

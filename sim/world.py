@@ -35,6 +35,7 @@ from sim.keeper import Keeper
 from sim.loop import Process, Schedule
 from sim.network import Wires
 from sim.options import Options
+from sim.small_steps import SmallSteps
 from sim.user_workload import UserClient
 from sim.users import CAST, WATCHING_CAST, Users, Warden
 from sim.v2_watchers import V2Watching
@@ -109,6 +110,7 @@ class World:
         self._samples = 0
         self._looked_at = self.clients_process
         self.witness = Witness()
+        self.small_steps = SmallSteps(Random(f"steps {options.seed}"))
         self.schedule.ran = self._ran
         self.schedule.killed = self._killed
 
@@ -161,10 +163,14 @@ class World:
             slot.look()
             if slot.engine is not None:
                 self.witness.look(slot.engine.member.store, self.schedule.now_s)
-            if self.alarm_record is not None:
+            # An entry may still have cleanup steps left after it has completed its revision.
+            is_applying = slot.engine is not None and slot.engine.member.is_entry_unfinished
+            if self.alarm_record is not None and not is_applying:
                 slot.look_at_alarms(self.alarm_record)
             if self.users is not None:
                 slot.look_at_users(self.users.record)
+            if self.features.small_steps:
+                self.small_steps.look(slot)
 
     def _step(self) -> Step:
         return Step(self.schedule.now_s, self._looked_at.now_s())
@@ -348,6 +354,8 @@ class World:
             if not slot.engine.wal_writer.is_free:
                 continue  # the term that it has heard of meanwhile may be lost with it
             member = slot.engine.member
+            if member.is_entry_unfinished:
+                continue  # the entry may have completed a revision before its last step
             store = member.store
             history.members.append(
                 h.MemberSample(

@@ -17,6 +17,7 @@ Jepsen reports, or from the issue trackers of Raft implementations.
 from sim.bugs import (
     applying,
     damage,
+    large_entries,
     membership,
     quotas,
     reading,
@@ -35,7 +36,7 @@ __all__ = ["EXHIBITS", "Exhibit", "Rotten", "expected", "names", "switched"]
 
 _ROOMS = (
     *(voting, reading, storing, damage, applying, watching, snapshots, membership),
-    *(quotas, slow_watching, v2, rights),
+    *(quotas, slow_watching, v2, rights, large_entries),
 )
 EXHIBITS: dict[str, Exhibit] = {
     exhibit.name: exhibit for room in _ROOMS for exhibit in room.EXHIBITS

@@ -121,6 +121,11 @@ class Store:
         return self._space.key_count()
 
     @property
+    def is_writing(self) -> bool:
+        """Whether a revision is partly written."""
+        return self._space.sub > 0
+
+    @property
     def step_work(self) -> int:
         """The work units per step of a large write (see `step_budget`)."""
         return self._space.step_work

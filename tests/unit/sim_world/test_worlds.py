@@ -74,6 +74,14 @@ def test_clusters_may_have_other_sizes(members: int) -> None:
     assert run_seed(SHORT._replace(seed=8, members=members)).failure == ""
 
 
+def test_members_pause_and_crash_in_the_middle_of_entries() -> None:
+    options = SHORT._replace(features="small-steps", kinds="crash-while-applying", interval_s=1.0)
+    world = World(options)
+    world.run()
+    assert world.small_steps.pauses > 100
+    assert any(slot.run is not None and slot.run.number > 1 for slot in world.slots)
+
+
 def test_the_seed_draws_members_and_features() -> None:
     drawn = [features_of(Options(seed=seed)) for seed in range(1, 101)]
     assert {each.members for each in drawn} == {1, 3, 5}
@@ -81,7 +89,7 @@ def test_the_seed_draws_members_and_features() -> None:
     for has in shares:
         assert 10 < sum(bool(has(each)) for each in drawn) < 90
     plain = features_of(Options(seed=1, members=4, features="none"))
-    assert plain == (4, 0, False, False, False)
+    assert plain == (4, 0, False, False, False, False)
     chosen = features_of(Options(seed=1, features="v2,quota"))
     assert (chosen.quota_bytes > 0, chosen.slow_watchers, chosen.v2) == (True, False, True)
     with pytest.raises(ValueError, match="no such feature: v4"):

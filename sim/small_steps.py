@@ -1,0 +1,52 @@
+"""Makes members apply ordinary entries in several steps, as they apply huge entries in production.
+
+The step size is so small that a transaction, a delete or a revocation of a few keys takes several
+steps. Each of these steps takes simulated time, so reads, messages, snapshots and faults arrive
+while an entry is partly applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from random import Random
+
+from petcd.member.apply import Applier
+from sim.cluster import Slot
+from sim.loop import Process
+
+STEP_WORK = (1, 1, 2, 3)
+# The longest simulated duration of one step.
+STEP_S_MAX = 0.004
+
+
+class SmallSteps:
+    """Sets each member's step size, and lets time pass between the steps of an entry.
+
+    `pauses` counts how often a member was seen with a partly written revision. `when_paused` maps a
+    member's number to a function that is called once, the next time that happens.
+    """
+
+    def __init__(self, random: Random) -> None:
+        self.pauses = 0
+        self.when_paused: dict[int, Callable[[], None]] = {}
+        self._random = random
+
+    def look(self, slot: Slot) -> None:
+        """Call this after each event of the member in `slot`."""
+        run = slot.run
+        if run is None or run.engine is None:
+            return
+        applier = run.engine.member.applier
+        if applier.step_work > max(STEP_WORK) and not applier.is_unfinished:  # a new process
+            applier.step_work = self._random.choice(STEP_WORK)
+            run.engine.runtime.after_cycle.append(partial(self._take_time, run.process, applier))
+        if applier.store.is_writing:
+            self.pauses += 1
+            action = self.when_paused.pop(slot.number, None)
+            if action is not None:
+                action()
+
+    def _take_time(self, process: Process, applier: Applier) -> None:
+        if applier.is_unfinished:
+            process.stall(self._random.uniform(0.0, STEP_S_MAX))
