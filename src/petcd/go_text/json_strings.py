@@ -6,8 +6,6 @@ r"""Encodes strings exactly as Go's JSON encoder does.
 
 from __future__ import annotations
 
-import re
-
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final
@@ -96,4 +94,4 @@ def replace_surrogates(text: str) -> str:
     """Replace lone surrogates, which represent bytes of invalid UTF-8, with U+FFFD."""
     if text.isascii():
         return text
-    return re.sub("[\ud800-\udfff]", "\ufffd", text)
+    return text.translate(dict.fromkeys(range(0xD800, 0xE000), 0xFFFD))
