@@ -5,8 +5,8 @@ from petcd.member.v2 import V2View
 from petcd.member.v2.watch import V2Watchers
 from petcd.mvcc.revision import Change, LargeRevision, split_at_large
 from petcd.mvcc.watch_hub import WatchHub
+from petcd.scheduling.scheduler import CLIENT, Scheduler
 from petcd.server.loop_and_clocks import Loop
-from petcd.server.sliced_work import SlicedWork
 
 
 class ChangeListeners:
@@ -16,7 +16,7 @@ class ChangeListeners:
     which the event loop serves requests.
     """
 
-    def __init__(self, loop: Loop, hub: WatchHub, view: V2View) -> None:
+    def __init__(self, loop: Loop, scheduler: Scheduler, hub: WatchHub, view: V2View) -> None:
         self._hub = hub
         self.v2 = V2Watchers(view, lambda: self._v2_catch_up.start())
         self.listings = Listings(
@@ -24,8 +24,8 @@ class ChangeListeners:
             lambda: self._listing_work.start(),
             lambda: loop.call_later(SWEEP_INTERVAL_S, self.listings.sweep),
         )
-        self._v2_catch_up = SlicedWork(loop, self.v2.catch_up_step)
-        self._listing_work = SlicedWork(loop, self.listings.step)
+        self._v2_catch_up = scheduler.job("v2 watch catch-up", self.v2.catch_up_step, CLIENT)
+        self._listing_work = scheduler.job("v2 listing", self.listings.step, CLIENT)
 
     def notify(self, changes: list[Change]) -> None:
         """Deliver changes that were just applied.

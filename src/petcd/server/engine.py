@@ -23,7 +23,7 @@ from petcd.cluster import MemberInfo
 from petcd.member import Member
 from petcd.memory_budget import MemoryBudget
 from petcd.mvcc.watch_hub import WatchHub
-from petcd.scheduling.scheduler import Scheduler
+from petcd.scheduling.scheduler import CLIENT, Scheduler
 from petcd.server.applying import Applying
 from petcd.server.auto_compaction import auto_compaction
 from petcd.server.change_listeners import ChangeListeners
@@ -57,7 +57,6 @@ from petcd.server.raft_cycles import RaftCycles
 from petcd.server.read_serving import ReadServing
 from petcd.server.request_ids import RequestIds
 from petcd.server.runtime import Runtime
-from petcd.server.sliced_work import SlicedWork
 from petcd.server.slow_requests import SlowRequests
 from petcd.server.snapshots.receiver import SnapshotReceiver
 from petcd.server.snapshots.sender import SnapshotSender
@@ -113,7 +112,7 @@ class Engine:
         self._ask_versions = ask_versions
         self._calls: PeerCalls = NoCalls() if calls is None else calls
         member = self.member
-        self.logins = Logins(environment, member, config.auth, signed_tokens)
+        self.logins = Logins(environment, self.scheduler, member, config.auth, signed_tokens)
         self.committer: Committer = Committer(
             environment=environment,
             backend=opened.backend,
@@ -167,8 +166,10 @@ class Engine:
             lambda: self._watch_catch_up.start(),
             self._config.max_request_bytes + GRPC_OVERHEAD_BYTES,
         )
-        self._watch_catch_up = SlicedWork(self._environment.loop, self.hub.catch_up_step)
-        self.change_listeners = ChangeListeners(self._environment.loop, self.hub, member.applier.v2)
+        self._watch_catch_up = self.scheduler.job("watch catch-up", self.hub.catch_up_step, CLIENT)
+        self.change_listeners = ChangeListeners(
+            self._environment.loop, self.scheduler, self.hub, member.applier.v2
+        )
 
     def _assemble_storage(self, network: Network) -> None:
         """Create the components that write the WAL, and those that exchange Raft messages."""

@@ -2,8 +2,7 @@
 
 * Proposals: the first login is proposed immediately. Logins that follow within 20 ms are proposed
   as a batch, because one fsync per login would delay other writes.
-* Responses: each event loop iteration sends responses for at most 0.1 ms, and then lets the loop
-  poll its sockets.
+* Responses: the scheduler sends them as background work, a few per event loop iteration.
 
 This module only decides when to run the callbacks that it is given; the callbacks do the proposing
 and responding.
@@ -13,15 +12,14 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+from petcd.scheduling.scheduler import Scheduler
 from petcd.server.loop_and_clocks import Loop
-from petcd.server.sliced_work import SlicedWork
 
 BATCH_INTERVAL_S: Final = 0.02
 # The maximum number of login proposals in a batch. If more are waiting, the next batch follows
 # after `BACKLOG_INTERVAL_S` instead of `BATCH_INTERVAL_S`.
 BATCH_SIZE_MAX: Final = 32
 BACKLOG_INTERVAL_S: Final = 0.005
-RESPONSE_SLICE_S: Final = 0.0001
 
 Step = Callable[[], None]
 
@@ -29,13 +27,12 @@ Step = Callable[[], None]
 class LoginBatcher:
     """Batches login proposals and paces the responses. Use it on the event loop thread only."""
 
-    def __init__(self, loop: Loop, stopwatch_s: Callable[[], float]) -> None:
+    def __init__(self, loop: Loop, scheduler: Scheduler) -> None:
         self._loop = loop
-        self._stopwatch_s = stopwatch_s
         self._entries: deque[Step] = deque()
         self._is_batching = False
         self._responses: deque[Step] = deque()
-        self._responding = SlicedWork(loop, self._respond)
+        self._responding = scheduler.job("login response", self._respond)
 
     def batch_proposal(self, propose: Step) -> None:
         """Call `propose` immediately, or with the next batch if a batch was just proposed."""
@@ -60,10 +57,5 @@ class LoginBatcher:
             propose()
 
     def _respond(self) -> bool:
-        responses = self._responses
-        until_s = self._stopwatch_s() + RESPONSE_SLICE_S
-        while responses:
-            responses.popleft()()
-            if self._stopwatch_s() >= until_s:
-                break
-        return bool(responses)
+        self._responses.popleft()()
+        return bool(self._responses)

@@ -6,6 +6,7 @@ from petcd.api.service_host import PasswordLogin
 from petcd.auth import Identity
 from petcd.auth.store import Login
 from petcd.member import Member
+from petcd.scheduling.scheduler import Scheduler
 from petcd.server.config.auth_token import AuthConfig
 from petcd.server.login.batching import LoginBatcher
 from petcd.server.login.password_checks import PasswordChecks
@@ -19,6 +20,7 @@ class Logins:
     def __init__(
         self,
         environment: Environment,
+        scheduler: Scheduler,
         member: Member,
         config: AuthConfig,
         signed: Tokens | None = None,
@@ -32,7 +34,7 @@ class Logins:
             workers=environment.password_workers,
             cost=config.bcrypt_cost,
         )
-        batcher = LoginBatcher(environment.loop, environment.stopwatch_s)
+        batcher = LoginBatcher(environment.loop, scheduler)
         self.batch_proposal, self.pace_response = batcher.batch_proposal, batcher.pace_response
         unsigned = SimpleTokenProvider(environment, member) if config.issues_tokens else NoTokens()
         self._tokens: Tokens = signed or unsigned

@@ -2,10 +2,10 @@
 
 import pytest
 
+from petcd.scheduling.scheduler import BACKGROUND, BUDGETS_S, Scheduler
 from petcd.server.login.batching import (
     BATCH_INTERVAL_S,
     BATCH_SIZE_MAX,
-    RESPONSE_SLICE_S,
     LoginBatcher,
 )
 from tests.support.peer_fakes import FakeClock
@@ -16,7 +16,7 @@ class Rig:
 
     def __init__(self) -> None:
         self.loop, self.seen, self.worked_s = FakeClock(), [], 0.0
-        self.batcher = LoginBatcher(self.loop, lambda: self.worked_s)
+        self.batcher = LoginBatcher(self.loop, Scheduler(self.loop, lambda: self.worked_s))
 
     def propose(self, number: int) -> None:
         self.batcher.batch_proposal(
@@ -25,7 +25,7 @@ class Rig:
 
     def answer(self, name: str) -> None:
         self.seen.append(name)
-        self.worked_s += RESPONSE_SLICE_S * 0.34
+        self.worked_s += BUDGETS_S[BACKGROUND] * 0.34
 
 
 @pytest.fixture
