@@ -78,10 +78,19 @@ class Reservation:
     `progress_bytes` is the size that the response had at that progress.
     """
 
-    __slots__ = ("caller", "progress_bytes", "rejection", "since_s", "size_bytes", "wakeup")
+    __slots__ = (
+        "caller",
+        "is_large",
+        "progress_bytes",
+        "rejection",
+        "since_s",
+        "size_bytes",
+        "wakeup",
+    )
 
     def __init__(self, caller: Any) -> None:
         self.caller = caller
+        self.is_large = False  # whether the response has ever been counted or queued
         self.size_bytes = 0
         self.progress_bytes = 0
         self.since_s = 0.0
@@ -182,6 +191,8 @@ class LargeResponses:
             self._resize(earlier[0], 0)
         self._resize(reservation, unsent.queued_bytes)
         if reservation.size_bytes:
+            if self._overdraft is None and not self._fits(0):
+                self._overdraft = reservation
             reservation.since_s = self._loop.time()
             reservation.progress_bytes = reservation.size_bytes
             self._sending[caller] = (reservation, unsent)
@@ -219,6 +230,7 @@ class LargeResponses:
     def _build_in_turn(
         self, reservation: Reservation, start: Callable[[], Steps], is_applied: bool
     ) -> Steps:
+        reservation.is_large = True
         if self._waiting or not self._try_turn(reservation):
             if self.waiting_count >= WAITING_MAX and not is_applied:
                 raise self._account.rejection()
@@ -269,6 +281,9 @@ class LargeResponses:
 
     def _built(self, pending: tuple[Reservation, Done, Any], outcome: object) -> None:
         reservation, respond, context = pending
+        if not reservation.is_large:
+            respond(context, outcome)
+            return
         caller = reservation.caller
         try:
             respond(context, outcome)
@@ -295,7 +310,7 @@ class LargeResponses:
     def _resize(self, reservation: Reservation, size_bytes: int) -> None:
         self._account.charge(size_bytes)
         self._account.release(reservation.size_bytes)
-        reservation.size_bytes = size_bytes
+        reservation.size_bytes, reservation.is_large = size_bytes, True
         if not size_bytes and self._overdraft is reservation:
             self._overdraft = None
 

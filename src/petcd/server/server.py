@@ -129,6 +129,7 @@ class Server:
         self._audit: AuditLog | None = None
         self._tracing: Tracing | None = None
         self._gateway: JsonGateway | None = None
+        self._tenants: TenantLimits | None = None
 
     async def start(self, progress: Callable[[int], None] = lambda rows: None) -> None:
         """Open the data and start serving.
@@ -178,7 +179,7 @@ class Server:
             memory=self._memory.budget,
         )
         self._metrics = observe_member(engine, port.network.counters)
-        self._metrics.add(lambda: memory_families(self._memory.budget))
+        self._metrics.add(lambda: memory_families(engine.memory, engine.large_responses))
         self._metrics.add(self._long_steps.families)
         engine.scheduler.on_long_step = self._long_steps.report
         check = CorruptionCheck(engine.runtime, port.network.client, log, config.request_timeout_s)
@@ -435,6 +436,7 @@ class Server:
             listings=change_listeners.listings,
             clock_ns=self._process.wall_ns,
             appends=port.network,
+            tenants=self._tenants,
             with_certificates=self.config.client_tls.client_cert_auth,
         )
         notice = GuestNotice(engine.member.applier.users, self._log)

@@ -8,6 +8,7 @@ import pytest
 from petcd.api.errors import DATA_LOSS
 from petcd.api.v3.kv import KvService
 from petcd.client.errors import RESPONSE_LOST_PREFIX
+from petcd.memory_budget import Overloaded
 from petcd.mvcc.errors import Compacted, StoreReplaced
 from petcd.mvcc.store import DeleteOutcome
 from petcd.mvcc.txn_response import Message, TxnResult
@@ -33,7 +34,7 @@ class FakeHost:
 
     def __init__(self):
         self.member = self.store = self.applier = self.maintenance = self.users = self
-        self.access = None
+        self.access = self.large_responses = None
         self.proposed = []
         self.outcome = None
         self.compact_revision = 7
@@ -116,9 +117,12 @@ def test_who_compacts_what_is_compacted_waits_for_that_if_he_wants_it_physical(h
 
 
 @pytest.mark.parametrize("method", ["delete_range", "txn"])
-def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_retries(host, method):
+@pytest.mark.parametrize("error", [StoreReplaced(), Overloaded("retry later"), MemoryError()])
+def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_retries(
+    host, method, error
+):
     host.delete_response_steps = host.txn_response_steps = lambda outcome: None
-    host.scheduler = SimpleNamespace(run=lambda _, done, call, **how: done(call, StoreReplaced()))
+    host.large_responses = SimpleNamespace(build=lambda call, _, done, *a, **k: done(call, error))
     if method == "txn":
         host.outcome = TxnResult(2, True, Message(b"", []))
         request = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"k"))])

@@ -56,6 +56,10 @@ def test_a_full_prefix_rejects_new_keys_until_keys_are_deleted():
             client.put("/a/3", "x")
         put = {"request_txn": {"success": [{"request_put": {"key": b64(b"/a/3")}}]}}
         assert txn(server, put)[0] == 429
+        form = {"content-type": "application/x-www-form-urlencoded"}
+        for method, path in (("PUT", "/v2/keys/a/3"), ("POST", "/v2/keys/a")):
+            status, text = http(server, method, path, b"value=x", form)
+            assert (status, json.loads(text)["errorCode"]) == (429, 429)
         assert client.put("/b/1", "x").revision == revision + 1
         client.put("/a/1", "y")
         client.delete("/a/2")
@@ -147,7 +151,10 @@ def test_a_user_over_the_rate_can_still_delete_and_root_is_exempt():
         assert any(
             status == 429 and "limit of 1 requests per second" in text for status, text in responses
         )
+        basic = {"authorization": f"Basic {b64(b'alice:secret')}"}
+        assert 429 in [http(server, "GET", "/v2/keys/a", None, basic)[0] for _ in range(5)]
         for _ in range(10):
+            assert http(server, "DELETE", "/v2/keys/a", None, basic)[0] == 404
             assert txn(server, {"request_delete_range": key}, alice)[0] == 200
             assert txn(server, {"request_put": key}, root)[0] == 200
 

@@ -22,6 +22,7 @@ from urllib.parse import quote
 
 from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
+from petcd.api.tenants.limits import TenantLimits
 from petcd.api.v2 import auth, keys, members, stats
 from petcd.api.v2.auth import AuthHandler
 from petcd.api.v2.callers import V2Callers
@@ -57,13 +58,15 @@ class V2Endpoints:
         clock_ns: Callable[[], int],
         appends: AppendStats | None = None,
         with_certificates: bool = False,
+        tenants: TenantLimits | None = None,
     ) -> None:
         """Create the handlers.
 
         The caller must notify `watchers` and `listings` of every change to the store. `clock_ns`
         returns Unix time in nanoseconds. `appends` provides statistics on Raft append messages, and
         is None if this member has no peers. `with_certificates` is the value of --client-cert-auth:
-        if true, the CN of a client certificate identifies the user.
+        if true, the CN of a client certificate identifies the user. `tenants` is None if no
+        tenant limits are configured.
         """
         self._callers = V2Callers(host, with_certificates)
         self._keys = KeysHandler(
@@ -72,6 +75,7 @@ class V2Endpoints:
             watchers=watchers,
             listings=listings,
             clock_ns=clock_ns,
+            tenants=tenants,
         )
         self.refresh = PermissionChanges(host, self._keys.recheck_permissions).refresh
         self._auth = AuthHandler(host, self._callers)

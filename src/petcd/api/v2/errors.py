@@ -13,6 +13,7 @@ from petcd.go_text.json_strings import quote_json
 from petcd.go_text.quoting import shorten
 from petcd.member.errors import V2NotWritable
 from petcd.member.v2 import errors as v2
+from petcd.memory_budget import Overloaded
 
 KEY_NOT_FOUND: Final = 100
 COMPARE_FAILED: Final = 101
@@ -31,6 +32,7 @@ REFRESH_VALUE: Final = 211
 REFRESH_TTL_REQUIRED: Final = 212
 RAFT_INTERNAL: Final = 300
 EVENT_INDEX_CLEARED: Final = 401
+OVERLOADED: Final = 429  # petcd only
 
 # The message for every authentication or permission failure, regardless of the cause.
 NO_CREDENTIALS: Final = "Insufficient credentials"
@@ -54,6 +56,7 @@ _TABLE: dict[int, tuple[int, str]] = {
     REFRESH_TTL_REQUIRED: (400, "A TTL must be provided on refresh"),
     RAFT_INTERNAL: (500, "Raft Internal Error"),
     EVENT_INDEX_CLEARED: (400, "The event in requested index is outdated and cleared"),
+    OVERLOADED: (429, "Resource exhausted"),
 }
 
 _NUMBERS: dict[type[Exception], int] = {
@@ -109,7 +112,9 @@ def keys_error(rejection: Exception) -> KeysError:
         return KeysError(_NUMBERS[type(rejection)], rejection.cause, rejection.index)
     if isinstance(rejection, AuthError):
         return KeysError(UNAUTHORIZED, NO_CREDENTIALS)
-    # Do not report this error with HTTP status 500, which v2 clients interpret as "no leader".
+    # Do not report these errors with HTTP status 500, which v2 clients interpret as "no leader".
+    if isinstance(rejection, Overloaded):
+        return KeysError(OVERLOADED, str(rejection))
     if isinstance(rejection, V2NotWritable):
         return KeysError(ROOT_READ_ONLY, status_of(rejection)[1])
     return KeysError(RAFT_INTERNAL, status_of(rejection)[1])

@@ -20,6 +20,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from petcd.api.service_host import Finish, Host
+from petcd.api.tenants.limits import TenantLimits
 from petcd.api.v2.callers import Check, V2Callers
 from petcd.api.v2.errors import RAFT_INTERNAL, KeysError, keys_error
 from petcd.api.v2.form import (
@@ -48,7 +49,7 @@ from petcd.member.v2 import nodes, paths
 from petcd.member.v2.errors import V2Rejected
 from petcd.member.v2.nodes import Event
 from petcd.member.v2.watch import V2Watchers
-from petcd.scheduling.scheduler import run_for
+from petcd.scheduling.scheduler import Steps, Wakeup, run_for
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.wire.hot import decode_kv, internal_request
 from petcd.wire.v2hot import plain_set
@@ -107,8 +108,10 @@ class KeysHandler:
         watchers: V2Watchers,
         listings: Listings,
         clock_ns: Callable[[], int],
+        tenants: TenantLimits | None,
     ) -> None:
         self._host = host
+        self._tenants = tenants
         self._callers = callers
         self._users = callers.users
         self._access = host.member.applier.v2_access
@@ -140,6 +143,8 @@ class KeysHandler:
         match = _plain_target(request.target)
         if match is None or len(match[1]) > PLAIN_PATH_BYTES_MAX:
             return False
+        if self._tenants is not None and (self._users.enabled or request.method != "GET"):
+            return False  # only the general path checks the tenant limits
         path = match[1].encode()
         if self._users.enabled:
             return request.method == "GET" and self._get_for_user(path, request, respond, more)
@@ -273,11 +278,23 @@ class KeysHandler:
     ) -> None:
         request_id = self._host.next_request_id()
         body = parsed.entry(request.method, request_id, self._clock_ns()).encode()
+        is_limited = self._tenants is not None and request.method != "DELETE" and not parsed.refresh
+
+        def is_rejected(who: Identity) -> bool:
+            if not is_limited:
+                return False
+            # A POST creates a new key in the directory.
+            key = paths.below(parsed.path) + b"-" if request.method == "POST" else parsed.path
+            return self._exceeds_limits(who, respond, more, (key, len(parsed.value)))
+
         if not self._users.enabled:
-            self._propose(request_id, body, (respond, more, parsed.no_value, None))
+            if not is_rejected(NOBODY):
+                self._propose(request_id, body, (respond, more, parsed.no_value, None))
             return
 
         def propose(who: Identity) -> None:
+            if is_rejected(who):
+                return
             signed = Signed(who, partial(self._write, parsed, request, respond, more))
             self._propose(request_id, body, (respond, more, parsed.no_value, signed))
 
@@ -286,6 +303,24 @@ class KeysHandler:
 
         reject = partial(self._fail, respond, more=more)
         self._callers.admit(request, respond, check, propose, reject)
+
+    def _exceeds_limits(
+        self,
+        who: Identity,
+        respond: HttpResponder,
+        more: Sequence[Header],
+        put: tuple[bytes, int] | None,
+    ) -> bool:
+        """Reject a request that exceeds a tenant limit. `put` is a write's key and value length."""
+        limits = self._tenants
+        if limits is None or limits.is_exempt(who.user):
+            return False
+        rejection = limits.count_request(who.user)
+        if rejection is None and put is not None:
+            rejection = limits.admit_put(*put)
+        if rejection is not None:
+            limits.reject(rejection, partial(self._fail, respond, more=more))
+        return rejection is not None
 
     def _propose(self, request_id: int, body: bytes, context: Context) -> None:
         host = self._host
@@ -403,15 +438,35 @@ class KeysHandler:
             self._fail(reading.respond, rejection, reading.more)
         elif self._users.enabled:
             path = reading.parsed.path
-            self._admit(reading, lambda who: self._access.check_read(who, path), self._show)
+            self._admit(reading, lambda who: self._access.check_read(who, path), self._show_user)
         else:
             self._show(reading)
 
-    def _show(self, reading: Any, listing: Listing | None = None) -> None:
+    def _show_user(self, reading: Reading) -> None:
+        if not self._exceeds_limits(reading.who, reading.respond, reading.more, None):
+            self._show(reading)
+
+    def _show_in_turn(self, reading: Reading) -> Steps:
+        """List a directory again, and keep the turn in `large_responses` until the response."""
+        shown, parsed = Wakeup(), reading.parsed
+
+        def show(context: Reading, listing: Listing) -> None:
+            shown.set()
+            self._show(context, listing, True)
+
+        self._listings.ask(parsed.path, parsed.recursive, self._clock_ns(), show, reading)
+        yield shown
+
+    def _turn_ended(self, reading: Reading, outcome: object) -> None:
+        if isinstance(outcome, Exception):
+            self._fail(reading.respond, outcome, reading.more)
+
+    def _show(self, reading: Any, listing: Listing | None = None, has_turn: bool = False) -> None:
         """Respond with the node at the requested path.
 
         For a directory, the first call only requests the listing. The listing cache then calls this
-        method again with the finished `listing`.
+        method again with the finished `listing`. If the memory budget has no room for the response,
+        the request waits for a turn, and then gets the listing again with `has_turn` set.
         """
         parsed, _, respond, more, who = reading
         if listing is not None and self._users.enabled:
@@ -429,10 +484,16 @@ class KeysHandler:
         if node.is_dir and listing is None:
             self._listings.ask(parsed.path, parsed.recursive, self._clock_ns(), self._show, reading)
             return
-        self._stats.gets_success += 1
         revision = self._store.revision
         if listing is not None and node.is_dir:
             parts = [b'{"action":"get","node":', *listing.parts(node), b"}\n"]
-            self._responses.send_parts(respond, 200, revision, more, parts)
+            large = self._host.large_responses
+            if has_turn or large.has_room(sum([len(part) for part in parts])):
+                self._stats.gets_success += 1
+                self._responses.send_parts(respond, 200, revision, more, parts)
+            else:
+                steps = self._show_in_turn(reading)
+                large.build(respond, steps, self._turn_ended, reading, name="v2 listing")
             return
+        self._stats.gets_success += 1
         self._send_event(respond, 200, more, Event(nodes.GET, node, None, revision), True)

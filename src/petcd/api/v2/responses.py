@@ -8,20 +8,18 @@ X-Raft-Index, -Term  present only on success
 from collections.abc import Sequence
 from typing import Any, Final
 
+from petcd.api.large_responses import SMALL_BYTES
 from petcd.api.service_host import Host
 from petcd.api.v2.errors import KeysError
 from petcd.cluster import format_id
 from petcd.go_text.json_strings import quote_json
 from petcd.go_text.quoting import shorten
 from petcd.transport.http import Header, HttpResponder
+from petcd.transport.streamed_body import StreamedBody
 
 JSON: Header = (b"content-type", b"application/json")
 TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 NOSNIFF: Header = (b"x-content-type-options", b"nosniff")
-# A body larger than this is not concatenated in memory. It is streamed in portions of about
-# PORTION_BYTES as the client reads it.
-WHOLE_BYTES_MAX: Final = 2 << 20
-PORTION_BYTES: Final = 256 << 10
 # The JSON body of a members or auth request is handled in one step, so its size is limited.
 DOCUMENT_BYTES_MAX: Final = 128 << 10
 DOCUMENT_ITEMS_MAX: Final = 1000
@@ -37,10 +35,11 @@ class Responses:
     In every method, `more` holds extra headers for this response, such as CORS headers.
     """
 
-    __slots__ = ("_applied", "_fixed", "_member", "_of_raft", "_term")
+    __slots__ = ("_applied", "_fixed", "_large", "_member", "_of_raft", "_term")
 
     def __init__(self, host: Host) -> None:
         self._member = host.member
+        self._large = host.large_responses
         # Keep the same header tuples for as long as their values do not change, because the HTTP
         # engine caches headers by object identity.
         self._fixed: list[Any] = [JSON, cluster_header(host)]
@@ -72,46 +71,19 @@ class Responses:
         more: Sequence[Header],
         parts: Sequence[bytes],
     ) -> None:
-        """Send a successful response whose body is given in parts."""
+        """Send a successful response whose body is given in parts. A large body is streamed."""
         headers = self.headers(index, more)
-        if sum([len(part) for part in parts]) <= WHOLE_BYTES_MAX:
+        if sum([len(part) for part in parts]) <= SMALL_BYTES:
             respond.send(status, headers, b"".join(parts))
             return
-        respond.start(status, headers)
-        portions = Portions(respond, parts)
-        respond.on_drain = portions.write
-        portions.write()
+        body = StreamedBody(respond, parts)
+        body.send(status, headers, body.portions())
+        self._large.hold(respond, body)
 
     def fail(self, respond: HttpResponder, error: KeysError, more: Sequence[Header]) -> None:
         """Send an error response."""
         headers = [*self._fixed, (b"x-etcd-index", b"%d" % error.index), *more]
         respond.send(error.status, headers, error.body())
-
-
-class Portions:
-    """Streams a large body to a client. Each portion is copied only when it is about to be sent."""
-
-    __slots__ = ("_next", "_parts", "_respond")
-
-    def __init__(self, respond: HttpResponder, parts: Sequence[bytes]) -> None:
-        self._respond = respond
-        self._parts = parts
-        self._next = 0
-
-    def write(self) -> None:
-        """Write until the send queue is full or the body is complete."""
-        respond, parts = self._respond, self._parts
-        while self._next < len(parts) and not respond.closed:
-            if respond.queued_bytes >= PORTION_BYTES:
-                return
-            start, size_bytes = self._next, 0
-            while self._next < len(parts) and size_bytes < PORTION_BYTES:
-                size_bytes += len(parts[self._next])
-                self._next += 1
-            respond.write(b"".join(parts[start : self._next]))
-        if parts:
-            self._parts = ()
-            respond.end()
 
 
 def cluster_header(host: Host) -> Header:

@@ -10,9 +10,11 @@ are fully decoded.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
-from petcd.api.errors import status_of
+from petcd.api.errors import DATA_LOSS, status_of
+from petcd.api.large_responses import SMALL_BYTES
 from petcd.api.service_host import Finish, Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.large_txn import LargeTxn, Write
@@ -22,6 +24,7 @@ from petcd.auth import Identity
 from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN
 from petcd.member.errors import NoSpace, RequestTooLarge, ResponseLost
 from petcd.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
+from petcd.memory_budget import Overloaded
 from petcd.mvcc.errors import Compacted, MvccError, StoreReplaced
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.store import DeleteOutcome, PutOutcome
@@ -36,7 +39,7 @@ from petcd.mvcc.validation import (
     is_readonly,
     is_serializable,
 )
-from petcd.scheduling.scheduler import Steps, created_later
+from petcd.scheduling.scheduler import Steps
 from petcd.transport.http2.call import Call, UnaryCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire.codec import DecodeError
@@ -67,13 +70,11 @@ SLASH: Final = 0x2F
 # In an encoded RangeRequest, a protobuf tag and a length precede the key. Together they take at
 # most this many bytes in any request that `parse_range_key` accepts.
 KEY_HEAD_BYTES_MAX: Final = 3
-# A Range result is a list of buffers of encoded key-value pairs. Up to this many buffers are
-# concatenated before sending. A longer list is sent without concatenating.
-RUNS_JOINED: Final = 4
-# If a transaction response has at most this many bytes, its buffers are concatenated into one
-# before it is sent. The limit is a size rather than a number of buffers, because such a response
-# may consist of many small buffers.
-JOINED_BYTES_MAX: Final = 256 << 10
+# The error for a write whose response could not be built. No etcd client retries DATA_LOSS.
+_NO_MEMORY_FOR_RESPONSE: Final = (
+    "petcd: the write was applied, but its response was lost because the member lacked memory; "
+    "do not retry the write"
+)
 # The two encodings of a `range_end` field that is present but empty: the first occurs in a range or
 # delete request, the second in a comparison. etcd treats such a field as absent in a client
 # request, but as "all keys from `key` onwards" in a Raft entry. The field must therefore never
@@ -92,6 +93,7 @@ class KvService:
         self._last_revision = self._last_term = -1
         self._last_header = b""
         self._store = host.member.store
+        self._large = host.large_responses
         self._users = host.member.applier.users
         self._rules = host.member.applier.access
         # Store the bound method, so that Python does not create a new one for every put.
@@ -145,7 +147,7 @@ class KvService:
         if is_serializable or self._member.read_is_confirmed():
             self._respond_key(call, key)
         else:
-            self._host.read(self._serve_key, (call, key))
+            self._host.read(self._serve_key, (call, key), call)
 
     def _serve_key(self, context: tuple[UnaryCall, bytes], rejection: object) -> None:
         call, key = context
@@ -161,8 +163,10 @@ class KvService:
         kv = store.get(key)
         if kv is None or (key[-1] == SLASH and store.hides(key)):
             call.reply(self._header_now())
-        else:
+        elif len(kv) <= SMALL_BYTES:
             call.reply(key_response(self._header_now(), kv))
+        else:
+            self._serve_range((call, RangeRequest(key=key)), None)
 
     def _may_read_key(self, call: UnaryCall, key: bytes) -> bool:
         """Return whether the caller may read a key now. `_authorize` handles a denial.
@@ -179,7 +183,7 @@ class KvService:
         if request.serializable:
             self._serve_range((call, request), None)
         else:
-            self._host.read(self._serve_range, (call, request))
+            self._host.read(self._serve_range, (call, request), call)
 
     def _serve_range(self, context: tuple[UnaryCall, RangeRequest], rejection: object) -> None:
         call, request = context
@@ -191,8 +195,8 @@ class KvService:
         ):
             return
         pending = (call, request, self._host.monotonic_s())
-        steps = created_later(self._store.range_steps, request, True)
-        self._host.scheduler.run(steps, self._respond_range, pending, name="range", caller=call)
+        start = partial(self._store.range_steps, request, True)
+        self._large.read(call, start, self._respond_range, pending, name="range")
 
     def _respond_range(
         self, pending: tuple[UnaryCall, RangeRequest, float], outcome: object
@@ -206,12 +210,9 @@ class KvService:
         # Protobuf fields may be in any order, so encode the header, `more` and `count` first. The
         # key-value pairs, which are already encoded, can then follow them.
         head = range_response(header, [], outcome.more, outcome.count)
-        runs = outcome.kvs
-        self._host.range_ended(started_s, request, len(head) + sum(map(len, runs)))
-        if len(runs) > RUNS_JOINED:
-            call.reply_parts([head, *runs])
-        else:
-            call.reply(b"".join((head, *runs)))
+        parts = [head, *outcome.kvs]
+        self._host.range_ended(started_s, request, sum(map(len, parts)))
+        _reply_parts(call, parts)
 
     def range_stream(self, call: Call) -> None:
         """Handle RangeStream, which returns a range of any size in chunks."""
@@ -278,7 +279,7 @@ class KvService:
         if len(data) > host.max_request_bytes:
             call.fail(*status_of(RequestTooLarge(len(data), host.max_request_bytes)))
             return
-        host.propose(request_id, data, self._finish_put, (call, body))
+        host.propose(request_id, data, self._finish_put, (call, body), call)
 
     def _may_put(self, call: UnaryCall, body: bytes, *what: object) -> bool:
         return self._authorize(call, lambda: self.put(call, body), self._rules.check_put, *what)
@@ -288,7 +289,7 @@ class KvService:
         if type(outcome) is int:
             call.reply(self._header_fields.at(outcome, self._member.node.raft.term))
         elif isinstance(outcome, PutOutcome):
-            call.reply(put_response(self._header(outcome.revision), outcome.prev))
+            self._reply_write(call, put_response(self._header(outcome.revision), outcome.prev))
         elif self._host.callers.should_retry(call, outcome):
             self.put(call, body)
         else:
@@ -326,7 +327,7 @@ class KvService:
             self._read_applied(call, self._store.delete_response_steps(outcome))
         elif isinstance(outcome, DeleteOutcome):
             header = self._header(outcome.revision)
-            call.reply(delete_response(header, outcome.deleted, outcome.prevs))
+            self._reply_write(call, delete_response(header, outcome.deleted, outcome.prevs))
         elif self._host.callers.should_retry(call, outcome):
             self.delete_range(call, body)
         else:
@@ -381,7 +382,7 @@ class KvService:
         if is_serializable(request):
             self._serve_txn((call, request), None)
         else:
-            self._host.read(self._serve_txn, (call, request))
+            self._host.read(self._serve_txn, (call, request), call)
 
     def _txn_of_puts(self, call: UnaryCall, body: bytes, puts: Puts) -> None:
         if puts_cost(puts) >= self._host.headroom_bytes:
@@ -400,8 +401,8 @@ class KvService:
             call, lambda: self._serve_txn(context, None), self._check_read, request
         ):
             return
-        steps = created_later(self._store.txn_read_steps, request)
-        self._host.scheduler.run(steps, self._respond_reading, context, name="txn", caller=call)
+        start = partial(self._store.txn_read_steps, request)
+        self._large.read(call, start, self._respond_reading, context, name="txn")
 
     def _respond_reading(self, context: tuple[UnaryCall, TxnRequest], outcome: object) -> None:
         call, request = context
@@ -409,7 +410,9 @@ class KvService:
 
     def _read_applied(self, call: UnaryCall, steps: Steps) -> None:
         """Read the rest of the response to a write that has been applied."""
-        self._host.scheduler.run(steps, self._respond_applied, call, name="response", caller=call)
+        self._large.build(
+            call, steps, self._respond_applied, call, name="response", is_applied=True
+        )
 
     def _respond_applied(self, call: UnaryCall, outcome: object) -> None:
         """Respond to an applied write whose response had to be read from the store afterwards.
@@ -417,17 +420,22 @@ class KvService:
         If a snapshot replaced the store during that read, the call fails with ResponseLost. The
         usual error, StoreReplaced, would make the client retry a write that was already applied.
         """
+        if isinstance(outcome, (Overloaded, MemoryError)):
+            call.fail(DATA_LOSS, _NO_MEMORY_FOR_RESPONSE)
+            return
         self._respond_parts(call, ResponseLost() if isinstance(outcome, StoreReplaced) else outcome)
 
     def _respond_parts(self, call: UnaryCall, outcome: object) -> None:
         if not isinstance(outcome, TxnReading):
             _fail(call, outcome)
             return
-        parts = outcome.with_header(self._header(outcome.revision))
-        if sum(map(len, parts)) > JOINED_BYTES_MAX:
-            call.reply_parts(parts)
-        else:
-            call.reply(b"".join(parts))
+        _reply_parts(call, outcome.with_header(self._header(outcome.revision)))
+
+    def _reply_write(self, call: UnaryCall, response: bytes) -> None:
+        """Send the complete response to a write. A large response counts until it is sent."""
+        call.reply(response)
+        if len(response) > SMALL_BYTES:
+            self._large.hold(call)
 
     def _respond_txn(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
@@ -435,7 +443,7 @@ class KvService:
             if outcome.unread:
                 self._read_applied(call, self._store.txn_response_steps(outcome))
             else:
-                call.reply(outcome.encode(self._header(outcome.revision)))
+                self._reply_write(call, outcome.encode(self._header(outcome.revision)))
         elif self._host.callers.should_retry(call, outcome):
             self.txn(call, body)
         else:
@@ -475,6 +483,13 @@ class KvService:
             self._host.maintenance.when_compacted(self._store.compact_revision, respond)
         else:
             respond()
+
+
+def _reply_parts(call: UnaryCall, parts: list[bytes]) -> None:
+    if sum(map(len, parts)) > SMALL_BYTES:
+        call.reply_parts(parts)
+    else:
+        call.reply(b"".join(parts))
 
 
 def _fail(call: UnaryCall, outcome: object) -> None:

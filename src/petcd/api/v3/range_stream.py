@@ -2,12 +2,14 @@
 
     chunk, chunk, ... last chunk + header, more, count
 
-All chunks are read at the same revision. At most QUEUE_BYTES plus one chunk are buffered, and other
-requests run between chunks. As in etcd, the call fails if the revision is compacted before the
-client has read everything. A user who loses read permission receives no further chunks.
+All chunks are read at the same revision. About QUEUE_BYTES, or one chunk, are read at a time, in a
+turn of `api.large_responses`, once the client has room. As in etcd, the call fails if the
+revision is compacted before the client has read everything. A user who loses read permission
+receives no further chunks.
 """
 
 from collections.abc import Generator
+from functools import partial
 
 from petcd.api.errors import INTERNAL, status_of
 from petcd.api.service_host import Host
@@ -15,13 +17,14 @@ from petcd.auth import Identity
 from petcd.mvcc.errors import MvccError
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.validation import check_range_stream
+from petcd.scheduling.scheduler import CLIENT, Job
 from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import header_bytes, range_response
 from petcd.wire.kv import RangeRequest
 from petcd.wire.varint import uvarint
 
-QUEUE_BYTES = 1024 * 1024
+QUEUE_BYTES = 128 << 10
 NO_LIMIT = 1 << 63
 _RANGE_RESPONSE = b"\x0a"  # tag of the only field of a RangeStreamResponse
 
@@ -57,7 +60,7 @@ class RangeStreamSender:
         if request.serializable:
             self._admit(None, None)
         else:
-            self._host.read(self._admit, None)
+            self._host.read(self._admit, None, self._call)
 
     def _ended(self) -> None:
         if self._request is None:
@@ -89,7 +92,8 @@ class RangeStreamSender:
         if self._call.cancelled:
             return
         if request.count_only or not request.range_end:
-            self._host.drive(self._store.range_steps(request, framed=True), self._whole, None)
+            start = partial(self._store.range_steps, request, True)
+            self._host.large_responses.read(self._call, start, self._whole, None, name="range")
             return
         self._newest = self._store.revision
         self._revision = request.revision if request.revision > 0 else self._newest
@@ -108,31 +112,39 @@ class RangeStreamSender:
             self._fail(outcome)
 
     def _resume(self) -> None:
-        """Continue reading, unless a read is in progress or the send queue is full."""
-        if self._is_open and not self._is_reading and self._call.queued_bytes < QUEUE_BYTES:
+        """Read the next chunk, unless a read is in progress or the last chunk is still queued."""
+        if self._is_open and not self._is_reading and self._call.queued_bytes <= QUEUE_BYTES:
             self._is_reading = True
-            self._host.drive(self._send_chunks(), self._paused, None)
+            self._host.large_responses.build(
+                self._call, self._send_chunks(), self._chunk_sent, None, name="range stream"
+            )
 
-    def _paused(self, context: None, outcome: object) -> None:
-        self._is_reading = False
+    def _chunk_sent(self, context: None, outcome: object) -> None:
         if isinstance(outcome, Exception):
             self._fail(outcome)
-        else:
-            # Reading may have stopped because the send queue was full. The client may have emptied
-            # the queue since then, so try to continue.
-            self._resume()
+        elif self._is_open:
+            # Continue in a later step, because the turn of these chunks has not ended yet.
+            share = getattr(self._call, "share", None) or self._host.scheduler.common_share(CLIENT)
+            Job(share, "range stream", self._continue).start()
+
+    def _continue(self) -> bool:
+        self._is_reading = False
+        self._resume()
+        return False
 
     def _send_chunks(self) -> Generator[None, None, None]:
-        """Send chunks until the send queue is full or the range is complete."""
+        """Send about QUEUE_BYTES of chunks, or the rest of the range."""
         request, callers = self._request, self._host.callers
         assert request is not None
-        limit = request.limit if request.limit > 0 else NO_LIMIT
-        while self._is_open and self._call.queued_bytes < QUEUE_BYTES:
+        limit, sent_bytes = request.limit if request.limit > 0 else NO_LIMIT, 0
+        while self._is_open and sent_bytes < QUEUE_BYTES:
             rejection = callers.denial(self._call, self._check) if callers.are_checked else None
             if rejection is not None:
                 raise rejection
             left = limit - self._sent
             chunk = self._store.range_chunk(request, self._revision, self._last_key, left)
+            self._store.counts.read_bytes += len(chunk.kvs)
+            sent_bytes += len(chunk.kvs)
             self._sent += chunk.count
             self._last_key = chunk.last_key
             if not chunk.last_key or chunk.count == left:

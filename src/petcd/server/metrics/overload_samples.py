@@ -1,11 +1,12 @@
 """Metrics about overload protection."""
 
+from petcd.api.large_responses import LargeResponses
 from petcd.api.tenants.limits import BYTES, KEYS, TenantLimits
 from petcd.memory_budget import MemoryBudget
 from petcd.prometheus import Family
 
 
-def memory_families(budget: MemoryBudget) -> list[Family]:
+def memory_families(budget: MemoryBudget, large: LargeResponses) -> list[Family]:
     """Return the size, usage and rejections of each account of the memory budget."""
     accounts, labels = budget.accounts, ("account",)
     return [
@@ -36,6 +37,20 @@ def memory_families(budget: MemoryBudget) -> list[Family]:
             "gauge",
             (),
             [((), budget.free_bytes)],
+        ),
+        Family(
+            "petcd_large_responses_waiting",
+            "The number of large reads that wait for memory.",
+            "gauge",
+            (),
+            [((), large.waiting_count)],
+        ),
+        Family(
+            "petcd_large_responses_aborted_total",
+            "The total number of responses aborted because their clients did not read them.",
+            "counter",
+            (),
+            [((), large.aborted_total)],
         ),
     ]
 
