@@ -18,7 +18,7 @@ from typing import Any, NoReturn
 
 import bcrypt
 
-from petcd.api.service_host import Finish
+from petcd.api.service_host import ContextT, Done
 from petcd.api.v2.endpoints import V2Endpoints
 from petcd.api.v3.auth import AuthService
 from petcd.api.v3.cluster import ClusterService
@@ -91,7 +91,7 @@ class SeededHashing(PasswordHashing):
         self._process = process
         self._random = random
 
-    def hash(self, password: str, finish: Finish, context: Any) -> None:
+    def hash(self, password: str, finish: Done[ContextT, bytes], context: ContextT) -> None:
         """See `PasswordHashing`."""
         letters = "".join(self._random.choices(ascii_letters, k=21))
         salt = f"$2b${BCRYPT_COST:02}${letters}."

@@ -7,21 +7,30 @@ plain call per result is much cheaper than resuming a task.
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from petcd.api.large_responses import LargeResponses
 from petcd.auth import Identity
 from petcd.auth.store import Login
+from petcd.cluster import MemberInfo
 from petcd.member import Member
+from petcd.member.apply import Outcome
 from petcd.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import Scheduler
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.kv import RangeRequest
 
-# A callback that the host calls as finish(context, outcome) when a request is applied, is rejected
-# or times out. `context` is the value that the caller passed along with the callback. `outcome` is
-# the request's result, or an exception if the request failed.
+ContextT = TypeVar("ContextT")
+ResultT = TypeVar("ResultT")
+# A callback that the host calls once, as done(context, outcome). `context` is the value that the
+# caller passed along with the callback. `outcome` is the result, or the exception that explains why
+# the operation failed.
+Done = Callable[[ContextT, ResultT | Exception], None]
+# The callback of a proposal. The type of the outcome depends on the request in the Raft entry.
+Applied = Callable[[ContextT, Outcome], None]
+# A callback whose context and outcome are not checked.
 Finish = Callable[[Any, object], None]
+Members = list[MemberInfo]
 
 
 class Export(Protocol):
@@ -92,25 +101,35 @@ class MemberChanges(Protocol):
     exception.
     """
 
-    def add(self, peer_urls: Sequence[str], is_learner: bool, finish: Finish, context: Any) -> None:
+    def add(
+        self,
+        peer_urls: Sequence[str],
+        is_learner: bool,
+        finish: Done[ContextT, tuple[MemberInfo, Members]],
+        context: ContextT,
+    ) -> None:
         """Add a member. The outcome is (the new member, all members)."""
         ...
 
-    def remove(self, member_id: int, finish: Finish, context: Any) -> None:
+    def remove(self, member_id: int, finish: Done[ContextT, Members], context: ContextT) -> None:
         """Remove a member."""
         ...
 
     def update(
-        self, member_id: int, peer_urls: Sequence[str], finish: Finish, context: Any
+        self,
+        member_id: int,
+        peer_urls: Sequence[str],
+        finish: Done[ContextT, Members],
+        context: ContextT,
     ) -> None:
         """Change the peer URLs of a member."""
         ...
 
-    def promote(self, member_id: int, finish: Finish, context: Any) -> None:
+    def promote(self, member_id: int, finish: Done[ContextT, Members], context: ContextT) -> None:
         """Promote a learner to a voter."""
         ...
 
-    def move_leader(self, to: int, finish: Finish, context: Any) -> None:
+    def move_leader(self, to: int, finish: Done[ContextT, None], context: ContextT) -> None:
         """Transfer leadership to another member. The outcome is None."""
         ...
 
@@ -118,8 +137,10 @@ class MemberChanges(Protocol):
 class Leases(Protocol):
     """Lease operations that only the leader can serve. A follower forwards them to the leader."""
 
-    def renew(self, lease_id: int, finish: Finish, context: Any) -> None:
-        """Renew a lease.
+    def renew(
+        self, lease_id: int, finish: Done[ContextT, int], context: ContextT, caller: object = None
+    ) -> None:
+        """Renew a lease. `caller` is the call that waits for the outcome.
 
         The outcome passed to `finish` is the lease's TTL in seconds, or 0 if the lease does not
         exist.
@@ -258,7 +279,7 @@ class Callers(Protocol):
 class OldMembers(Protocol):
     """Finds members whose version is too old to run with authentication enabled."""
 
-    def find(self, finish: Finish, context: Any) -> None:
+    def find(self, finish: Done[ContextT, None], context: ContextT) -> None:
         """Check all members' versions.
 
         The outcome is None if no member is too old, and otherwise a MemberTooOld error for the
@@ -300,21 +321,35 @@ class Host(Protocol):
         ...
 
     def propose(
-        self, request_id: int, data: bytes, finish: Finish, context: Any, caller: object = None
+        self,
+        request_id: int,
+        data: bytes,
+        finish: Applied[ContextT],
+        context: ContextT,
+        caller: object = None,
     ) -> None:
-        """Propose an encoded internal request, and call `finish` with its outcome."""
-        ...
+        """Propose an encoded internal request, and call `finish` with its outcome.
 
-    def read(
-        self, serve: Callable[[Any, object], None], context: Any, caller: object = None
-    ) -> None:
-        """Call serve(context, None) as soon as a linearizable read can be served.
-
-        If the read cannot be served, the second argument is an exception.
+        `caller` is the gRPC call or HTTP responder that waits for the outcome. The proposal queues
+        with the other proposals of the caller's connection. If the caller has gone before the
+        request reaches Raft, the outcome is CallerGone. The outcomes Overloaded and TooManyRequests
+        also mean that nothing was proposed.
         """
         ...
 
-    def hash_password(self, password: str, finish: Finish, context: Any) -> None:
+    def read(self, serve: Done[ContextT, None], context: ContextT, caller: object = None) -> None:
+        """Call serve(context, None) as soon as a linearizable read can be served.
+
+        If the read cannot be served, the second argument is an exception.
+
+        With a `caller`, `serve` runs in the fair share of the caller's connection, possibly while a
+        large entry is half applied. Without a `caller`, `serve` runs only between two entries.
+        """
+        ...
+
+    def hash_password(
+        self, password: str, finish: Done[ContextT, bytes], context: ContextT
+    ) -> None:
         """Hash a password for storage, off the event loop. The outcome is the hash."""
         ...
 

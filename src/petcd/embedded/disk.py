@@ -16,6 +16,7 @@ from petcd.member.meta import load_applied
 from petcd.server.certificates import PeerTls
 from petcd.server.config.settings import ServerConfig
 from petcd.server.host_process import Data
+from petcd.server.loop_and_clocks import WalWorker
 from petcd.server.start.initial_cluster import bootstrap_members, bootstrap_members_of, identity_of
 from petcd.server.start.opening import Opened, Opening, WriteAheadLog
 from petcd.storage.memory import MemoryBackend, MemoryStore
@@ -102,12 +103,29 @@ class SyncDelay:
         self._ended.set()
 
 
+class InlineUnlessDelayed:
+    """The `WalWorker` of an in-memory WAL, which blocks only while it has a `SyncDelay`."""
+
+    def __init__(self, delay: SyncDelay, thread: WalWorker) -> None:
+        self._delay = delay
+        self._thread = thread
+
+    def run(
+        self, job: Callable[[], None], wait_s: float, ended: Callable[[Exception | None], None]
+    ) -> bool:
+        """Run `job` on the caller's thread, or in the WAL thread if syncs are delayed."""
+        if self._delay.sync_s > 0:
+            return self._thread.run(job, wait_s, ended)
+        job()
+        return True
+
+
 class DelayedData:
     """Wraps a member's storage (the server's `Data` protocol), and delays each sync of its WAL."""
 
     def __init__(self, data: Data, delay: SyncDelay) -> None:
+        self.delay = delay
         self._data = data
-        self._delay = delay
 
     @property
     def snap_path(self) -> str:
@@ -119,7 +137,7 @@ class DelayedData:
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Open the wrapped `Data`, and wrap its WAL in a `DelayedWal`."""
         config, opened, hosts = await self._data.open(tls, progress)
-        return config, replace(opened, wal=DelayedWal(opened.wal, self._delay)), hosts
+        return config, replace(opened, wal=DelayedWal(opened.wal, self.delay)), hosts
 
     def close(self) -> None:
         """Close the wrapped `Data`."""

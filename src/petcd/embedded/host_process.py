@@ -10,10 +10,10 @@ from collections.abc import Callable
 from typing import Any
 
 from petcd.embedded.clock import WallClock
-from petcd.embedded.disk import DelayedData, SameThread
+from petcd.embedded.disk import DelayedData, InlineUnlessDelayed, SameThread
 from petcd.embedded.links import Link, Links
 from petcd.server.log import Logger
-from petcd.server.loop_and_clocks import EndingLoop, Loop, Worker
+from petcd.server.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.server.network import Network, PeerCalls
 from petcd.server.peer_port import PeerPort
 from petcd.transport.options import TransportLimits
@@ -108,6 +108,10 @@ class EmbeddedHost:
         """Wrap the host's event loop so that the member can be paused."""
         self.member_loop = PausableLoop(loop)
         return self.member_loop
+
+    def wal_worker(self, thread: WalWorker) -> WalWorker:
+        """Return the worker for WAL operations. An in-memory WAL needs `thread` only for delays."""
+        return InlineUnlessDelayed(self.data.delay, thread) if self._in_memory else thread
 
     def backend_worker(self, threads: Worker) -> Worker:
         """Return the worker for backend jobs: `threads` for a backend on disk, or a worker that

@@ -11,7 +11,7 @@ than that, the cluster version stays unchanged. Source: etcd 3.5.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from petcd.api.service_host import Finish
+from petcd.api.service_host import Applied
 from petcd.cluster import MemberInfo
 from petcd.member.apply import CLUSTER_VERSION_SET
 from petcd.server.log import LogLines
@@ -80,7 +80,7 @@ class ClusterVersion:
 
         self._ask(others, told)
 
-    def _propose(self, version: str, finish: Finish) -> None:
+    def _propose(self, version: str, finish: Applied[None]) -> None:
         self._log.info(
             "updating cluster version", from_version=self._membership.version, to_version=version
         )

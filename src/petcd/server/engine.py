@@ -129,6 +129,17 @@ class Engine:
             call_s=config.warning_unary_request_s,
             heartbeat_s=config.heartbeat_ms / 1000,
         )
+        self._assemble_jobs()
+        self._assemble_watches()
+        self._assemble_storage(network)
+        self._assemble_requests(network)
+        self._assemble_cycles()
+        self._assemble_operations()
+        self._assemble_runtime(network, passwords)
+        self.timers = self._assemble_timers()
+
+    def _assemble_jobs(self) -> None:
+        environment, opened = self._environment, self.opened
         self._jobs = LongJobs(environment)
         # A separate job queue, so that reading or deleting a finished snapshot file does not wait
         # for a long job in `_jobs`.
@@ -140,22 +151,15 @@ class Engine:
         self._snapshots = snapshots_of(opened.backend)
         self.maintenance = Maintenance(
             environment=environment,
-            member=member,
+            member=self.member,
             backend=opened.backend,
             committer=self.committer,
             jobs=self._jobs,
             short_jobs=self._short_jobs,
             snapshots=self._snapshots,
-            die=die,
-            log=log,
+            die=self._die,
+            log=self._log,
         )
-        self._assemble_watches()
-        self._assemble_storage(network)
-        self._assemble_requests(network)
-        self._assemble_cycles()
-        self._assemble_operations()
-        self._assemble_runtime(network, passwords)
-        self.timers = self._assemble_timers()
 
     def _assemble_watches(self) -> None:
         member = self.member
@@ -228,7 +232,7 @@ class Engine:
 
     def _assemble_requests(self, network: Network) -> None:
         config, loop = self._config, self._environment.loop
-        ids = RequestIds(self.member.id, self._environment.wall_ns())
+        ids = RequestIds(member_id=self.member.id, wall_ns=self._environment.wall_ns())
         self._connections = Connections(self.member, network, config.election_ms / 1000)
         pending = PendingRequests(
             scheduler=self.scheduler,

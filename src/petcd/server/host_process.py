@@ -22,7 +22,7 @@ from petcd.server.cpu_quota import processors
 from petcd.server.data_on_disk import DataOnDisk
 from petcd.server.file_descriptors import connections_max
 from petcd.server.log import Logger, reason
-from petcd.server.loop_and_clocks import EndingLoop, Loop, Worker
+from petcd.server.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.server.network import Network, PeerCalls
 from petcd.server.peer_port import PeerPort
 from petcd.server.start.opening import Opened
@@ -88,6 +88,10 @@ class HostProcess(Protocol):
         """Wrap the process's event loop for use by the member."""
         ...
 
+    def wal_worker(self, thread: WalWorker) -> WalWorker:
+        """Return the worker for WAL operations, given the WAL thread."""
+        ...
+
     def backend_worker(self, threads: Worker) -> Worker:
         """Return the worker that commits, copies and hashes the backend.
 
@@ -134,6 +138,10 @@ class OwnProcess:
         """Wrap `loop` so that the member's callbacks are dropped once it stops."""
         return EndingLoop(loop)
 
+    def wal_worker(self, thread: WalWorker) -> WalWorker:
+        """Return the WAL thread."""
+        return thread
+
     def backend_worker(self, threads: Worker) -> Worker:
         """Return `threads` unchanged."""
         return threads
@@ -148,6 +156,7 @@ class OwnProcess:
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         sys.setswitchinterval(SWITCH_INTERVAL_S)
+        self._log.write_in_thread()
 
     def die(self, error: BaseException) -> None:
         """Log the error and exit immediately: no code may run after a failed write."""

@@ -16,7 +16,7 @@ Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd
 from collections.abc import Callable, Generator
 from typing import Any, NamedTuple
 
-from petcd.api.service_host import Finish
+from petcd.api.service_host import ContextT, Done, Finish
 from petcd.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
 from petcd.member import Member
 from petcd.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE
@@ -73,7 +73,7 @@ class _LeaderRequest(NamedTuple):
     ask: Ask
     read: Callable[[int, bytes], object | None]
     until_s: float
-    finish: Finish
+    finish: Done[Any, Any]
     context: Any
 
 
@@ -117,11 +117,13 @@ class Leases:
 
     # -- renewal ------------------------------------------------------------------------------
 
-    def renew(self, lease_id: int, finish: Finish, context: Any) -> None:
+    def renew(
+        self, lease_id: int, finish: Done[ContextT, int], context: ContextT, caller: object = None
+    ) -> None:
         """Renew a lease. The outcome is its TTL in seconds, or 0 if the lease does not exist."""
 
         def here(done: Finish) -> None:
-            self.renew_as_leader(lease_id, done, None)
+            self.renew_as_leader(lease_id, done, None, caller)
 
         def ask(leader_id: int, timeout_s: float, answered: Callable[[int, bytes], None]) -> None:
             body = LeaseKeepAliveRequest(ID=lease_id).encode()
@@ -130,9 +132,11 @@ class Leases:
         until_s = self._loop.time() + self._timeout_s
         self._dispatch(_LeaderRequest(here, ask, parse_renewal, until_s, finish, context))
 
-    def renew_as_leader(self, lease_id: int, finish: Finish, context: Any) -> None:
+    def renew_as_leader(
+        self, lease_id: int, finish: Finish, context: Any, caller: object = None
+    ) -> None:
         """Renew a lease without forwarding. The outcome is NotPrimary on a follower."""
-        self._reads.confirm(self._confirmed, (lease_id, finish, context))
+        self._reads.confirm(self._confirmed, (lease_id, finish, context), caller)
 
     def _confirmed(self, asked: tuple[int, Finish, Any], error: Exception | None) -> None:
         """Continue a renewal once leadership is confirmed. Waits for entries only if necessary."""

@@ -14,10 +14,10 @@ Source: Raft dissertation, section 6.4. The batching into rounds follows etcd.
 """
 
 from collections import deque
-from collections.abc import Callable
 from itertools import chain, islice
-from typing import Final, TypeVar
+from typing import Final
 
+from petcd.api.service_host import ContextT, Done
 from petcd.member import Member
 from petcd.member.errors import Stopped, TimedOut
 from petcd.scheduling.scheduler import CLIENT, URGENT
@@ -32,8 +32,6 @@ RETRY_S: Final = 0.5
 CONFIRM_AGAIN_S: Final = 0.1
 # The most reads of one round that are examined for the warning about a slow round.
 REPORTED_MAX: Final = 1_000
-
-ContextT = TypeVar("ContextT")
 
 
 class _Round:
@@ -93,7 +91,7 @@ class LinearReads:
 
     def read(
         self,
-        serve: Callable[[ContextT, Exception | None], None],
+        serve: Done[ContextT, None],
         context: ContextT,
         caller: object = None,
     ) -> None:
@@ -103,13 +101,13 @@ class LinearReads:
         elif self._trigger.is_stopped:
             serve(context, Stopped())
         elif caller is None:
-            self._join().of_member.append(Read(serve, context, None))
+            self._join().of_member.append(Read(serve, context, caller=None))
         else:
-            add_by_connection(self._join().of_clients, Read(serve, context, caller))
+            add_by_connection(self._join().of_clients, Read(serve, context, caller=caller))
 
     def confirm(
         self,
-        serve: Callable[[ContextT, Exception | None], None],
+        serve: Done[ContextT, None],
         context: ContextT,
         caller: object = None,
     ) -> None:
@@ -119,7 +117,7 @@ class LinearReads:
         elif self._member.is_primary and self._member.is_sole_voter:
             serve(context, None)
         else:
-            add_by_connection(self._join().confirmations, Read(serve, context, caller))
+            add_by_connection(self._join().confirmations, Read(serve, context, caller=caller))
 
     def _join(self) -> _Round:
         joined = self._next

@@ -17,6 +17,7 @@ from typing import Protocol, TextIO
 
 from petcd.server.config.log_flags import STREAMS, Rotation
 from petcd.server.log_rotation import RotatedFile
+from petcd.server.log_thread import LogThread
 
 LEVELS = {"debug": 0, "info": 1, "warn": 2, "error": 3, "panic": 4, "fatal": 5}
 SAMPLE_FIRST = 100
@@ -61,6 +62,7 @@ class Logger:
         self._level = LEVELS[level]
         self._style = style
         self._files = [_open(output, rotation) for output in outputs or ("default",)]
+        self._thread: LogThread | None = None
         self._second = 0
         self._counts: dict[str, int] = {}
 
@@ -83,9 +85,19 @@ class Logger:
     def fatal(self, message: str, **fields: object) -> None:
         """Log the reason why the process is about to exit. The caller must exit."""
         self._write("fatal", message, fields)
+        self._drain()
+
+    def write_in_thread(self) -> None:
+        """Write all further lines in a thread, so that an output that blocks delays no caller."""
+        self._thread = self._thread or LogThread(self._output)
+
+    def _drain(self) -> None:
+        if self._thread is not None:
+            self._thread.drain()
 
     def close(self) -> None:
         """Close the log files, but not the standard streams."""
+        self._drain()
         for file in self._files:
             if file not in (sys.stdout, sys.stderr):
                 file.close()
@@ -103,6 +115,12 @@ class Logger:
         else:
             record = {"level": level, "ts": stamp, "caller": caller, "msg": message, **named}
             line = json.dumps(record, default=str, separators=(",", ":")) + "\n"
+        if self._thread is None:
+            self._output(line)
+        else:
+            self._thread.write(line)
+
+    def _output(self, line: str) -> None:
         for file in self._files:
             try:
                 file.write(line)

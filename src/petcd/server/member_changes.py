@@ -12,9 +12,8 @@ Source: etcd 3.5's server. etcd's error strings are in `api.errors`.
 
 import json
 from collections.abc import Callable, Sequence
-from typing import Any
 
-from petcd.api.service_host import Finish
+from petcd.api.service_host import ContextT, Done, Members
 from petcd.cluster import (
     MemberInfo,
     MemberNotFound,
@@ -32,6 +31,7 @@ from petcd.cluster.quorum_check import (
     voters_of,
 )
 from petcd.member import Member
+from petcd.member.apply import Outcome
 from petcd.member.errors import (
     BadLeaderTransferee,
     LearnerNotReady,
@@ -102,7 +102,13 @@ class MemberChanges:
 
     # -- changes ------------------------------------------------------------------------------
 
-    def add(self, peer_urls: Sequence[str], is_learner: bool, finish: Finish, context: Any) -> None:
+    def add(
+        self,
+        peer_urls: Sequence[str],
+        is_learner: bool,
+        finish: Done[ContextT, tuple[MemberInfo, Members]],
+        context: ContextT,
+    ) -> None:
         """Add a member to the cluster configuration. The operator starts it afterwards.
 
         The outcome is (new member, all members).
@@ -118,7 +124,7 @@ class MemberChanges:
 
         kind = ConfChangeType.ADD_LEARNER_NODE if is_learner else ConfChangeType.ADD_NODE
 
-        def applied(context: Any, outcome: object) -> None:
+        def applied(context: ContextT, outcome: Members | Exception) -> None:
             finish(context, outcome if isinstance(outcome, Exception) else (added, outcome))
 
         self._propose(kind, added.id, added.to_json(), applied, context, why_not)
@@ -132,7 +138,7 @@ class MemberChanges:
             return Unhealthy()
         return None
 
-    def remove(self, member_id: int, finish: Finish, context: Any) -> None:
+    def remove(self, member_id: int, finish: Done[ContextT, Members], context: ContextT) -> None:
         """Remove a member. The outcome is the list of remaining members."""
 
         def why_not() -> Exception | None:
@@ -169,7 +175,11 @@ class MemberChanges:
         return self._connections.count_connected([voter.id for voter in voters], since_s)
 
     def update(
-        self, member_id: int, peer_urls: Sequence[str], finish: Finish, context: Any
+        self,
+        member_id: int,
+        peer_urls: Sequence[str],
+        finish: Done[ContextT, Members],
+        context: ContextT,
     ) -> None:
         """Change a member's peer URLs. The outcome is the list of all members."""
         body = MemberInfo(id=member_id, peer_urls=tuple(peer_urls)).to_json()
@@ -180,8 +190,8 @@ class MemberChanges:
         kind: int,
         member_id: int,
         body: bytes,
-        finish: Finish,
-        context: Any,
+        finish: Done[ContextT, Members],
+        context: ContextT,
         why_not: Callable[[], Exception | None] | None,
     ) -> None:
         """Propose a membership change, unless the quorum check `why_not` returns an error.
@@ -204,8 +214,9 @@ class MemberChanges:
         is_open = True
         asked: set[int] = set()
 
-        def ended(context: Any, outcome: object) -> None:
+        def ended(context: ContextT, outcome: Outcome) -> None:
             nonlocal is_open
+            assert isinstance(outcome, (list, Exception)), outcome
             if is_open:
                 is_open = False
                 self._proposals.withdraw(asked)
@@ -230,10 +241,10 @@ class MemberChanges:
 
     # -- promotion ----------------------------------------------------------------------------
 
-    def promote(self, member_id: int, finish: Finish, context: Any) -> None:
+    def promote(self, member_id: int, finish: Done[ContextT, Members], context: ContextT) -> None:
         """Promote a learner to a voter, via the leader. The outcome is the list of all members."""
 
-        def counted(context: Any, outcome: object) -> None:
+        def counted(context: ContextT, outcome: Members | Exception) -> None:
             if isinstance(outcome, Exception):
                 reason = type(outcome).__name__
                 self.promotions_failed[reason] = self.promotions_failed.get(reason, 0) + 1
@@ -247,7 +258,9 @@ class MemberChanges:
             until_s = self._loop.time() + self._timeout_s
             self._promote_elsewhere(member_id, until_s, counted, context)
 
-    def promote_as_leader(self, member_id: int, finish: Finish, context: Any) -> None:
+    def promote_as_leader(
+        self, member_id: int, finish: Done[ContextT, Members], context: ContextT
+    ) -> None:
         """Promote a learner without forwarding. The outcome is NotLeader on a follower."""
 
         def why_not() -> Exception | None:
@@ -270,7 +283,7 @@ class MemberChanges:
         return None
 
     def _promote_elsewhere(
-        self, member_id: int, until_s: float, finish: Finish, context: Any
+        self, member_id: int, until_s: float, finish: Done[ContextT, Members], context: ContextT
     ) -> None:
         """Forward a promotion to the leader, retrying until the deadline `until_s`."""
         left_s = until_s - self._loop.time()
@@ -301,7 +314,7 @@ class MemberChanges:
 
     # -- leadership transfer -----------------------------------------------------------------------
 
-    def move_leader(self, to: int, finish: Finish, context: Any) -> None:
+    def move_leader(self, to: int, finish: Done[ContextT, None], context: ContextT) -> None:
         """Serve a MoveLeader request.
 
         On success, `finish` is called with the outcome None once the member `to` has become the
@@ -391,7 +404,7 @@ class MemberChanges:
         self.transfer_leadership(to, left_s, over)
 
 
-def parse_promotion(member_id: int, status: int, body: bytes) -> object | None:
+def parse_promotion(member_id: int, status: int, body: bytes) -> Members | Exception | None:
     """Parse the leader's response to a promotion: the members, an exception, or None to retry."""
     text = body.decode("utf-8", "replace")
     if status == 404 and NO_MEMBER in text:  # check the body: a proxy may also respond with 404

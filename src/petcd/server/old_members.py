@@ -23,7 +23,7 @@ old version is detected.
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
-from petcd.api.service_host import Finish
+from petcd.api.service_host import ContextT, Done, Members
 from petcd.cluster import MemberInfo, format_id
 from petcd.cluster.kinds import level_of
 from petcd.member import Member
@@ -65,7 +65,7 @@ class OldMembers:
         loop: Loop,
         ask: AskVersions,
         die: Callable[[BaseException], None],
-        remove: Callable[[int, Finish, Any], None],
+        remove: Callable[[int, Done[Any, Members], Any], None],
         log: LogLines,
     ) -> None:
         self._member = member
@@ -84,7 +84,7 @@ class OldMembers:
         # makes the results of earlier rounds obsolete.
         self._round = 0
 
-    def find(self, finish: Finish, context: Any) -> None:
+    def find(self, finish: Done[ContextT, None], context: ContextT) -> None:
         """Check that no other member is too old for authentication to be enabled.
 
         `finish` gets None if all members pass, or MemberTooOld if a member is too old or

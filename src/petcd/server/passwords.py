@@ -1,10 +1,10 @@
 """Password hashing and verification with bcrypt, as in etcd."""
 
-from typing import Any
+from concurrent.futures import Future
 
 import bcrypt
 
-from petcd.api.service_host import Finish
+from petcd.api.service_host import ContextT, Done
 from petcd.auth.errors import PasswordTooLong
 from petcd.server.long_jobs import LongJobs
 from petcd.wire.walking import text_bytes
@@ -42,14 +42,14 @@ class PasswordHashing:
         self._jobs = jobs
         self._cost = cost
 
-    def hash(self, password: str, finish: Finish, context: Any) -> None:
+    def hash(self, password: str, finish: Done[ContextT, bytes], context: ContextT) -> None:
         """Call `finish(context, outcome)` with the hash or an error such as PasswordTooLong."""
         if len(text_bytes(password)) > BYTES_MAX:
             finish(context, PasswordTooLong())
             return
 
-        def done(future: Any) -> None:
+        def done(future: Future[bytes]) -> None:
             error = future.exception()
-            finish(context, future.result() if error is None else error)
+            finish(context, error if isinstance(error, Exception) else future.result())
 
         self._jobs.run(lambda: lambda: hash_at(password, self._cost), done)

@@ -76,6 +76,7 @@ class Proposal:
         self,
         request_id: int,
         data: bytes,
+        *,
         finish: Callable[[Any, Outcome], None],
         context: object,
         caller: object,

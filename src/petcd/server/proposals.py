@@ -9,13 +9,12 @@ they time out. A request whose caller has gone is dropped instead of being propo
 `pending_requests` tracks all three kinds until their outcome is known.
 """
 
-from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
+from petcd.api.service_host import Applied, ContextT
 from petcd.cluster import kinds
 from petcd.member import Member
-from petcd.member.apply import Outcome
 from petcd.member.errors import NoLeader, Stopped, V2NotWritable
 from petcd.raft.types import ConfChange
 from petcd.scheduling.scheduler import CallerGone
@@ -27,7 +26,6 @@ from petcd.server.proposal_queue import DONE, PROPOSED, Proposal
 from petcd.server.request_ids import RequestIds
 from petcd.server.v2_entries import is_v2_request
 
-ContextT = TypeVar("ContextT")
 _NOT_BLOCKED: Final = -1
 
 
@@ -72,7 +70,7 @@ class Proposals:
         self,
         request_id: int,
         data: bytes,
-        finish: Callable[[ContextT, Outcome], None],
+        finish: Applied[ContextT],
         context: ContextT,
         caller: object = None,
     ) -> None:
@@ -80,17 +78,17 @@ class Proposals:
         if self._trigger.is_stopped:
             finish(context, Stopped())
             return
-        self.pending.enqueue(Proposal(request_id, data, finish, context, caller, self._now_s()))
+        self.pending.enqueue(self._new(request_id, data, finish, context, caller))
         self._trigger.request()
 
     def propose_change(
-        self, change: ConfChange, finish: Callable[[ContextT, Outcome], None], context: ContextT
+        self, change: ConfChange, finish: Applied[ContextT], context: ContextT
     ) -> None:
         """Queue a membership change. `change.id` must be a request ID."""
         if self._trigger.is_stopped:
             finish(context, Stopped())
             return
-        proposal = Proposal(change.id, b"", finish, context, None, self._now_s())
+        proposal = self._new(change.id, b"", finish, context, None)
         self.pending.track(proposal)
         self._changes.append((change, proposal))
         self._trigger.request()
@@ -117,7 +115,7 @@ class Proposals:
         self,
         request_id: int,
         data: bytes,
-        finish: Callable[[ContextT, Outcome], None],
+        finish: Applied[ContextT],
         context: ContextT,
     ) -> None:
         """Like `propose_as_leader`, for one payload whose outcome is passed to `finish`.
@@ -129,10 +127,22 @@ class Proposals:
         except (NoLeader, Stopped) as rejection:
             finish(context, rejection)
             return
-        proposal = Proposal(request_id, data, finish, context, None, self._now_s())
+        proposal = self._new(request_id, data, finish, context, None)
         self.pending.track(proposal)
         self._follow_leader()
         self._mark_proposed(proposal)
+
+    def _new(
+        self,
+        request_id: int,
+        data: bytes,
+        finish: Applied[ContextT],
+        context: ContextT,
+        caller: object,
+    ) -> Proposal:
+        return Proposal(
+            request_id, data, finish=finish, context=context, caller=caller, arrived_s=self._now_s()
+        )
 
     def _append(self, payloads: list[bytes]) -> None:
         if self._trigger.is_stopped:

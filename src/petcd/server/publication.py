@@ -10,7 +10,7 @@ as a v2 request, which they understand.
 
 from collections.abc import Callable
 
-from petcd.api.service_host import Finish
+from petcd.api.service_host import Applied
 from petcd.cluster.kinds import kind_of_petcd
 from petcd.member import Member
 from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET
@@ -22,7 +22,7 @@ from petcd.version import PETCD_VERSION
 from petcd.wire.hot import internal_request
 from petcd.wire.membership import Attributes
 
-Propose = Callable[[int, bytes, Finish, None], None]
+Propose = Callable[[int, bytes, Applied[None], None], None]
 
 
 class Publication:

@@ -22,7 +22,7 @@ class Read:
     __slots__ = ("caller", "context", "serve")
 
     def __init__(
-        self, serve: Callable[[Any, Exception | None], None], context: object, caller: object
+        self, serve: Callable[[Any, Exception | None], None], context: object, *, caller: object
     ) -> None:
         self.serve = serve
         self.context = context

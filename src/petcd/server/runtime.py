@@ -5,11 +5,11 @@
 """
 
 from collections.abc import Callable, Generator
-from typing import Any, TypeVar
+from typing import Any
 
 from petcd.api import service_host
 from petcd.api.large_responses import LargeResponses
-from petcd.api.service_host import Finish
+from petcd.api.service_host import Applied, ContextT, Done, Finish
 from petcd.api.v3.callers import Callers
 from petcd.api.v3.credentials import Credentials
 from petcd.buckets import Buckets
@@ -27,8 +27,6 @@ from petcd.server.slow_requests import SlowRequests
 from petcd.wire.hot import header_prefix, internal_request
 from petcd.wire.kv import RangeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
-
-ContextT = TypeVar("ContextT")
 
 
 class Runtime:
@@ -104,7 +102,7 @@ class Runtime:
         self,
         request_id: int,
         data: bytes,
-        finish: Callable[[ContextT, Outcome], None],
+        finish: Applied[ContextT],
         context: ContextT,
         caller: object = None,
     ) -> None:
@@ -113,14 +111,16 @@ class Runtime:
 
     def read(
         self,
-        serve: Callable[[ContextT, Exception | None], None],
+        serve: Done[ContextT, None],
         context: ContextT,
         caller: object = None,
     ) -> None:
         """Call `serve(context, None)` as soon as a linearizable read may be served."""
         self._reads.read(serve, context, caller)
 
-    def hash_password(self, password: str, finish: Finish, context: Any) -> None:
+    def hash_password(
+        self, password: str, finish: Done[ContextT, bytes], context: ContextT
+    ) -> None:
         """Hash a password in a worker thread and pass the hash to `finish`."""
         self._passwords.hash(password, finish, context)
 

@@ -245,7 +245,7 @@ class Server:
         self._wal_thread = WalThread(timed_loop)
         return Environment(
             timed_loop,
-            self._wal_thread,
+            self._process.wal_worker(self._wal_thread),
             self._process.backend_worker(self._backend_worker),
             self._password_workers,
             time.perf_counter,

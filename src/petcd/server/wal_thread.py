@@ -26,12 +26,15 @@ class WalThread:
         # waiting, and the thread must schedule a callback.
         self._decided = threading.Lock()
         self._thread = threading.Thread(target=self._serve, name="wal", daemon=True)
-        self._thread.start()
+        self._is_started = False
 
     def run(
         self, job: Callable[[], None], wait_s: float, ended: Callable[[Exception | None], None]
     ) -> bool:
         """Start `job`, and return whether it ended within `wait_s`. See `WalWorker.run`."""
+        if not self._is_started:
+            self._is_started = True
+            self._thread.start()
         self._job, self._ended = job, ended
         self._has_job.release()
         if not self._has_result.acquire(True, wait_s):

@@ -41,7 +41,7 @@ class Rig:
         self.call = FakeCall()
         Renewals(self, self.call)
 
-    def renew(self, lease_id, finish, context):
+    def renew(self, lease_id, finish, context, caller):
         self.asked.append((lease_id, finish, context))
 
     def ask(self, *lease_ids):

@@ -42,8 +42,9 @@ class Rig:
 
     def ask(self, connection=None, data=A_PUT):
         number, caller = next(self._ids), SimpleNamespace(share=connection)
+        finish, now_s = self.outcomes.__setitem__, self.loop.now_s
         proposal = Proposal(
-            number, data, self.outcomes.__setitem__, number, caller, self.loop.now_s
+            number, data, finish=finish, context=number, caller=caller, arrived_s=now_s
         )
         self.pending.enqueue(proposal)
         return proposal

@@ -22,6 +22,9 @@ from petcd.wire.cluster import (
 )
 from petcd.wire.codec import DecodeError
 
+_ResponseType = type[
+    MemberListResponse | MemberPromoteResponse | MemberRemoveResponse | MemberUpdateResponse
+]
 _SERVICE = b"/etcdserverpb.Cluster/"
 _BAD_URLS = "etcdserver: given member URLs are invalid"
 
@@ -135,7 +138,7 @@ class ClusterService:
         context = (call, MemberPromoteResponse)
         self._host.member_changes.promote(request.ID, self._respond, context)
 
-    def _respond(self, context: tuple[Call, type[MemberListResponse]], outcome: object) -> None:
+    def _respond(self, context: tuple[Call, _ResponseType], outcome: object) -> None:
         """Send a response of the given type with the member list, or fail the call.
 
         This serves every Cluster method except MemberAdd, because their responses all have just the

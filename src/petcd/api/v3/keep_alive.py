@@ -62,7 +62,7 @@ class Renewals:
         if host.callers.are_checked:
             self._renew_if_allowed(renewal)
         else:
-            host.leases.renew(request.ID, self._renewed, renewal)
+            host.leases.renew(request.ID, self._renewed, renewal, self._call)
 
     def _renew_if_allowed(self, renewal: _Renewal) -> None:
         """Renew the lease if the user has write permission for every key attached to it."""
@@ -73,7 +73,7 @@ class Renewals:
         host.callers.admit(
             self._call,
             lambda who: host.member.applier.access.check_lease(who, lease_id),
-            lambda: host.leases.renew(lease_id, self._renewed, renewal),
+            lambda: host.leases.renew(lease_id, self._renewed, renewal, self._call),
             lambda rejection: self._renewed(renewal, rejection),
         )
 
