@@ -107,7 +107,6 @@ def entry_steps(name: str) -> Iterator[object]:
     users.enable()
     backend.commit()
     applier.begin_batch(0.0)
-    applier.may_pause = True
     return _steps(applier, internal_request(1, field, request.encode(), *users.as_root()))
 
 

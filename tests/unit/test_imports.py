@@ -143,7 +143,11 @@ EFFECT_MODULES = {
 EFFECT_BUILTINS = {"open", "input", "print", "exec", "eval", "__import__"}
 
 # third-party packages that our packages may import; the others come from pyproject.toml only
-OUTSIDE_OF_PURE_PACKAGES: dict[str, set[str]] = {"mvcc": {"sortedcontainers", "google_crc32c"}}
+OUTSIDE_OF_PURE_PACKAGES: dict[str, set[str]] = {
+    "mvcc": {"sortedcontainers", "google_crc32c"},
+    "lease": {"sortedcontainers"},
+    "member": {"sortedcontainers"},
+}
 OUTSIDE = {
     *("uvloop", "lmdb", "google_crc32c", "sortedcontainers", "yaml", "dns"),
     *("bcrypt", "cryptography", "OpenSSL", "jwt"),

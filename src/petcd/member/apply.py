@@ -61,7 +61,7 @@ from petcd.wire.internal import InternalAuthenticateRequest
 from petcd.wire.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from petcd.wire.lease import LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
-from petcd.wire.stepwise import LIGHT_BYTES, decode_steps, finish, is_light, release_steps
+from petcd.wire.stepwise import LIGHT_BYTES, decode_steps, is_light, release_steps
 from petcd.wire.v2request import Request
 
 # Field numbers of InternalRaftRequest, which identify the request type in a Raft entry.
@@ -137,7 +137,6 @@ class Applier:
         self.v2 = V2View(store, lessor, backend)
         self.v2_access = V2Access(users, self.v2)
         self.now_s = 0.0
-        self.may_pause = False  # Whether the caller of `apply` handles `Unfinished`.
         self.is_unfinished = False  # Whether an entry is partly applied.
         self._backend = backend
         self._who: Identity | None = None  # The current entry's user. None if auth is disabled.
@@ -225,8 +224,6 @@ class Applier:
     def _start(self, handler: Steps) -> Outcome:
         """Run a handler's first step. Return its outcome, or `Unfinished` if more steps remain."""
         steps = self._entry_steps(handler)
-        if not self.may_pause:
-            return finish(steps)
         try:
             next(steps)
         except StopIteration as end:

@@ -91,7 +91,6 @@ class Member:
         self.alarms = applier.alarms
         self.applied_index, self.applied_term = applied
         self.entries_per_step = ENTRIES_PER_STEP
-        applier.may_pause = True
         # The apply queue: the committed entries from `_position` on are not completely applied.
         self._committed: list[Entry] = []
         self._position = 0

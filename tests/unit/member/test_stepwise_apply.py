@@ -156,7 +156,6 @@ class Observed:
 
     def start(self) -> None:
         self.applier = self.rig.member.applier
-        self.applier.may_pause = True
         self.applier.step_work = self.step_work
         self.applier.begin_batch(0.0)
         self.watchers = V2Watchers(self.applier.v2, lambda: None)
@@ -258,7 +257,6 @@ def unfinished(rig) -> Unfinished:
     for key in KEYS:
         rig.request(apply.PUT, PutRequest(key=key, lease=1))
     applier = rig.member.applier
-    applier.may_pause = True
     applier.step_work = 2
     return applier.apply(internal_request(1, apply.LEASE_REVOKE, b"\x08\x01"))[1]
 
@@ -288,7 +286,6 @@ def test_what_could_expose_half_an_entry_fails_an_assertion(rig, unfinished, for
 
 
 def test_a_put_that_is_padded_with_unknown_fields_is_decoded_in_steps(rig):
-    rig.member.applier.may_pause = True
     body = PutRequest(key=b"k", value=b"v").encode() + b"\x78\x01" * 5_000
     outcome = rig.member.applier.apply(internal_request(1, apply.PUT, body))[1]
     assert finish(outcome.steps) == 2
