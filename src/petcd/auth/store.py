@@ -36,7 +36,7 @@ from petcd.wire.auth import (
     User,
     UserAddOptions,
 )
-from petcd.wire.stepwise import Pace, finish
+from petcd.wire.stepwise import Pace, decode_steps, encode_steps, finish, is_light
 from petcd.wire.walking import bytes_text, text_bytes
 
 AUTH, USERS, ROLES = b"auth", b"authUsers", b"authRoles"
@@ -367,10 +367,13 @@ class AuthStore:
         self._role(name)
         pace, changed = Pace(), []
         for user_name, record in self._backend.scan(USERS, b"", NAMES_END):
-            user = User.decode(record)
+            if is_light(User, record):
+                user = User.decode(record)
+            else:
+                user = yield from decode_steps(User, record)
             if name in user.roles:
                 user.roles = [role for role in user.roles if role != name]
-                changed.append((user_name, user.encode()))
+                changed.append((user_name, (yield from encode_steps(user))))
             if pace.is_due(16 + len(user.roles)):
                 yield
         self._backend.delete(ROLES, text_bytes(name))
