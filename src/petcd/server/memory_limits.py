@@ -84,6 +84,7 @@ class MemoryMonitor:
         self,
         bytes_max: int,
         log: LogLines,
+        *,
         read_limits: Callable[[], Sizes] = limits,
         read_usage: Callable[[], Sizes] = usage,
     ) -> None:

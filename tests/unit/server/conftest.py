@@ -1,6 +1,7 @@
 """A whole member in this process, on its own thread and a free port, with a real disk."""
 
 import asyncio
+import io
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -54,6 +55,10 @@ class Running:
             sock.sendall(f"{head}\r\nConnection: close\r\n\r\n".encode() + body)
             answer = b"".join(iter(lambda: sock.recv(65536), b""))
         status, _, rest = answer.partition(b"\r\n\r\n")
+        if b"Transfer-Encoding: chunked" in status:
+            chunks, rest = io.BytesIO(rest), b""
+            while size := int(chunks.readline() or b"0", 16):
+                rest += chunks.read(size + 2)[:-2]
         return int(status.split()[1]), rest
 
     def stop(self) -> None:

@@ -33,7 +33,13 @@ class Client:
         return status
 
     def answer(self) -> dict:
-        return json.loads(self.file.read(int(self.headers["Content-Length"])))
+        if "Content-Length" in self.headers:
+            return json.loads(self.file.read(int(self.headers["Content-Length"])))
+        body = b""
+        while size := int(self.file.readline(), 16):
+            body += self.file.read(size + 2)[:-2]
+        self.file.readline()
+        return json.loads(body)
 
     def line(self) -> dict | None:
         """The next piece of a stream, which is one line here; None at its end."""

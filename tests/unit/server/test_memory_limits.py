@@ -66,7 +66,10 @@ def test_the_monitor_follows_the_usage_and_a_resized_container():
     log, due = Mock(), []
     loop = Mock(call_later=lambda delay_s, *call: due.append(call))
     monitor = MemoryMonitor(
-        64 * MIB, log, lambda: Sizes(sizes["limit"], 0, 0), lambda: Sizes(sizes["used"], 0, 0)
+        64 * MIB,
+        log,
+        read_limits=lambda: Sizes(sizes["limit"], 0, 0),
+        read_usage=lambda: Sizes(sizes["used"], 0, 0),
     )
     monitor.start(loop)
     assert not monitor.budget.requests.try_reserve(1)

@@ -38,7 +38,7 @@ class TenantSettings:
 class LimitExceeded(Overloaded):
     """A tenant, which is a user or a prefix, has exceeded the limit RATE, BYTES or KEYS."""
 
-    def __init__(self, tenant: str, limit: str, text: str) -> None:
+    def __init__(self, text: str, *, tenant: str, limit: str) -> None:
         super().__init__(text)
         self.tenant = tenant
         self.limit = limit
@@ -100,7 +100,7 @@ class TenantLimits:
         if bucket.take(now_s):
             return None
         text = f'petcd: user "{user}" exceeded the limit of {bucket.per_s} requests per second'
-        return LimitExceeded(user, RATE, f"{text}; retry later")
+        return LimitExceeded(f"{text}; retry later", tenant=user, limit=RATE)
 
     def add_growth(self, growth: dict[PrefixUsage, Totals], key: bytes, value_bytes: int) -> None:
         """Add to `growth` how much a put would add to each limited prefix of its key."""
@@ -147,7 +147,8 @@ class TenantLimits:
                 if most is not None and more and used + more > most:
                     prefix = usage.prefix.decode("utf-8", "replace")
                     text = f'petcd: prefix "{prefix}" would exceed its limit of {most} {limit}'
-                    return LimitExceeded(prefix, limit, f"{text}; delete keys or raise the limit")
+                    text += "; delete keys or raise the limit"
+                    return LimitExceeded(text, tenant=prefix, limit=limit)
         return None
 
     def reject(self, rejection: LimitExceeded, send: Callable[[Exception], None]) -> None:
