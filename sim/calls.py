@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
+from petcd.scheduling.scheduler import Share
 from petcd.transport.http import Header, HttpHandler, HttpRequest
 from petcd.transport.router import UNARY, Router
 from sim.loop import Process
@@ -91,6 +92,11 @@ class ServerCall:
     def peer(self) -> str:
         """The client's address."""
         return f"10.0.{self._connection.number >> 8 & 255}.{self._connection.number & 255}:1"
+
+    @property
+    def share(self) -> Share | None:
+        """The connection's share of the member's scheduler and proposal queue."""
+        return self._connection.share
 
     @property
     def has_ended(self) -> bool:
@@ -245,6 +251,7 @@ class Connection:
         self.member = member
         self.broken = False
         self.token = b""
+        self.share = server.shares[number % len(server.shares)] if server.shares else None
         self.on_broken: Callable[[], object] = lambda: None
         self._client = client
         self._server = server
@@ -322,10 +329,10 @@ class Connection:
     def _begin(self, call: ServerCall, path: bytes, body: bytes) -> None:
         method = self._router.find(path)
         assert method is not None, path
+        self._calls.append(call)
         if method.kind == UNARY:
             method.handler(call, body)
         else:
-            self._calls.append(call)
             method.handler(call)
             call.take(body)
 

@@ -63,6 +63,9 @@ WORLD_BEGINS_NS = EPOCH_S * 1_000_000_000
 COMMIT_S = 0.02
 # Each run of a member chooses one of these limits on the entries that one step applies.
 ENTRIES_PER_STEP = (1, 3, 1_000)
+# A simulated client sends one request at a time. Connections are therefore grouped into this many
+# shares, so that requests queue behind other requests of the same share.
+SHARES = 2
 # The longest duration of an apply step that leaves entries in the queue.
 APPLY_STEP_S = 0.002
 # How long a password is compared.
@@ -159,6 +162,7 @@ class Run:
         )
         engine.member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
         engine.cycles.hooks.append(self._spend_step)
+        process.shares = [engine.scheduler.new_share() for _ in range(SHARES)]
         if slot.fragment_bytes:
             engine.hub._fragment_bytes = slot.fragment_bytes
         self.port.events = engine.mailbox

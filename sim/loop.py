@@ -21,6 +21,8 @@ from heapq import heappop, heappush
 from random import Random
 from typing import Any
 
+from petcd.scheduling.scheduler import Share
+
 Callback = Callable[..., object]
 
 # What happens at one moment has an end; whoever asks again without waiting would go on for ever.
@@ -133,6 +135,7 @@ class Process:
         self.ended = False
         self.held_until_s = 0.0
         self.in_worker = False
+        self.shares: list[Share] = []  # the scheduler shares that a member's connections use
         # Set by what cannot have changed anything that is worth a look, such as a message that
         # only waits from now on.
         self.is_unchanged = False
