@@ -49,6 +49,8 @@ class ServerCall:
         "_held_bytes",
         "_message",
         "_over",
+        "_parts",
+        "_parts_missing",
         "cancelled",
         "context",
         "head",
@@ -70,6 +72,8 @@ class ServerCall:
         self._over = False
         self._held: list[tuple[Callable[..., object], tuple[Any, ...]]] | None = None
         self._held_bytes = 0
+        self._parts: list[bytes] = []
+        self._parts_missing = 0
         self.held_bytes_max = 0
         self.magnified = 1
         self.cancelled = False
@@ -131,6 +135,7 @@ class ServerCall:
 
     def send(self, body: bytes) -> None:
         """One message to the client."""
+        assert not self._parts_missing, "a message was sent in the middle of another message"
         if not self._over and not self.cancelled:
             self.sent_s.append(self._connection.server_s())
             self._to_client(len(body), self._message, body)
@@ -139,6 +144,24 @@ class ServerCall:
         """Several."""
         for body in bodies:
             self.send(body)
+
+    def begin_message(self, size: int) -> None:
+        """Start a message whose bytes follow in `send_part`."""
+        assert not self._parts_missing, "a message was started in the middle of another message"
+        self._parts, self._parts_missing = [], size
+
+    def send_part(self, data: bytes) -> None:
+        """Add to the started message, and send the message when it is complete."""
+        assert len(data) <= self._parts_missing, (len(data), self._parts_missing)
+        self._parts.append(data)
+        self._parts_missing -= len(data)
+        if not self._parts_missing:
+            self.send(b"".join(self._parts))
+
+    def abort(self) -> None:
+        """Reset the stream."""
+        self.finish(13, "stream reset")
+        self.cancel()
 
     def finish(self, code: int = 0, message: str = "") -> None:
         """The end of the call."""

@@ -164,7 +164,7 @@ class Run:
         engine.cycles.hooks.append(self._spend_step)
         process.shares = [engine.scheduler.new_share() for _ in range(SHARES)]
         if slot.fragment_bytes:
-            engine.hub._fragment_bytes = slot.fragment_bytes
+            engine.hub.fragment_bytes = slot.fragment_bytes
         self.port.events = engine.mailbox
         self.port.answer = engine.peer_requests.handle
         for service in (KvService, LeaseService, ClusterService, MaintenanceService):

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from petcd.api.v3.watch import CallSink
-from petcd.mvcc import watch_events, watch_hub
-from petcd.mvcc.watch_groups import Outlet, Watcher
+from petcd.mvcc import watch_output
+from petcd.mvcc.watch_events import FRAGMENT_FIELD
+from petcd.mvcc.watch_groups import Watcher
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.mvcc.watch_stream import WatchStream
 from petcd.wire.hot import watch_response
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
 
-_park = WatchHub._park
-_fragments = watch_events.fragments
+_park = WatchHub.park
+_begin = CallSink.begin
 
 _SLOW = {"features": "slow-watchers", "faults": False, "watchers": 6, "duration_s": 25.0}
-_FRAGMENT_FLAG = b"\x38\x01"
 
 
 def _queue_without_bound() -> list[Patch]:
@@ -31,7 +31,7 @@ def _missed_events_dropped() -> list[Patch]:
     def park(self: WatchHub, watcher: Watcher, missed_revision: int) -> None:
         _park(self, watcher, missed_revision + 1)
 
-    return [Patch(WatchHub, "_park", park)]
+    return [Patch(WatchHub, "park", park)]
 
 
 def _handed_out_twice() -> list[Patch]:
@@ -40,14 +40,14 @@ def _handed_out_twice() -> list[Patch]:
     def park(self: WatchHub, watcher: Watcher, missed_revision: int) -> None:
         _park(self, watcher, max(1, watcher.start_revision, missed_revision - 3))
 
-    return [Patch(WatchHub, "_park", park)]
+    return [Patch(WatchHub, "park", park)]
 
 
 def _drain_forgotten() -> list[Patch]:
-    def drained(self: WatchHub, outlet: Outlet) -> None:
-        outlet.blocked = False
+    def drained(self: WatchStream) -> None:
+        self._output.is_blocked = False
 
-    return [Patch(WatchHub, "drained", drained)]
+    return [Patch(WatchStream, "drained", drained)]
 
 
 def _progress_for_those_behind() -> list[Patch]:
@@ -56,7 +56,7 @@ def _progress_for_those_behind() -> list[Patch]:
 
     def send_progress(self: WatchStream, watch_id: int) -> None:
         header = self._hub.header(self._hub.notified_revision)
-        self._outlet.sink.send(watch_response(header, watch_id, b""))
+        self._output.send(watch_response(header, watch_id, b""))
 
     return [
         Patch(WatchStream, "_may_progress", may_progress),
@@ -65,20 +65,14 @@ def _progress_for_those_behind() -> list[Patch]:
 
 
 def _last_fragment_promises_more() -> list[Patch]:
-    def fragments(head: bytes, events: list[bytes], bytes_max: int) -> list[bytes]:
-        responses = _fragments(head, events, bytes_max)
-        if len(responses) > 1:
-            responses[-1] = head + _FRAGMENT_FLAG + responses[-1][len(head) :]
-        return responses
+    def begin(self: CallSink, head: bytes, events_bytes: int) -> None:
+        _begin(self, head.removesuffix(FRAGMENT_FIELD) + FRAGMENT_FIELD, events_bytes)
 
-    return [Patch(watch_hub, "fragments", fragments)]
+    return [Patch(CallSink, "begin", begin)]
 
 
 def _fragments_without_a_flag() -> list[Patch]:
-    def fragments(head: bytes, events: list[bytes], bytes_max: int) -> list[bytes]:
-        return [head + event for event in events]
-
-    return [Patch(watch_hub, "fragments", fragments)]
+    return [Patch(watch_output, "FRAGMENT_FIELD", b"")]
 
 
 EXHIBITS = (

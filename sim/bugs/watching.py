@@ -26,7 +26,7 @@ def _progress_overtakes() -> list[Patch]:
 
     def send_progress(self: WatchStream, watch_id: int) -> None:
         header = self._hub.header(self._hub.revision)
-        self._outlet.sink.send(watch_response(header, watch_id, b""))
+        self._output.send(watch_response(header, watch_id, b""))
 
     return [
         Patch(ChangeListeners, "notify", notify),

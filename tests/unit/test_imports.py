@@ -29,7 +29,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "wire": (),
     "raft": (),
     "transport": ("scheduling", "memory_budget"),
-    "mvcc": ("wire", "buckets", "slices"),
+    "mvcc": ("wire", "buckets", "slices", "memory_budget"),
     "lease": ("wire", "buckets"),
     "auth": ("wire", "buckets"),
     "cluster": ("wire", "buckets"),

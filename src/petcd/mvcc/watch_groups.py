@@ -6,24 +6,28 @@
 
 A topic is the set of a group's watchers that watch exactly the same key or range. Within a topic,
 watchers are grouped by their options, so that a response is encoded once for all watchers with the
-same options.
+same options. A topic moves to another group in constant time, however many watchers it has.
 
 Invariants:
 
 * A group's position is the next revision to deliver to it. Every watcher in the group has been sent
   all its events below that revision, and none at or above it. Delivery therefore needs no
   per-watcher revision check.
-* A watcher belongs to at most one group (`watcher.group`), in the topic for its range.
-* A topic's `hits` list is empty except between `match` and the following delivery.
+* A watcher belongs to at most one topic, and a topic with watchers belongs to exactly one group.
+* A topic's `hits` and `unfinished` are empty except during a delivery to its group.
 
-`WatchHub` (in `watch_hub`) sends responses, reads history and moves watchers between groups.
+`watch_delivery` sends the responses, and `watch_hub` moves watchers between groups.
 """
 
 from __future__ import annotations
 
-from typing import Final, Protocol
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final
 
 from petcd.mvcc.revision import Change
+from petcd.mvcc.watch_events import Events
+from petcd.mvcc.watch_output import WatchOutput, WatchSink
 from petcd.mvcc.watch_ranges import RangeIndex
 from petcd.wire.hot import watch_response
 
@@ -34,69 +38,34 @@ PREV_KV: Final = 4
 FRAGMENT: Final = 8
 
 
-class WatchSink(Protocol):
-    """Receives the encoded responses of one watch stream, to send them to the client.
-
-    While one of these methods is running, the sink must not call the `WatchHub` or the watch
-    stream.
-    """
-
-    def ready(self) -> bool:
-        """Return whether the sink can accept more responses now.
-
-        After returning False, the sink must call the stream's ``drained`` as soon as it can accept
-        responses again.
-        """
-        ...
-
-    def send(self, response: bytes) -> None:
-        """Accept one encoded WatchResponse, even if the sink is not ready."""
-        ...
-
-    def send_many(self, responses: list[bytes]) -> None:
-        """Accept several responses, in order. The sink takes ownership of the list."""
-        ...
-
-
 class Outlet:
-    """The sending side of a watch stream.
+    """What the watchers of one stream share.
 
     Attributes:
-        blocked: True from the moment that the sink reports that it is not ready until it has
-            drained. No events are sent during that time.
-        out: Responses not yet passed to the sink. Empty except during a delivery.
-        parked: The watchers that had events while the stream was blocked. They catch up from the
-            store's history after the sink has drained.
+        parked: The watchers that had events while the stream could not accept them. They catch up
+            from the store's history after the stream has drained.
+        is_resuming: True while the hub has a task that sends the stream's backlog and resumes its
+            parked watchers.
     """
 
-    __slots__ = ("blocked", "out", "parked", "sink")
+    __slots__ = ("is_resuming", "output", "parked")
 
     def __init__(self, sink: WatchSink) -> None:
-        self.sink = sink
-        self.blocked = False
-        self.out: list[bytes] = []
+        self.output = WatchOutput(sink)
         self.parked: dict[Watcher, None] = {}
-
-    def flush(self) -> None:
-        """Pass the buffered responses to the sink."""
-        out = self.out
-        if out:
-            self.out = []
-            self.sink.send_many(out)
+        self.is_resuming = False
 
 
 class Watcher:
     """A watch on the range [key, end), or on the single ``key`` if ``end`` is None.
 
-    An ``end`` of b"" means no upper bound. The hub tracks whether the watcher is in a group, is
-    waiting for its blocked stream to drain (``parked``), is waiting for its start revision, or has
-    been cancelled.
+    An ``end`` of b"" means no upper bound. ``topic`` is None while the watcher waits for its stream
+    to drain or for memory, and after it has been cancelled.
     """
 
     __slots__ = (
         "end",
         "ended",
-        "group",
         "id_field",
         "key",
         "next_revision",
@@ -104,6 +73,7 @@ class Watcher:
         "outlet",
         "quiet",
         "start_revision",
+        "topic",
         "wants_progress",
         "watch_id",
     )
@@ -130,35 +100,43 @@ class Watcher:
         # The watcher has been sent all its events below this revision. This field is up to date
         # only while the watcher is in no group; otherwise the group's `position` applies.
         self.next_revision = start_revision
-        self.group: WatcherGroup | None = None
+        self.topic: Topic | None = None
         header_field = watch_response(b"", 0, b"")
         self.id_field = watch_response(b"", watch_id, b"")[len(header_field) :]
 
+    @property
+    def group(self) -> WatcherGroup | None:
+        """The group that the watcher is in, if any."""
+        return None if self.topic is None else self.topic.group
+
 
 class Topic:
-    """The watchers of a group that watch the same key or range, grouped by their options."""
+    """The watchers of a group that watch the same key or range, grouped by their options.
 
-    __slots__ = ("hits", "members", "size")
+    Attributes:
+        hits: The changes to deliver to these watchers, as indexes into the list of changes that was
+            passed to `WatcherGroup.match`.
+        unfinished: The events of a revision that has not been read completely, by watcher options.
+    """
 
-    def __init__(self) -> None:
+    __slots__ = ("end", "group", "hits", "key", "members", "prev_kv_count", "size", "unfinished")
+
+    def __init__(self, key: bytes, end: bytes | None, group: WatcherGroup) -> None:
+        self.key = key
+        self.end = end
+        self.group = group
         self.members: dict[int, dict[Watcher, None]] = {}
         self.size = 0
-        # The changes to deliver to these watchers, as indexes into the list of changes that was
-        # passed to `WatcherGroup.match`.
+        self.prev_kv_count = 0
         self.hits: list[int] = []
+        self.unfinished: dict[int, Events] = {}
 
-    def add(self, watcher: Watcher) -> None:
-        """Add a watcher that is not in this topic."""
-        self.members.setdefault(watcher.options, {})[watcher] = None
-        self.size += 1
-
-    def remove(self, watcher: Watcher) -> None:
-        """Remove a watcher from this topic."""
-        same_options = self.members[watcher.options]
-        del same_options[watcher]
-        if not same_options:
-            del self.members[watcher.options]
-        self.size -= 1
+    def watchers(self, limit: int) -> list[Watcher]:
+        """Return up to `limit` of the topic's watchers."""
+        found: list[Watcher] = []
+        for same_options in self.members.values():
+            found += islice(same_options, limit - len(found))
+        return found
 
 
 class WatcherGroup:
@@ -179,83 +157,128 @@ class WatcherGroup:
 
     def add(self, watcher: Watcher) -> None:
         """Add a watcher that is in no group."""
-        assert watcher.group is None, watcher.watch_id
-        watcher.group = self
-        self.size += 1
-        self.prev_kv_count += watcher.options & PREV_KV != 0
-        key, end = watcher.key, watcher.end
-        topic = self._exact.get(key) if end is None else self._ranges.get(key, end)
+        assert watcher.topic is None, watcher.watch_id
+        topic = self._find(watcher.key, watcher.end)
         if topic is None:
-            topic = Topic()
-            if end is None:
-                self._exact[key] = topic
-            else:
-                self._ranges.add(key, end, topic)
-        topic.add(watcher)
+            topic = Topic(watcher.key, watcher.end, self)
+            self._attach(topic)
+        watcher.topic = topic
+        topic.members.setdefault(watcher.options, {})[watcher] = None
+        self._count(topic, watcher, 1)
 
     def remove(self, watcher: Watcher) -> None:
         """Remove a watcher from this group."""
-        assert watcher.group is self, watcher.watch_id
-        watcher.group = None
-        self.size -= 1
-        self.prev_kv_count -= watcher.options & PREV_KV != 0
-        key, end = watcher.key, watcher.end
-        topic = self._exact.get(key) if end is None else self._ranges.get(key, end)
-        assert topic is not None, (key, end)
-        topic.remove(watcher)
+        topic = watcher.topic
+        assert topic is not None and topic.group is self, watcher.watch_id
+        watcher.topic = None
+        same_options = topic.members[watcher.options]
+        del same_options[watcher]
+        if not same_options:
+            del topic.members[watcher.options]
+        self._count(topic, watcher, -1)
         if topic.size == 0:
-            if end is None:
-                del self._exact[key]
-            else:
-                self._ranges.remove(key, end)
+            self._detach(topic)
 
-    def watchers(self) -> list[Watcher]:
-        """Return all watchers in the group."""
-        topics = [*self._exact.values(), *self._ranges.values()]
-        return [w for topic in topics for same in topic.members.values() for w in same]
+    def watchers(self, limit: int) -> list[Watcher]:
+        """Return up to `limit` of the group's watchers."""
+        found: list[Watcher] = []
+        for topic in self._topics(limit):
+            found += topic.watchers(limit - len(found))
+        return found
 
-    def match(self, changes: list[Change], deliveries_max: int) -> tuple[list[Topic], int]:
-        """Find the watchers of each change, and append the change's index to their topic's `hits`.
+    def split_off(self, topics: Iterable[Topic]) -> WatcherGroup:
+        """Move `topics` to a new group, and return that group."""
+        other = WatcherGroup(self.position)
+        for topic in topics:
+            if topic.size:
+                self._detach(topic)
+                other._attach(topic)
+        return other
 
-        Returns the topics that got hits, and the first revision that was not processed, or 0 if all
-        changes were processed. Matching stops at a revision boundary once the number of deliveries
-        (matching changes times watchers) exceeds `deliveries_max`. If the group watches only single
-        keys, an unwatched change costs one dictionary lookup.
+    def absorb(self, other: WatcherGroup, moves_max: int) -> None:
+        """Move watchers from `other`, which must be at the same position, into this group.
+
+        Stops after `moves_max` moves. A move transfers one topic, or one watcher of a topic that
+        both groups have.
+        """
+        assert self.position == other.position, (self.position, other.position)
+        for topic in other._topics(moves_max):
+            if moves_max <= 0:
+                break
+            moves_max -= 1
+            mine = self._find(topic.key, topic.end)
+            if mine is None or mine.size < topic.size:
+                other._detach(topic)
+                if mine is not None:
+                    self._detach(mine)
+                    other._attach(mine)
+                self._attach(topic)
+                if mine is None:
+                    continue
+                topic = mine
+            for watcher in topic.watchers(moves_max + 1):
+                other.remove(watcher)
+                self.add(watcher)
+                moves_max -= 1
+
+    def match(self, changes: list[Change], start: int, hits_max: int) -> tuple[list[Topic], int]:
+        """Find the topics of each change from `changes[start]` on, and add to their `hits`.
+
+        Returns the topics that got hits, and the index of the first change that was not processed.
+        Matching stops early once `hits_max` hits were added. If the group watches only single keys,
+        an unwatched change costs one dictionary lookup.
         """
         exact = self._exact
         ranges = self._ranges if len(self._ranges) else None
         touched: list[Topic] = []
-        deliveries = 0
-        revision = 0  # the revision of the last change that matched a watcher
-        for index, change in enumerate(changes):
-            topic = exact.get(change.key)
+        for index in range(start, len(changes)):
+            key = changes[index].key
+            topic = exact.get(key)
             if ranges is None:
                 if topic is None:
                     continue
                 topics = [topic]
             else:
-                topics = ranges.holding(change.key)
+                topics = ranges.holding(key)
                 if topic is not None:
                     topics.append(topic)
-                elif not topics:
-                    continue
-            if deliveries > deliveries_max and change.revision != revision:
-                return touched, change.revision
-            revision = change.revision
             for topic in topics:
                 if not topic.hits:
                     touched.append(topic)
                 topic.hits.append(index)
-                deliveries += topic.size
-        return touched, 0
+            hits_max -= len(topics)
+            if hits_max <= 0:
+                return touched, index + 1
+        return touched, len(changes)
 
+    def _find(self, key: bytes, end: bytes | None) -> Topic | None:
+        return self._exact.get(key) if end is None else self._ranges.get(key, end)
 
-def merged(one: WatcherGroup, other: WatcherGroup) -> WatcherGroup:
-    """Merge two groups at the same position into the larger one, and return it."""
-    assert one.position == other.position, (one.position, other.position)
-    if one.size < other.size:
-        one, other = other, one
-    for watcher in other.watchers():
-        other.remove(watcher)
-        one.add(watcher)
-    return one
+    def _topics(self, limit: int) -> list[Topic]:
+        topics = list(islice(self._exact.values(), limit))
+        return topics + self._ranges.values(limit - len(topics))
+
+    def _count(self, topic: Topic, watcher: Watcher, difference: int) -> None:
+        topic.size += difference
+        self.size += difference
+        if watcher.options & PREV_KV:
+            topic.prev_kv_count += difference
+            self.prev_kv_count += difference
+
+    def _attach(self, topic: Topic) -> None:
+        topic.group = self
+        self.size += topic.size
+        self.prev_kv_count += topic.prev_kv_count
+        if topic.end is None:
+            self._exact[topic.key] = topic
+        else:
+            self._ranges.add(topic.key, topic.end, topic)
+
+    def _detach(self, topic: Topic) -> None:
+        assert topic.group is self, (topic.key, topic.end)
+        self.size -= topic.size
+        self.prev_kv_count -= topic.prev_kv_count
+        if topic.end is None:
+            del self._exact[topic.key]
+        else:
+            self._ranges.remove(topic.key, topic.end)

@@ -1,15 +1,19 @@
 """The watch hub: delivers every change of the store to its watchers, from any start revision.
 
-    future --(start revision reached)----> synced <--(caught up)--- cohorts, by revision
-                                             |                        ^     |
-                        (sink not ready)     v                        |     v  (sink not ready)
-                                           parked ----(drained)-------'   parked
+                synced <--(caught up)--- cohorts, by revision
+                  |                        ^     |
+    (stream full) v                        |     v  (stream full, or no memory)
+                parked ----(drained)-------'   parked or postponed
 
-    synced    watchers that have all events up to `notified_revision`; `notify` sends them new ones
-    cohorts   groups of unsynced watchers, each at one older revision; `catch_up_step` reads the
-              history once per cohort, and merges two cohorts when they reach the same revision
-    parked    watchers whose stream is blocked; each stores only its next revision
-    future    watchers whose start revision does not exist yet
+    synced     watchers that have all events up to `notified_revision`; `notify` sends them new ones
+    cohorts    groups of watchers, each at one other revision; `catch_up_step` reads the history
+               once per cohort, and merges two cohorts when they reach the same revision; a cohort
+               at a future revision waits until that revision exists
+    parked     watchers whose stream is full; each stores only its next revision
+    postponed  watchers whose next response does not fit into the memory budget at present
+
+Any work that can take longer than one step is a task, which `catch_up_step` continues. While a task
+delivers events to a group, that group is neither synced nor a cohort.
 
 These invariants implement etcd's watch guarantees (ordered, unique, reliable, atomic, resumable and
 bookmarkable):
@@ -23,14 +27,13 @@ bookmarkable):
   that some revisions were skipped.
 * If events are compacted before a watcher receives them, the watcher is cancelled with a response
   that reports the compact revision. Events are never skipped silently.
-* The hub buffers no events, so memory use depends on the number of watchers, not on their lag.
-* One `catch_up_step` reads at most SLICE_CHANGES changes, rounded up to a complete revision, and
-  delivers at most about DELIVERIES_MAX events.
+* The hub buffers only the response that a stream is sending, so memory use does not grow with a
+  watcher's lag.
 
-The hub has no timers or background tasks. When watchers fall behind, it calls the server's
-`on_unsynced` callback, and the server then calls `catch_up_step` until that returns False. Each
-stream's sink (`WatchSink`) handles flow control. As in etcd, events are sent as soon as they are
-applied, without waiting for the backend commit.
+The hub has no timers. When it has work, it calls the server's `on_unsynced` callback, and the
+server then calls `catch_up_step` until that returns False. Each stream's sink (`WatchSink`) handles
+flow control. As in etcd, events are sent as soon as they are applied, without waiting for the
+backend commit.
 
 Source: the behaviour follows server/mvcc/watchable_store.go of etcd 3.5.33. Cohorts are specific to
 petcd.
@@ -38,43 +41,36 @@ petcd.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import Final, Protocol
 
 from sortedcontainers import SortedDict
 
+from petcd.memory_budget import MemoryBudget
 from petcd.mvcc.revision import Change
-from petcd.mvcc.watch_events import EventEncoder, HeaderFactory, Part, fragments, header_field
-from petcd.mvcc.watch_groups import (
-    FRAGMENT,
-    Outlet,
-    Topic,
-    Watcher,
-    WatcherGroup,
-    WatchSink,
-    merged,
-)
+from petcd.mvcc.watch_delivery import Delivery, Steps
+from petcd.mvcc.watch_events import HeaderFactory, PrevReader
+from petcd.mvcc.watch_groups import Outlet, Watcher, WatcherGroup
+from petcd.mvcc.watch_output import WatchSink
 from petcd.mvcc.watch_stream import WatchStream
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import watch_response
 
 # The number of changes that one `catch_up_step` call reads. Reading them takes 1 to 3 ms. The
 # number is lower than history.CHUNK_ROWS (the rows per backend read), so that each call reads the
-# backend only once.
+# backend only once. To finish a revision, a call may read up to twice as many changes.
 SLICE_CHANGES: Final = 250
-# The approximate limit on deliveries per `catch_up_step` call. A delivery is one event sent to one
-# watcher, and costs 0.1 to 0.3 us.
-DELIVERIES_MAX: Final = 10_000
-DELIVERIES_UNLIMITED: Final = 1 << 62
-# The maximum number of watchers that one `catch_up_step` call cancels because the events they need
-# were compacted. Cancelling one costs about 1 us.
-ENDED_MAX: Final = 1_000
-# Once this many bytes of responses are buffered for a watch stream, the hub passes them to the
-# stream's sink (its sending side) and checks whether the sink can accept more.
-FLUSH_BYTES: Final = 64 * 1024
+# The number of watchers or topics that one step moves, resumes or cancels. Each costs up to 10 us.
+SLICE_WATCHERS: Final = 250
 # The size above which a watch response is split, if the watcher requested fragments. As in etcd, it
 # is the default --max-request-bytes plus 512 KiB of gRPC overhead.
 FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
+REASON_TOO_LARGE: Final = (
+    "petcd: the events of revision %d are too large for the member's memory or for one message; "
+    "read the keys again and watch from the current revision"
+)
 
 
 class WatchedStore(Protocol):
@@ -104,29 +100,34 @@ class WatchHub:
         header: HeaderFactory,
         on_unsynced: Callable[[], None],
         fragment_bytes: int = FRAGMENT_BYTES,
+        memory: MemoryBudget | None = None,
     ) -> None:
         """Create a hub for `store`.
 
         `header` encodes a ResponseHeader for a revision. `on_unsynced` is called when
         `catch_up_step` has work, and not again until `catch_up_step` has returned False. The
-        callback must schedule `catch_up_step`, not call it directly.
+        callback must schedule `catch_up_step`, not call it directly. Large responses are charged to
+        `memory`.
         """
         self.header = header
+        self.prev_kv: PrevReader = store.prev_kv
+        self.memory = memory or MemoryBudget()
+        self.fragment_bytes = fragment_bytes
         self.watcher_count = 0
         self.events_total = 0  # events passed to sinks, excluding filtered events
+        self.departures = 0  # increases whenever a watcher may have stopped being synced
         self._store = store
         self._on_unsynced = on_unsynced
-        self._fragment_bytes = fragment_bytes
         self._notified = store.revision
         self._streams: dict[WatchStream, None] = {}
         self._synced = WatcherGroup(0)
         self._cohorts: SortedDict[int, WatcherGroup] = SortedDict()
-        self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
-        # Round-robin cursor for `catch_up_step`, which serves one cohort (group of unsynced
-        # watchers) per call. After serving a cohort, it stores here the next revision that this
-        # cohort needs.
+        self._postponed: dict[Watcher, None] = {}
+        self._tasks: deque[Steps] = deque()
+        # Round-robin cursor for `catch_up_step`, which serves one cohort per call. It holds the
+        # next revision that the cohort served last needs.
         self._last_served = 0
-        self._signalled = False
+        self._task_is_next = self._signalled = False
 
     # ------------------------------------------------------------ called by the server ------------
 
@@ -142,19 +143,24 @@ class WatchHub:
             return
         first, last = changes[0].revision, changes[-1].revision
         assert first == self._notified + 1, f"changes from {first} after {self._notified}"
+        if self._cohorts and first in self._cohorts:
+            self._place(self._cohorts.pop(first), first)
         self._notified = last
-        if self._future:
-            self._wake_future(first, last)
-        if self._synced.size:
-            changes = self._store.shown(changes)
-            topics, _ = self._synced.match(changes, DELIVERIES_UNLIMITED)
-            if topics:
-                self._deliver(topics, changes, 0)
+        if self._cohorts and self._count_behind():
+            self._signal()
+        synced = self._synced
+        if synced.size:
+            delivery = Delivery(self, 0)
+            steps = delivery.steps(synced, self._store.shown(changes), True)
+            if _step(steps):
+                self._synced = WatcherGroup(0)
+                self.departures += 1
+                self.run(self._continue(delivery, steps, synced, last + 1))
 
     def skip_to(self, revision: int) -> None:
-        """Advance to `revision` after a snapshot was installed, although `notify` was not called
-        for the changes up to that revision.
+        """Advance to `revision` although `notify` was not called for the changes up to it.
 
+        The server calls this method after it has installed a snapshot or applied a large revision.
         Watchers get the events that they missed from the store's history. A watcher is cancelled if
         those events have been compacted.
         """
@@ -163,33 +169,40 @@ class WatchHub:
         position = self._notified + 1
         self._notified = revision
         synced, self._synced = self._synced, WatcherGroup(0)
-        if synced.size:
-            self._place(synced, position)
-        self._wake_future(0, revision)
+        self.departures += 1
+        self._place(synced, position)
+        if self._count_behind():
+            self._signal()
 
     def catch_up_step(self) -> bool:
-        """Send the next batch of missed events to one cohort. Return whether work remains.
+        """Do one step of a task, or start the next delivery to a cohort. Return whether work
+        remains.
 
-        A cohort is a group of unsynced watchers at the same revision. Cohorts are served
-        round-robin, so a cohort that lags far behind does not delay the others.
+        Tasks and cohorts are served round-robin, so a long task or a cohort that lags far behind
+        does not delay the others.
         """
-        if self._cohorts:
+        behind = self._count_behind()
+        self._task_is_next = not self._task_is_next
+        if self._tasks and (self._task_is_next or not behind):
+            self.run(self._tasks.popleft())
+        elif behind:
             index = self._cohorts.bisect_right(self._last_served)
-            if index == len(self._cohorts):
-                index = 0
-            position, cohort = self._cohorts.popitem(index)
-            if position < self._store.compact_revision:
-                self._end_compacted(cohort)
-            else:
-                self._advance(cohort)
-            self._last_served = cohort.position
-        self._signalled = bool(self._cohorts)
+            self._advance(self._cohorts.popitem(index if index < behind else 0)[1])
+        self._signalled = bool(self._tasks) or self._count_behind() > 0
         return self._signalled
 
     def progress_tick(self) -> None:
         """Notify all streams that the progress notification interval has elapsed."""
-        for stream in self._streams:
-            stream.progress_tick()
+        self.run(self._tick_streams())
+
+    def free_memory(self) -> None:
+        """Retry the postponed watchers, if any. Call this every few seconds.
+
+        A client that has read nothing since the previous call is disconnected first, because its
+        unsent responses occupy the memory that the postponed watchers need.
+        """
+        if self._postponed:
+            self.run(self._free_memory())
 
     # ------------------------------------------------------------ statistics ----------------------
 
@@ -210,11 +223,17 @@ class WatchHub:
 
     @property
     def slow_watcher_count(self) -> int:
-        """The number of watchers that are catching up or waiting for a blocked stream."""
-        waiting = sum(map(len, self._future.values()))
-        return self.watcher_count - self._synced.size - waiting
+        """The number of watchers that are catching up, or waiting for their stream or memory."""
+        future = sum([group.size for group in self._cohorts.values()[self._count_behind() :]])
+        return self.watcher_count - self._synced.size - future
 
-    # ------------------------------------------------------------ called by streams ---------------
+    # ------------------------------------------------------------ called by streams and deliveries
+
+    def run(self, steps: Steps) -> None:
+        """Run the first step of a task now, and its other steps from `catch_up_step`."""
+        if _step(steps):
+            self._tasks.append(steps)
+            self._signal()
 
     def add(self, watcher: Watcher) -> None:
         """Start delivering events to a new watcher."""
@@ -226,28 +245,35 @@ class WatchHub:
         self.watcher_count -= 1
         watcher.ended = True
         group = watcher.group
-        if group is not None:
-            group.remove(watcher)
-            if group.size == 0 and group is not self._synced:
-                del self._cohorts[group.position]
-        elif watcher in watcher.outlet.parked:
-            del watcher.outlet.parked[watcher]
-        else:
-            waiting = self._future[watcher.next_revision]
-            del waiting[watcher]
-            if not waiting:
-                del self._future[watcher.next_revision]
+        if group is None:
+            watcher.outlet.parked.pop(watcher, None)
+            self._postponed.pop(watcher, None)
+            return
+        group.remove(watcher)
+        if group.size == 0 and self._cohorts.get(group.position) is group:
+            del self._cohorts[group.position]
 
     def in_sync(self, watcher: Watcher) -> bool:
         """Return whether the watcher has been sent all its events up to `notified_revision`."""
         return watcher.group is self._synced
 
-    def drained(self, outlet: Outlet) -> None:
-        """Unblock a stream and resume each of its watchers at the first missed revision."""
-        outlet.blocked = False
-        parked, outlet.parked = outlet.parked, {}
-        for watcher in parked:
-            self._place_one(watcher, watcher.next_revision)
+    def park(self, watcher: Watcher, missed_revision: int) -> None:
+        """Take a watcher out of its group until its stream has drained."""
+        self._suspend(watcher, missed_revision, watcher.outlet.parked)
+
+    def postpone(self, watcher: Watcher, missed_revision: int) -> None:
+        """Take a watcher out of its group until memory has been released."""
+        self._suspend(watcher, missed_revision, self._postponed)
+
+    def cancel_too_large(self, watcher: Watcher, revision: int) -> None:
+        """Cancel a watcher because its events of `revision` can never be sent."""
+        self._cancel(watcher, self._store.revision, 0, REASON_TOO_LARGE % revision)
+
+    def resume(self, outlet: Outlet) -> None:
+        """Send the backlog of a stream, and then resume the stream's parked watchers."""
+        if not outlet.is_resuming:
+            outlet.is_resuming = True
+            self.run(self._resume(outlet))
 
     def forget(self, stream: WatchStream) -> None:
         """Unregister a closed stream."""
@@ -256,186 +282,213 @@ class WatchHub:
     # ------------------------------------------------------------ watcher states ------------------
 
     def _place_one(self, watcher: Watcher, position: int) -> None:
-        """Add a watcher whose next revision to receive is `position`.
-
-        The watcher goes to `_future` if it must wait for that revision, to `_synced` if that is the
-        next revision to be notified, and to `_cohorts` if it must catch up from history.
-        """
-        watcher.next_revision = position
-        if position > self._notified + 1:
-            self._future.setdefault(position, {})[watcher] = None
-        elif position > self._notified:
+        """Add a watcher, whose next revision is `position`, to the group at that position."""
+        if position == self._notified + 1:
             self._synced.add(watcher)
-        else:
-            cohort = self._cohorts.get(position)
-            if cohort is None:
-                cohort = self._cohorts[position] = WatcherGroup(position)
-            cohort.add(watcher)
+            return
+        cohort = self._cohorts.get(position)
+        if cohort is None:
+            cohort = self._cohorts[position] = WatcherGroup(position)
+        cohort.add(watcher)
+        if position <= self._notified:
             self._signal()
 
     def _place(self, group: WatcherGroup, position: int) -> None:
         """Put a group of watchers back into the hub, with `position` as its next revision.
 
-        If the group has caught up, it is merged into the synced watchers. Otherwise it is stored in
-        `_cohorts`, merged with any other unsynced group at that revision.
+        The group is merged with the synced watchers or with the cohort at that position. Watchers
+        that one step cannot move are placed again later.
         """
-        if position > self._notified:
-            group.position = self._synced.position
-            self._synced = merged(self._synced, group)
+        assert position <= self._notified + 1, (position, self._notified)
+        if not group.size:
             return
+        is_synced = position > self._notified
+        other = self._synced if is_synced else self._cohorts.get(position)
         group.position = position
-        existing = self._cohorts.get(position)
-        self._cohorts[position] = group if existing is None else merged(existing, group)
-        self._signal()
+        if other is not None:
+            other.position = position
+            if other.size > group.size:
+                group, other = other, group
+            group.absorb(other, SLICE_WATCHERS)
+            if other.size:
+                self.departures += 1
+                self.run(self._place_later(other, position))
+        if is_synced:
+            self._synced = group
+        else:
+            self._cohorts[position] = group
+            self._signal()
 
-    def _wake_future(self, first: int, last: int) -> None:
-        """Activate the waiting watchers whose start revision is at or before `last`.
+    def _place_later(self, group: WatcherGroup, position: int) -> Steps:
+        yield
+        self._place(group, position)
 
-        `first` is the revision that the synced watchers receive next.
-        """
-        while self._future and self._future.peekitem(0)[0] <= last:
-            position, waiting = self._future.popitem(0)
-            for watcher in waiting:
-                if position == first:
-                    self._synced.add(watcher)
-                else:
-                    self._place_one(watcher, position)
-
-    def _park(self, watcher: Watcher, missed_revision: int) -> None:
-        """Take a watcher out of its group until its blocked stream has drained."""
+    def _suspend(self, watcher: Watcher, revision: int, waiting: dict[Watcher, None]) -> None:
         group = watcher.group
         assert group is not None, watcher.watch_id
         group.remove(watcher)
-        watcher.next_revision = missed_revision
-        watcher.outlet.parked[watcher] = None
+        watcher.next_revision = revision
+        waiting[watcher] = None
+        self.departures += 1
+
+    def _resume_some(self, waiting: dict[Watcher, None]) -> None:
+        for watcher in list(islice(waiting, SLICE_WATCHERS)):
+            del waiting[watcher]
+            self._place_one(watcher, watcher.next_revision)
+
+    def _resume(self, outlet: Outlet) -> Steps:
+        output, had_backlog = outlet.output, outlet.output.last_large is not None
+        while True:
+            if output.send_backlog():
+                yield
+            elif output.is_blocked or not outlet.parked:
+                break
+            else:
+                self._resume_some(outlet.parked)
+                if outlet.parked:
+                    yield
+        outlet.is_resuming = False
+        account = self.memory.watches
+        if had_backlog and self._postponed and 2 * account.used_bytes < account.limit_bytes:
+            yield from self._retry_postponed()
+
+    def _retry_postponed(self) -> Steps:
+        for _ in range(0, len(self._postponed), SLICE_WATCHERS):
+            self._resume_some(self._postponed)
+            yield
+
+    def _free_memory(self) -> Steps:
+        for count, stream in enumerate(list(self._streams), 1):
+            stream.abort_if_stalled()
+            if count % SLICE_WATCHERS == 0:
+                yield
+        yield from self._retry_postponed()
+
+    def _tick_streams(self) -> Steps:
+        count = 0
+        for stream in list(self._streams):
+            for watcher in stream.watchers():
+                stream.progress_tick(watcher)
+                count += 1
+                if count % SLICE_WATCHERS == 0:
+                    yield
+
+    def _cancel(self, watcher: Watcher, revision: int, compact_revision: int, reason: str) -> None:
+        self.remove(watcher)
+        header, watch_id = self.header(revision), watcher.watch_id
+        response = watch_response(header, watch_id, b"", False, True, compact_revision, reason)
+        watcher.outlet.output.send(response)
+
+    def _count_behind(self) -> int:
+        """Return the number of cohorts that have missed revisions. They sort before the others."""
+        return int(self._cohorts.bisect_right(self._notified))
 
     def _signal(self) -> None:
         if not self._signalled:
             self._signalled = True
             self._on_unsynced()
 
-    # ------------------------------------------------------------ catching up
+    # ------------------------------------------------------------ catching up ---------------------
 
     def _advance(self, cohort: WatcherGroup) -> None:
-        """Send the next batch of missed events to a group that was just taken out of `_cohorts`."""
+        """Start sending the next missed events to a group that was just taken out of `_cohorts`."""
+        self._last_served = cohort.position
+        if cohort.position < self._store.compact_revision:
+            self.run(self._end_compacted(cohort))
+            return
         limit = self._notified + 1
-        if self._cohorts:
-            index = self._cohorts.bisect_right(cohort.position)
-            if index < len(self._cohorts):
-                limit = min(limit, self._cohorts.peekitem(index)[0])
+        index = self._cohorts.bisect_right(cohort.position)
+        if index < len(self._cohorts):
+            limit = min(limit, self._cohorts.peekitem(index)[0])
         changes, position = self._read(cohort, limit)
-        changes = self._store.shown(changes)
-        topics, not_matched = cohort.match(changes, DELIVERIES_MAX)
-        if topics:
-            self._deliver(topics, changes, self._notified)
-        cohort.position = not_matched or position
-        if cohort.size:
-            self._place(cohort, cohort.position)
+        delivery = Delivery(self, self._notified)
+        if position == cohort.position:
+            steps, position = self._deliver_large(delivery, cohort), position + 1
+        else:
+            steps = delivery.steps(cohort, self._store.shown(changes), True)
+        self._last_served = position
+        if _step(steps):
+            self.run(self._continue(delivery, steps, cohort, position))
+        else:
+            self._place(cohort, position)
 
     def _read(self, cohort: WatcherGroup, limit: int) -> tuple[list[Change], int]:
         """Read one batch of changes from `cohort.position` on, stopping before revision `limit`.
 
         The batch contains only complete revisions. Returns the changes and the next revision to
-        read.
+        read. That revision is `cohort.position` if the first revision is too large for a batch.
         """
         changes: list[Change] = []
-        left = SLICE_BYTES
+        size = 0
         for change in self._store.history(cohort.position, limit, cohort.prev_kv_count > 0):
-            is_full = left <= 0 or len(changes) >= SLICE_CHANGES
-            if is_full and change.revision != changes[-1].revision:
-                return changes, change.revision
+            revision = change.revision
+            if size >= SLICE_BYTES or len(changes) >= SLICE_CHANGES:
+                if revision != changes[-1].revision:
+                    return changes, revision
+                if size >= 4 * SLICE_BYTES or len(changes) >= 2 * SLICE_CHANGES:
+                    return [c for c in changes if c.revision < revision], revision
             changes.append(change)
-            left -= len(change.kv)
+            size += len(change.kv)
         return changes, limit
 
-    def _end_compacted(self, cohort: WatcherGroup) -> None:
-        """Cancel the watchers of a group because the next revision that they need has been
-        compacted. One call cancels at most ENDED_MAX watchers."""
-        compact_revision = self._store.compact_revision
-        header = self.header(0)
-        for watcher in cohort.watchers()[:ENDED_MAX]:
-            cohort.remove(watcher)
-            watcher.ended = True
-            self.watcher_count -= 1
-            watcher.outlet.sink.send(
-                watch_response(header, watcher.watch_id, b"", False, True, compact_revision)
-            )
-        if cohort.size:
-            self._cohorts[cohort.position] = cohort
+    def _deliver_large(self, delivery: Delivery, cohort: WatcherGroup) -> Steps:
+        """Read the revision `cohort.position` in batches, and deliver it as one response."""
+        store, revision = self._store, cohort.position
+        yield  # `_read` has used up this step
+        history = store.history(revision, revision + 1, cohort.prev_kv_count > 0)
+        while cohort.size and revision >= store.compact_revision:
+            changes, is_complete = _take_changes(history)
+            yield from delivery.steps(cohort, store.shown(changes), is_complete)
+            if is_complete:
+                return
+            yield
+        yield from delivery.abandon()
+        yield from self._end_compacted(cohort)
 
-    # ------------------------------------------------------------ delivery ------------------------
+    def _continue(
+        self, delivery: Delivery, steps: Steps, group: WatcherGroup, position: int
+    ) -> Steps:
+        """Finish a delivery that needs more than one step, and place `group` at `position`.
 
-    def _deliver(self, topics: list[Topic], changes: list[Change], revision: int) -> None:
-        """Send the matched changes to the watchers.
-
-        Each response header carries `revision`, or the revision of the response's last event if
-        `revision` is 0.
+        As soon as few topics remain, the other topics go on without them. A key with very many
+        watchers therefore does not delay the watchers of other keys.
         """
-        encoder = EventEncoder(changes, self._store.prev_kv)
-        heads: dict[int, bytes] = {}
-        touched: list[Outlet] = []
-        for topic in topics:
-            hits, topic.hits = topic.hits, []
-            for options, watchers in list(topic.members.items()):
-                for part in encoder.parts(hits, options):
-                    if not watchers:
-                        break  # all these watchers are blocked, so skip the remaining events
-                    shown = revision or part.last
-                    head = heads.get(shown)
-                    if head is None:
-                        head = heads[shown] = header_field(self.header(shown))
-                    if options & FRAGMENT:
-                        self._push_fragments(watchers, head, part, touched)
-                    else:
-                        self._push(watchers, head, part, touched)
-        for outlet in touched:
-            outlet.flush()
+        is_split = False
+        while True:
+            unsent = delivery.unsent
+            if not is_split and unsent is not None and len(unsent) <= SLICE_WATCHERS:
+                is_split = True
+                served, group = group, group.split_off(unsent)
+                self._place(served, position)
+            yield
+            if not _step(steps):
+                break
+        self._place(group, position)
 
-    def _push(
-        self, watchers: dict[Watcher, None], head: bytes, part: Part, touched: list[Outlet]
-    ) -> None:
-        """Buffer a response with the events of `part` for each watcher.
+    def _end_compacted(self, cohort: WatcherGroup) -> Steps:
+        """Cancel the watchers of a group whose next revision has been compacted."""
+        while True:
+            for watcher in cohort.watchers(SLICE_WATCHERS):
+                self._cancel(watcher, 0, self._store.compact_revision, "")
+            if not cohort.size:
+                return
+            yield
 
-        Watchers whose stream is blocked are paused until the stream has drained.
-        """
-        events = part.events[0] if len(part.events) == 1 else b"".join(part.events)
-        responses_max = FLUSH_BYTES // (len(head) + len(events)) + 1
-        missed: list[Watcher] = []
-        for watcher in watchers:
-            outlet = watcher.outlet
-            out = outlet.out
-            if not out:
-                if outlet.blocked or not outlet.sink.ready():
-                    outlet.blocked = True
-                    missed.append(watcher)
-                    continue
-                touched.append(outlet)
-            watcher.quiet = False
-            out.append(head + watcher.id_field + events)
-            if len(out) >= responses_max:
-                outlet.flush()
-        self.events_total += len(part.events) * (len(watchers) - len(missed))
-        for watcher in missed:
-            self._park(watcher, part.first)
 
-    def _push_fragments(
-        self, watchers: dict[Watcher, None], head: bytes, part: Part, touched: list[Outlet]
-    ) -> None:
-        """Buffer the events of `part` for each watcher, as `_push` does, but split a response that
-        is too large into fragments."""
-        missed: list[Watcher] = []
-        for watcher in watchers:
-            outlet = watcher.outlet
-            if not outlet.out:
-                if outlet.blocked or not outlet.sink.ready():
-                    outlet.blocked = True
-                    missed.append(watcher)
-                    continue
-                touched.append(outlet)
-            watcher.quiet = False
-            outlet.out += fragments(head + watcher.id_field, part.events, self._fragment_bytes)
-            if len(outlet.out) * len(head) + sum(map(len, part.events)) > FLUSH_BYTES:
-                outlet.flush()
-        self.events_total += len(part.events) * (len(watchers) - len(missed))
-        for watcher in missed:
-            self._park(watcher, part.first)
+def _step(steps: Steps) -> bool:
+    """Run one step. Return whether more steps remain."""
+    for _ in steps:
+        return True
+    return False
+
+
+def _take_changes(history: Iterator[Change]) -> tuple[list[Change], bool]:
+    """Read one batch from `history`. Return the changes, and whether `history` has ended."""
+    changes: list[Change] = []
+    size = 0
+    for change in history:
+        changes.append(change)
+        size += len(change.kv)
+        if size >= SLICE_BYTES or len(changes) >= SLICE_CHANGES:
+            return changes, False
+    return changes, True

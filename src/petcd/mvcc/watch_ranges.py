@@ -19,6 +19,7 @@ Source: the augmented balanced search tree in Cormen et al., Introduction to Alg
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Final, Generic, TypeVar
 
 # Prefix watches are indexed in one dict per prefix length. This is the maximum number of such
@@ -80,9 +81,9 @@ class RangeIndex(Generic[T]):
         """Return the value stored for exactly the range [start, end), or None if there is none."""
         return self._values.get((start, end))
 
-    def values(self) -> list[T]:
-        """All values, in the order in which they were added."""
-        return list(self._values.values())
+    def values(self, limit: int) -> list[T]:
+        """Return the first `limit` values, in the order in which they were added."""
+        return list(islice(self._values.values(), limit))
 
     def add(self, start: bytes, end: bytes, value: T) -> None:
         """Add a range that is not in the index."""

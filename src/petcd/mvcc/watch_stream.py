@@ -21,19 +21,12 @@ Source: etcd 3.5.33, server/etcdserver/api/v3rpc/watch.go and server/mvcc/watche
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import Final, Protocol
 
 from petcd.mvcc.watch_events import HeaderFactory
-from petcd.mvcc.watch_groups import (
-    FRAGMENT,
-    NO_DELETE,
-    NO_PUT,
-    PREV_KV,
-    Outlet,
-    Watcher,
-    WatchSink,
-)
+from petcd.mvcc.watch_groups import FRAGMENT, NO_DELETE, NO_PUT, PREV_KV, Outlet, Watcher
+from petcd.mvcc.watch_output import WatchSink
 from petcd.wire.hot import watch_response
 from petcd.wire.watch import FilterType, WatchCreateRequest, WatchRequest
 
@@ -44,6 +37,9 @@ NO_WATCH_ID: Final = -1
 REASON_COMPACTED: Final = "etcdserver: mvcc: required revision has been compacted"
 REASON_EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 REASON_DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
+
+# The number of a stream's watchers that one step checks or removes.
+SLICE_WATCHERS: Final = 500
 
 
 class Watching(Protocol):
@@ -64,6 +60,15 @@ class Watching(Protocol):
         """Encodes a ResponseHeader for a revision."""
         ...
 
+    @property
+    def departures(self) -> int:
+        """A counter that increases whenever a watcher may have stopped being synced."""
+        ...
+
+    def run(self, steps: Generator[None, None, None]) -> None:
+        """Run the first step of a task now, and its other steps later."""
+        ...
+
     def add(self, watcher: Watcher) -> None:
         """Start delivering events to a new watcher."""
         ...
@@ -76,8 +81,8 @@ class Watching(Protocol):
         """Return whether the watcher has been sent all its events up to `notified_revision`."""
         ...
 
-    def drained(self, outlet: Outlet) -> None:
-        """Resume delivery to a blocked stream that can accept responses again."""
+    def resume(self, outlet: Outlet) -> None:
+        """Resume delivery to a stream that can accept responses again."""
         ...
 
     def forget(self, stream: WatchStream) -> None:
@@ -88,14 +93,16 @@ class Watching(Protocol):
 class WatchStream:
     """Handles the watch requests of one client stream. Created by ``WatchHub.open``."""
 
-    __slots__ = ("_closed", "_hub", "_next_id", "_outlet", "_watchers")
+    __slots__ = ("_created", "_hub", "_is_checking", "_next_id", "_outlet", "_output", "_watchers")
 
     def __init__(self, hub: Watching, sink: WatchSink) -> None:
         self._hub = hub
         self._outlet = Outlet(sink)
+        self._output = self._outlet.output
         self._watchers: dict[int, Watcher] = {}
         self._next_id = 0
-        self._closed = False
+        self._created = 0  # the number of watches that were ever created
+        self._is_checking = False  # whether a progress request is being handled
 
     def __len__(self) -> int:
         """Return the number of watch IDs in use."""
@@ -108,7 +115,7 @@ class WatchStream:
 
         `refusal` is the reason for denying a create request, or "" if the request is permitted.
         """
-        if self._closed:
+        if self._output.is_closed:
             return
         if request.create_request is not None:
             self.create(request.create_request, refusal)
@@ -145,9 +152,14 @@ class WatchStream:
             request.progress_notify,
         )
         self._watchers[watch_id] = watcher
+        self._created += 1
         self._respond(watch_id, created=True)
         self._hub.add(watcher)
         return watch_id
+
+    def watchers(self) -> list[Watcher]:
+        """Return the stream's watchers, including those that the server has cancelled."""
+        return list(self._watchers.values())
 
     def ranges(self) -> Iterator[tuple[int, bytes, bytes]]:
         """Yield (watch ID, key, range end) for each active watch.
@@ -155,7 +167,7 @@ class WatchStream:
         The range end has the format of WatchCreateRequest: empty for a single key, and a zero byte
         for no upper bound. The caller may cancel watches during the iteration.
         """
-        for watcher in list(self._watchers.values()):
+        for watcher in self.watchers():
             if not watcher.ended:
                 end = b"" if watcher.end is None else watcher.end or b"\0"
                 yield watcher.watch_id, watcher.key, end
@@ -176,39 +188,74 @@ class WatchStream:
     def progress(self) -> None:
         """Send a progress notification for the whole stream, but only if every active watch has
         been sent all its events up to the current revision."""
-        watchers = [w for w in self._watchers.values() if not w.ended]
-        if watchers and all(self._may_progress(w) for w in watchers):
-            self._send_progress(NO_WATCH_ID)
+        if not self._is_checking:
+            self._hub.run(self._progress_steps())
 
     # ------------------------------------------------------------ called by the server ------------
 
-    def progress_tick(self) -> None:
-        """Send the periodic progress notifications.
+    def progress_tick(self, watcher: Watcher) -> None:
+        """Send the periodic progress notification for one of this stream's watchers.
 
         A watch is notified if it requested notifications, is synced, and has had no events since
         the last tick.
         """
-        for watcher in self._watchers.values():
-            if not watcher.wants_progress or watcher.ended:
-                continue
+        if watcher.wants_progress and not watcher.ended:
             if watcher.quiet and self._may_progress(watcher):
                 self._send_progress(watcher.watch_id)
             watcher.quiet = True
 
     def drained(self) -> None:
-        """Resume delivery, because the blocked sink is ready again."""
-        self._hub.drained(self._outlet)
+        """Resume delivery, because the sink is ready again."""
+        output = self._output
+        if output.is_blocked and not output.is_closed:
+            output.is_blocked = output.is_stalled = False
+            self._hub.resume(self._outlet)
+
+    def abort_if_stalled(self) -> None:
+        """Disconnect the client if its sink has been blocked since the previous call."""
+        output = self._output
+        if output.is_stalled and not output.is_closed:
+            output.sink.abort()
+        output.is_stalled = output.is_blocked
 
     def close(self) -> None:
         """Remove all watches without responding, after the client disconnects. Idempotent."""
-        self._closed = True
-        for watcher in self._watchers.values():
-            if not watcher.ended:
-                self._hub.remove(watcher)
-        self._watchers.clear()
-        self._hub.forget(self)
+        if not self._output.is_closed:
+            self._output.close()
+            self._hub.forget(self)
+            self._hub.run(self._close_steps())
 
     # ------------------------------------------------------------ internals -----------------------
+
+    def _progress_steps(self) -> Generator[None, None, None]:
+        """Check the watchers for `progress`.
+
+        Nothing is sent if a watcher that was already checked may have fallen behind since then.
+        """
+        hub, is_active = self._hub, False
+        before = hub.departures + self._created
+        for count, watcher in enumerate(self.watchers(), 1):
+            if not watcher.ended:
+                if not self._may_progress(watcher):
+                    return
+                is_active = True
+            if count % SLICE_WATCHERS == 0:
+                self._is_checking = True
+                yield
+                self._is_checking = False
+        if is_active and hub.departures + self._created == before:
+            self._send_progress(NO_WATCH_ID)
+
+    def _close_steps(self) -> Generator[None, None, None]:
+        count = 0
+        while self._output.drop_first() or self._watchers:
+            if self._watchers:
+                watcher = self._watchers.popitem()[1]
+                if not watcher.ended:
+                    self._hub.remove(watcher)
+            count += 1
+            if count % SLICE_WATCHERS == 0:
+                yield
 
     def _free_id(self) -> int:
         """Allocate the next automatic watch ID, skipping IDs that are in use."""
@@ -223,10 +270,9 @@ class WatchStream:
         return hub.in_sync(watcher) and hub.notified_revision >= watcher.start_revision
 
     def _send_progress(self, watch_id: int) -> None:
-        outlet = self._outlet
-        if not outlet.blocked and outlet.sink.ready():
+        if self._output.is_ready():
             header = self._hub.header(self._hub.notified_revision)
-            outlet.sink.send(watch_response(header, watch_id, b""))
+            self._output.send(watch_response(header, watch_id, b""))
 
     def _reject(self, reason: str) -> int:
         self._respond(NO_WATCH_ID, created=True, canceled=True, reason=reason)
@@ -236,7 +282,7 @@ class WatchStream:
         self, watch_id: int, created: bool = False, canceled: bool = False, reason: str = ""
     ) -> None:
         header = self._hub.header(self._hub.revision)
-        self._outlet.sink.send(watch_response(header, watch_id, b"", created, canceled, 0, reason))
+        self._output.send(watch_response(header, watch_id, b"", created, canceled, 0, reason))
 
 
 def options_of(request: WatchCreateRequest) -> int:

@@ -85,11 +85,16 @@ class Link:
     def ready(self):
         return True
 
-    def send(self, response):
-        self.responses.append(response)
-
     def send_many(self, responses):
         self.responses.extend(responses)
+
+    def begin(self, head, events_bytes):
+        self.begun, self.size = head, len(head) + events_bytes
+
+    def send_part(self, events):
+        self.begun += events
+        if len(self.begun) == self.size:
+            self.responses.append(self.begun)
 
 
 class Taker:

@@ -32,7 +32,7 @@ class Data:
         member.router.add(Method(WATCH, BIDI, self.watch))
 
     def watch(self, call):
-        stream = self.hub.open(CallSink(call))
+        stream = self.hub.open(CallSink(call, self.hub.memory.watches))
         self.streams.append(stream)
         call.on_cancel = stream.close
 

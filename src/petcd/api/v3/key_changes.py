@@ -33,6 +33,7 @@ class KeyChanges:
         self._host = host
         self._changed = changed
         self._waiting: list[WatchResponse] = []
+        self._head = b""
         self._is_closed = self._owes_drained = False
 
     def watch(self, request: WatchCreateRequest) -> None:
@@ -45,12 +46,11 @@ class KeyChanges:
         self.stream.close()
 
     def ready(self) -> bool:
-        """Return whether the hub may send more responses (`mvcc.watch_groups.WatchSink`)."""
+        """Return whether the hub may send more responses (`mvcc.watch_output.WatchSink`)."""
         self._owes_drained = len(self._waiting) >= _WAITING_MAX
         return not self._owes_drained
 
-    def send(self, response: bytes) -> None:
-        """Queue an encoded response for delivery if it has events or cancels a watch."""
+    def _queue(self, response: bytes) -> None:
         decoded = WatchResponse.decode(response)
         if decoded.canceled or decoded.events:
             self._waiting.append(decoded)
@@ -58,9 +58,20 @@ class KeyChanges:
                 self._host.drive(_yield_once(), self._deliver, None)
 
     def send_many(self, responses: list[bytes]) -> None:
-        """Queue several encoded responses, in order."""
+        """Queue the responses that have events or cancel a watch."""
         for response in responses:
-            self.send(response)
+            self._queue(response)
+
+    def begin(self, head: bytes, events_bytes: int) -> None:
+        """Start a large response. The callback receives each of its parts as a response."""
+        self._head = head
+
+    def send_part(self, events: bytes) -> None:
+        """Queue the next events of a large response."""
+        self._queue(self._head + events)
+
+    def abort(self) -> None:
+        """Do nothing, because the queued responses are delivered without waiting for a client."""
 
     def _deliver(self, context: None, outcome: object) -> None:
         waiting, self._waiting = self._waiting, []

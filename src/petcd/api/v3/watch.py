@@ -14,9 +14,11 @@ from collections import deque
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.watch_permissions import WatchPermissions, range_to_watch
+from petcd.memory_budget import Account
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.transport.grpc_status import status_text
 from petcd.transport.http2.call import Call
+from petcd.transport.limits import STREAM_OUTPUT_HIGH_BYTES
 from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchRequest
@@ -24,27 +26,56 @@ from petcd.wire.watch import WatchRequest
 # A stream's watches are paused once this many bytes are waiting to be sent to its client. etcd's
 # limit is 1,024 responses per stream. petcd counts bytes instead, because responses vary in size.
 STREAM_QUEUE_BYTES = 1024 * 1024
+# The limit that applies instead while the memory budget for watches is exhausted. At this size the
+# transport also stops reading the stream's requests.
+STREAM_QUEUE_BYTES_MIN = STREAM_OUTPUT_HIGH_BYTES + 1
+REASON_NO_MEMORY = "petcd: the member is almost out of memory and accepts no new watch; retry later"
 
 
 class CallSink:
-    """Writes the responses of a watch stream to its gRPC call."""
+    """Writes the responses of a watch stream to its gRPC call.
 
-    __slots__ = ("_call",)
+    The call's unsent bytes are charged to `account`, until the caller calls `settle(0)`.
+    """
 
-    def __init__(self, call: Call) -> None:
+    __slots__ = ("_account", "_call", "_charged_bytes")
+
+    def __init__(self, call: Call, account: Account) -> None:
         self._call = call
+        self._account = account
+        self._charged_bytes = 0
 
     def ready(self) -> bool:
         """Return whether the send queue has space for more responses."""
-        return self._call.queued_bytes < STREAM_QUEUE_BYTES
+        queued_bytes, account = self._call.queued_bytes, self._account
+        if queued_bytes != self._charged_bytes:
+            self.settle(queued_bytes)
+        if queued_bytes < STREAM_QUEUE_BYTES_MIN:
+            return True
+        return queued_bytes < STREAM_QUEUE_BYTES and account.used_bytes < account.limit_bytes
 
-    def send(self, response: bytes) -> None:
-        """Send one encoded response."""
-        self._call.send(response)
+    def settle(self, queued_bytes: int) -> None:
+        """Set the number of bytes that this stream is charged for."""
+        self._account.charge(queued_bytes)
+        self._account.release(self._charged_bytes)
+        self._charged_bytes = queued_bytes
 
     def send_many(self, responses: list[bytes]) -> None:
         """Send several encoded responses, in order."""
         self._call.send_many(responses)
+
+    def begin(self, head: bytes, events_bytes: int) -> None:
+        """Start a large response with its encoded fields other than the events."""
+        self._call.begin_message(len(head) + events_bytes)
+        self._call.send_part(head)
+
+    def send_part(self, events: bytes) -> None:
+        """Send the next events of a large response."""
+        self._call.send_part(events)
+
+    def abort(self) -> None:
+        """Reset the stream and drop its unsent responses."""
+        self._call.abort()
 
 
 class WatchService:
@@ -80,7 +111,9 @@ class _Requests:
         "_host",
         "_is_busy",
         "_is_checking",
+        "_memory",
         "_permissions",
+        "_sink",
         "_stream",
         "_waiting",
     )
@@ -91,7 +124,9 @@ class _Requests:
         self._call = call
         self._host = host
         self._permissions = permissions
-        self._stream = hub.open(CallSink(call))
+        self._memory = hub.memory
+        self._sink = CallSink(call, hub.memory.watches)
+        self._stream = hub.open(self._sink)
         self._waiting: deque[WatchRequest] = deque()
         self._is_checking = self._is_busy = False
         permissions.streams[self._stream] = call
@@ -99,7 +134,7 @@ class _Requests:
         # the call.
         call.on_message = self._receive
         call.on_cancel = self._close
-        call.on_drain = self._stream.drained
+        call.on_drain = self._drained
 
     def _receive(self, body: bytes) -> None:
         try:
@@ -119,7 +154,9 @@ class _Requests:
         self._is_busy = True
         while self._waiting and not self._is_checking:
             request = self._waiting.popleft()
-            if request.create_request is not None and self._host.callers.are_checked:
+            if request.create_request is not None and self._memory.is_short:
+                self._stream.receive(request, REASON_NO_MEMORY)
+            elif request.create_request is not None and self._host.callers.are_checked:
                 self._create_if_allowed(request)
             else:
                 self._stream.receive(request)
@@ -147,6 +184,11 @@ class _Requests:
         self._is_checking = True
         self._host.callers.admit(self._call, lambda who: check_range(who, *keys), checked, checked)
 
+    def _drained(self) -> None:
+        self._sink.settle(0)
+        self._stream.drained()
+
     def _close(self) -> None:
+        self._sink.settle(0)
         self._permissions.streams.pop(self._stream, None)
         self._stream.close()

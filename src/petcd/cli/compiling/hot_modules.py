@@ -26,6 +26,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
         "delete", "key_map", "step_budget", "txn_plan",
         "watch_events", "watch_groups", "watch_hub", "watch_ranges", "watch_stream",
+        "watch_delivery", "watch_output",
     ),
     "storage": (
         "wal", "wal_reader", "wal_record", "overlay", "pending_writes", "lmdb_backend", "memory",

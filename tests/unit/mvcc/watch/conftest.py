@@ -75,17 +75,31 @@ class Sink:
         self.sent: list[bytes] = []
         self.calls = 0
         self.asked_in_vain = False
+        self.begun = b""
+        self.missing = 0
+        self.on_abort = None
 
     def ready(self) -> bool:
         ready = self.room is None or self.room > 0
         self.asked_in_vain = self.asked_in_vain or not ready
         return ready
 
-    def send(self, response: bytes) -> None:
-        self.send_many([response])
+    def begin(self, head: bytes, events_bytes: int) -> None:
+        assert not self.missing
+        self.begun, self.missing = head, events_bytes
+
+    def send_part(self, events: bytes) -> None:
+        assert 0 < len(events) <= self.missing
+        self.begun += events
+        self.missing -= len(events)
+        if not self.missing:
+            self.send_many([self.begun])
+
+    def abort(self) -> None:
+        self.on_abort()
 
     def send_many(self, responses: list[bytes]) -> None:
-        assert responses
+        assert responses and not self.missing
         self.calls += 1
         self.sent += responses
         if self.room is not None:
@@ -98,6 +112,7 @@ class Client:
     def __init__(self, hub: WatchHub) -> None:
         self.sink = Sink()
         self.stream = hub.open(self.sink)
+        self.sink.on_abort = self.stream.close
 
     def create(self, key: bytes = b"k", **fields: object) -> int:
         return self.stream.create(WatchCreateRequest(key=key, **fields))
@@ -124,10 +139,10 @@ class Client:
 class World:
     """A store, its hub and whoever is connected."""
 
-    def __init__(self, store=None, fragment_bytes: int = 2 * 1024 * 1024) -> None:
+    def __init__(self, store=None, fragment_bytes: int = 2 * 1024 * 1024, memory=None) -> None:
         self.store = ListStore() if store is None else store
         self.signals = 0
-        self.hub = WatchHub(self.store, self.header, self._behind, fragment_bytes)
+        self.hub = WatchHub(self.store, self.header, self._behind, fragment_bytes, memory)
 
     def header(self, revision: int) -> bytes:
         return ResponseHeader(cluster_id=11, member_id=22, revision=revision, raft_term=3).encode()

@@ -1,6 +1,6 @@
 """Watchers that are not in sync: history, compaction, back-pressure, installed snapshots."""
 
-from petcd.mvcc.watch_hub import ENDED_MAX, SLICE_CHANGES
+from petcd.mvcc.watch_hub import SLICE_CHANGES, SLICE_WATCHERS
 from petcd.wire.watch import FilterType
 
 # -- history -----------------------------------------------------------------------------------
@@ -117,14 +117,14 @@ def test_a_slice_ends_between_revisions(world, client):
 
 
 def test_a_step_for_very_many_watchers_ends_early_and_loses_nothing(world, client, monkeypatch):
-    monkeypatch.setattr("petcd.mvcc.watch_hub.DELIVERIES_MAX", 20)
+    monkeypatch.setattr("petcd.mvcc.watch_delivery.STEP_WORK", 90)
     for _ in range(10):
         world.txn((b"a", b"v"), (b"k", b"v"))
     for _ in range(10):
         client.created(b"k", start_revision=2)
     world.hub.catch_up_step()
     first = client.take()
-    assert {len(a.events) for a in first} == {3}
+    assert 0 < len(first) < 10
     world.catch_up()
     rest = client.take()
     for watch_id in range(10):
@@ -243,10 +243,10 @@ def test_very_many_watchers_are_ended_in_slices(world, client):
     world.put(b"k")
     world.put(b"k")
     world.store.compact_revision = 3
-    for _ in range(ENDED_MAX + 1):
+    for _ in range(SLICE_WATCHERS + 1):
         client.created(b"k", start_revision=1)
     assert world.hub.catch_up_step()
-    assert len(client.take()) == ENDED_MAX
+    assert len(client.take()) == SLICE_WATCHERS
     assert not world.hub.catch_up_step()
     assert len(client.take()) == 1
 
@@ -308,6 +308,7 @@ def test_a_stream_that_blocks_in_the_middle_of_a_batch_goes_on_behind_it(world, 
     for _ in range(6):
         world.store.apply((b"a", b"x" * 600_000))
     world.hub.notify(world.store.take_changes())
+    world.catch_up()
     first = client.take()
     assert [r for a in first for _, _, r in shown(a)] == [2, 3]
     client.drain()

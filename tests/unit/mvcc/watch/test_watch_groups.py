@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.mvcc.watch_groups import Outlet, Watcher, WatcherGroup, merged
+from petcd.mvcc.watch_groups import Outlet, Watcher, WatcherGroup
 
 
 @pytest.fixture
@@ -19,29 +19,37 @@ def test_a_group_forgets_keys_and_ranges_that_nobody_watches_any_more(new_watche
     watchers += [new_watcher(b"k", b"l"), new_watcher(b"k", b"l", 1), new_watcher(b"k", b"")]
     for watcher in watchers:
         group.add(watcher)
-    assert set(group.watchers()) == set(watchers)
+    assert set(group.watchers(100)) == set(watchers)
     for watcher in watchers:
         group.remove(watcher)
     assert (group.size, len(group._exact), len(group._ranges)) == (0, 0, 0)
-    assert group.watchers() == []
+    assert group.watchers(100) == []
 
 
-def test_when_groups_merge_the_larger_one_stays(new_watcher):
-    small, large = WatcherGroup(7), WatcherGroup(7)
-    moving = new_watcher()
-    small.add(moving)
-    staying = [new_watcher(b"k"), new_watcher(b"a", b"z")]
-    for watcher in staying:
-        large.add(watcher)
-    assert merged(small, large) is large
-    assert merged(large, WatcherGroup(7)) is large
-    assert large.size == 3
-    assert {w.group for w in (moving, *staying)} == {large}
+def test_a_group_absorbs_another_group_in_bounded_steps(new_watcher):
+    one, other = WatcherGroup(7), WatcherGroup(7)
+    watchers = [new_watcher(b"k%d" % (n % 7), options=n % 8) for n in range(100)]
+    for n, watcher in enumerate(watchers):
+        (other if n % 3 else one).add(watcher)
+    one.absorb(other, 10)
+    assert other.size and one.size + other.size == 100
+    while other.size:
+        one.absorb(other, 10)
+    assert {watcher.group for watcher in watchers} == {one}
+    assert (one.size, one.prev_kv_count, other.prev_kv_count) == (100, 48, 0)
+
+
+def test_a_topic_of_any_size_is_absorbed_in_one_move(new_watcher):
+    one, other = WatcherGroup(7), WatcherGroup(7)
+    for _ in range(100):
+        other.add(new_watcher())
+    one.absorb(other, 1)
+    assert (one.size, other.size) == (100, 0)
 
 
 def test_groups_at_different_revisions_do_not_merge():
     with pytest.raises(AssertionError):
-        merged(WatcherGroup(7), WatcherGroup(8))
+        WatcherGroup(7).absorb(WatcherGroup(8), 1)
 
 
 def test_a_watcher_cannot_be_in_two_groups(new_watcher):

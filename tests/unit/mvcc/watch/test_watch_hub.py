@@ -270,5 +270,6 @@ def test_a_batch_of_large_revisions_is_cut_between_revisions(world, client):
 def test_one_large_revision_is_not_cut(world, client):
     client.created(b"a", range_end=b"b")
     world.txn(*[(b"a%d" % n, b"x" * 400_000) for n in range(5)])
+    world.catch_up()
     (answer,) = client.take()
     assert len(answer.events) == 5

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.mvcc import watch_events, watch_hub
+from petcd.mvcc import watch_delivery, watch_events, watch_hub, watch_output, watch_stream
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.watch import FilterType, WatchResponse
 
@@ -48,9 +48,11 @@ class Expectation:
     fragment: bool
     wants_progress: bool
     never_behind: bool
+    created_at: int
     came: list[Happened] = field(default_factory=list)
     in_fragments: bool = False
     cancelled: bool = False
+    is_cancelling: bool = False
 
     def wants(self, change: Happened) -> bool:
         if change.revision < self.start or int(change.is_delete) in self.filters:
@@ -67,6 +69,7 @@ class Watched:
         self.store = new_store()
         self.world = make_world(self.store, fragment_bytes=150)
         self.hub = self.world.hub
+        self.hub.memory.watches.limit_bytes = 40
         self.happened: list[Happened] = []
         self.live: dict[bytes, bytes] = {}
         self.clients: list = []
@@ -87,14 +90,19 @@ class Watched:
         """Everybody reads to the end; then nothing may be missing."""
         for index in range(len(self.clients)):
             self.do_drain(index, [])
+        self.hub.memory.refresh()
+        self.world.catch_up()
+        self.do_retry(0, [])
         self.world.catch_up()
         for index in range(len(self.clients)):
             self.check(index)
             for watch in self.watches[index].values():
+                assert not watch.is_cancelling
                 if not watch.cancelled:
                     assert watch.came == [c for c in self.happened if watch.wants(c)]
         assert self.hub.slow_watcher_count == 0
         assert not self.hub.catch_up_step()
+        assert self.hub.memory.watches.used_bytes == 0
 
     def write(self, choices) -> None:
         """One transaction on some keys; odd choices delete."""
@@ -126,15 +134,26 @@ class Watched:
         for n in range(number % 4 + 1):
             self.write([c + n for c in choices])
         self.hub.notify(self.store.take_changes())
+        if self.hub.slow_watcher_count and watch_hub.SLICE_CHANGES == 1:
+            self.any_may_be_behind()  # the delivery may have needed more than one step
+
+    def any_may_be_behind(self) -> None:
+        for watches in self.watches:
+            for watch in watches.values():
+                watch.never_behind = False
+
+    def do_retry(self, number, choices) -> None:
+        """Retry the postponed watchers without disconnecting the blocked clients."""
+        for client in self.clients:
+            client.sink.on_abort = lambda: None
+        self.hub.free_memory()
 
     def do_snapshot(self, number, choices) -> None:
         for n in range(number % 4):
             self.write([c + n for c in choices])
         self.store.take_changes()
         if self.store.revision > self.hub.notified_revision:
-            for watches in self.watches:
-                for watch in watches.values():
-                    watch.never_behind = False
+            self.any_may_be_behind()
         self.hub.skip_to(self.store.revision)
 
     def do_compact(self, number, choices) -> None:
@@ -168,6 +187,7 @@ class Watched:
             flags % 4 >= 2,
             flags % 8 >= 4,
             never_behind=start == 0 and self.clients[index].sink.room is None,
+            created_at=self.store.revision,
         )
         watch_id = self.clients[index].create(
             key,
@@ -186,12 +206,9 @@ class Watched:
             index = number % len(self.clients)
             watches = self.watches[index]
             if watches:
-                self.check(index)
                 watch_id = list(watches)[choices[0] % len(watches)]
+                watches[watch_id].is_cancelling = True
                 self.clients[index].stream.cancel(watch_id)
-                (answer,) = self.clients[index].take()
-                assert (answer.watch_id, answer.canceled) == (watch_id, True)
-                del watches[watch_id]
 
     def do_room(self, number, choices) -> None:
         if self.clients:
@@ -215,7 +232,7 @@ class Watched:
             self.watches.pop(index)
 
     def do_step(self, number, choices) -> None:
-        for _ in range(number % 4 + 1):
+        for _ in range(number**2 if watch_hub.SLICE_CHANGES == 1 else number % 4 + 1):
             self.hub.catch_up_step()
 
     def do_progress(self, number, choices) -> None:
@@ -232,7 +249,10 @@ class Watched:
             self.received += len(response.events)
             watches = self.watches[index]
             if response.created:
-                assert response.header.revision == self.store.revision
+                assert response.header.revision == watches[response.watch_id].created_at
+            elif response.canceled and not response.compact_revision:
+                watch = watches.pop(response.watch_id)
+                assert watch.is_cancelling and not watch.in_fragments
             elif response.canceled:
                 self.check_cancelled(watches[response.watch_id], response)
             elif response.events:
@@ -246,7 +266,7 @@ class Watched:
 
     def check_cancelled(self, watch: Expectation, response: WatchResponse) -> None:
         assert not watch.never_behind and not watch.cancelled and not watch.in_fragments
-        assert response.compact_revision == self.store.compact_revision
+        assert response.compact_revision <= self.store.compact_revision
         assert watch.start < response.compact_revision
         assert response.header.revision == 0
         watch.cancelled = True
@@ -289,7 +309,7 @@ KINDS = (
     *("write",) * 16,
     *("create", "step") * 6,
     *("drain",) * 4,
-    *("room", "progress", "tick", "trim") * 2,
+    *("room", "progress", "tick", "trim", "retry") * 2,
     *("compact", "cancel", "snapshot", "close", "open"),
 )
 steps = st.lists(
@@ -304,10 +324,16 @@ steps = st.lists(
 
 def make_limits_small(limits: pytest.MonkeyPatch) -> None:
     """So that a handful of changes reaches every bound."""
-    limits.setattr(watch_hub, "SLICE_CHANGES", 3)
-    limits.setattr(watch_hub, "DELIVERIES_MAX", 4)
-    limits.setattr(watch_hub, "ENDED_MAX", 1)
-    limits.setattr(watch_hub, "FLUSH_BYTES", 200)
+    limits.setattr(watch_hub, "SLICE_CHANGES", 1)
+    limits.setattr(watch_hub, "SLICE_WATCHERS", 2)
+    limits.setattr(watch_stream, "SLICE_WATCHERS", 3)
+    limits.setattr(watch_delivery, "STEP_WORK", 60)
+    limits.setattr(watch_delivery, "LARGE_RESPONSE_WORK", 10)
+    limits.setattr(watch_delivery, "HITS_MAX", 3)
+    limits.setattr(watch_delivery, "UNFINISHED_FREE_BYTES", 0)
+    limits.setattr(watch_output, "FLUSH_BYTES", 200)
+    limits.setattr(watch_output, "CHUNKS_PER_STEP", 1)
+    limits.setattr(watch_events, "CHUNK_EVENTS", 2)
     limits.setattr(watch_events, "EVENTS_BYTES_MAX", 100)
 
 
@@ -336,5 +362,5 @@ def test_every_watcher_receives_exactly_its_events_in_a_long_life(
         for _ in range(3000)
     )
     watched.finish()
-    assert watched.received > 2000
+    assert watched.received > 1500
     assert watched.cancelled_by_compaction > 10

@@ -60,7 +60,7 @@ def test_the_index_agrees_with_walking_over_all_ranges(steps, questions):
             found = [id(v) for v in index.holding(key)]
             assert len(found) == len(set(found))
             assert set(found) == expected
-    assert index.values() == list(model.values())
+    assert index.values(100) == list(model.values())
 
 
 def test_prefixes_of_too_many_lengths_are_found_all_the_same():

@@ -178,7 +178,7 @@ def test_a_watch_can_be_cancelled_wherever_it_stands(world, client):
     client.take()
     for watch_id in (future, catching_up, synced, parked):
         client.stream.cancel(watch_id)
-    assert len(world.hub._future) == len(world.hub._cohorts) == 0
+    assert len(world.hub._cohorts) == 0
     client.drain()
     world.catch_up()
     for _ in range(60):
@@ -262,7 +262,7 @@ def test_progress_on_request_is_not_answered_while_a_watch_catches_up(world, cli
 def test_progress_never_says_a_revision_that_a_future_watch_has_not_reached(world, client):
     client.created(b"k", start_revision=3)
     client.stream.progress()
-    client.stream.progress_tick()
+    world.hub.progress_tick()
     world.put(b"other")
     client.stream.progress()
     assert client.take() == []
