@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import uvloop
@@ -18,6 +19,7 @@ from bench.disturbance import Disturbance
 from bench.groups import GROUPS, QUICK, Group, Sizes
 from bench.h2load import LoadFailed
 from bench.measures import BY_NAME
+from bench.overload import command as overload
 from bench.report import Report, Runs, machine, text, write_json, write_pages
 from bench.requests import MILLION_STRIDE, PutTxns
 from bench.servers import ROOT, SCRATCH, ServerFailed, real_version
@@ -32,7 +34,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         prog="./dev bench",
         description=(
             "Runs the same workloads against petcd and etcd, one after the other, and "
-            "compares the results."
+            "compares the results. `./dev bench overload --help` describes the overload benchmark."
         ),
         epilog="groups: " + "; ".join(f"{group.name}: {group.meaning}" for group in GROUPS),
     )
@@ -160,6 +162,10 @@ async def bench(chosen: argparse.Namespace, screen: Screen, command: str) -> Rep
 
 
 def main(arguments: list[str]) -> int:
+    if arguments[:1] == ["overload"]:
+        scenarios = overload.options(arguments[1:])
+        with alone(Screen()):
+            return uvloop.run(overload.run(scenarios, partial(print, flush=True)))
     chosen = options(arguments)
     screen = Screen()
     try:

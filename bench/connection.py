@@ -30,6 +30,7 @@ from hpack import Decoder
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
+CANCEL = (8).to_bytes(4, "big")  # the error code of a RST_STREAM frame
 HEAD = struct.Struct(">IBI")  # length and kind in one number, flags, stream
 PREFIX = struct.Struct(">BI")  # of a message: compressed or not, its length
 WINDOW_MAX = (1 << 31) - 1
@@ -115,6 +116,12 @@ class Stream:
 
     def send(self, message: bytes, last: bool = False) -> None:
         self.connection.send_data(self.stream_id, message, END_STREAM if last else 0)
+        self.connection.flush()
+
+    def cancel(self) -> None:
+        """Resets the stream, without calling its `done` callback."""
+        self.connection.calls.pop(self.stream_id, None)
+        self.connection.out.append(frame(RST_STREAM, 0, self.stream_id, CANCEL))
         self.connection.flush()
 
 

@@ -1,0 +1,100 @@
+"""The command line of `./dev bench overload`, and its table of results."""
+
+import argparse
+from collections.abc import Callable
+
+from bench.clusters import running_cluster
+from bench.connection import GrpcError
+from bench.overload.floods import FLOODS
+from bench.overload.scenarios import REQUESTS
+from bench.overload.trial import Skipped, Trial
+from bench.servers import ServerFailed
+
+SCENARIOS = REQUESTS | FLOODS
+SERVERS = {"petcd": "petcd", "etcd": "etcd-3.7"}
+QUICK_SCALE = 0.05
+STALL_MAX_S = 0.05
+P99_MAX_S = 0.02
+GROWTH_BYTES_MAX = 256_000_000
+HEADING = (
+    f"{'':7}{'took':>8}{'stall':>9}{'get max':>9}{'put p99':>9}{'put max':>9}{'memory':>9}"
+    f"{'elections':>11}  lease"
+)
+
+
+def options(arguments: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="./dev bench overload",
+        description="Overloads a three-member cluster of petcd and then of etcd 3.7, and measures "
+        "what other clients experience. Exits with 1 if petcd misses a target.",
+        epilog="scenarios:\n"
+        + "\n".join(f"  {name:21}{run.__doc__}" for name, run in SCENARIOS.items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("names", nargs="*", metavar="SCENARIO", help="run only these scenarios")
+    parser.add_argument("--server", choices=SERVERS, help="benchmark only this server")
+    parser.add_argument("--quick", action="store_true", help="use a twentieth of the load")
+    chosen = parser.parse_args(arguments)
+    for name in chosen.names:
+        if name not in SCENARIOS:
+            parser.error(f"no scenario {name!r}; --help lists the scenarios")
+    return chosen
+
+
+def misses(name: str, trial: Trial) -> list[str]:
+    """Return the targets that the server missed in a scenario."""
+    seen = trial.observed
+    has_exited = any(
+        m.process is None or m.process.poll() is not None for m in trial.cluster.members
+    )
+    checks = {
+        "a member exited": has_exited,
+        "election": trial.elections > 0,
+        "lease lost": seen.is_lease_lost,
+        "stall": seen.stall_s >= STALL_MAX_S,
+        "put p99": (name in FLOODS or name == "many-lists") and seen.put_p99_s >= P99_MAX_S,
+        "memory": name == "many-lists" and seen.memory_growth_bytes >= GROWTH_BYTES_MAX,
+        "an error without a reason": "NO MESSAGE" in trial.note or "lost" in trial.note,
+    }
+    return [target for target, is_missed in checks.items() if is_missed]
+
+
+def row(server: str, trial: Trial) -> str:
+    seen = trial.observed
+    times_s = (seen.stall_s, seen.get_max_s, seen.put_p99_s, seen.put_max_s)
+    failed = f" ({seen.failed_calls} calls of the observer failed)" if seen.failed_calls else ""
+    return (
+        f"  {server:5}{trial.took_s:6.1f} s"
+        + "".join(f"{time_s * 1e3:6.0f} ms" for time_s in times_s)
+        + f"{seen.memory_growth_bytes / 1e6:+6.0f} MB{trial.elections:11}  "
+        + f"{'LOST' if seen.is_lease_lost else 'kept'}   {trial.note}{failed}"
+    )
+
+
+async def run_one(name: str, server: str, scale: float) -> tuple[str, list[str]]:
+    """Run a scenario on a new cluster. Return its row of the table and the missed targets."""
+    try:
+        async with running_cluster([SERVERS[server]] * 3) as cluster:
+            trial = Trial(cluster, await cluster.leader(), scale)
+            await SCENARIOS[name](trial)
+            return row(server, trial), misses(name, trial)
+    except Skipped as reason:
+        return f"  {server:5}  skipped: {reason}", []
+    except (ServerFailed, GrpcError, OSError, TimeoutError) as error:
+        return f"  {server:5}  failed: {str(error) or type(error).__name__}", ["failed"]
+
+
+async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
+    """Run the chosen scenarios, pass each line of the table to `say`, and return the exit code."""
+    missed: list[str] = []
+    say(HEADING)
+    for name in chosen.names or SCENARIOS:
+        say(f"{name}: {SCENARIOS[name].__doc__}")
+        for server in [chosen.server] if chosen.server else SERVERS:
+            line, targets = await run_one(name, server, QUICK_SCALE if chosen.quick else 1.0)
+            say(line)
+            if server == "petcd" and targets:
+                missed.append(f"{name} ({', '.join(targets)})")
+    if chosen.server != "etcd":
+        say("petcd missed: " + "; ".join(missed) if missed else "petcd met every target")
+    return 1 if missed else 0
