@@ -16,6 +16,7 @@ from functools import cache
 from pathlib import Path
 from shutil import copyfile, rmtree
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -184,10 +185,10 @@ class Sink:
     def ready(self) -> bool:
         return True
 
-    def send(self, response: bytes) -> None:
+    def send_many(self, *responses: object) -> None:
         """Nobody looks at it."""
 
-    send_many = send
+    begin = send_part = send_many
 
 
 Work = Callable[[World], Iterator[object]]
@@ -285,14 +286,14 @@ class Driver:
 
 def watching_for_a_lock(world: World) -> Iterator[object]:
     hub = WatchHub(world.store, lambda revision: b"", lambda: None)
-    driver = Driver()
-    changes = KeyChanges(hub, driver, lambda responses: None)  # type: ignore[arg-type]
+    host = Mock()
+    changes = KeyChanges(hub, host, lambda responses: None)  # type: ignore[arg-type]
     changes.watch(WatchCreateRequest(**EVERYTHING, start_revision=1, filters=[FilterType.NOPUT]))
     while hub.catch_up_step():
         yield
     world.store.delete_range(DeleteRangeRequest(key=b"/0"))
     hub.notify(world.store.take_changes())
-    yield from driver.run()
+    yield from while_true(host.scheduler.job.call_args.args[1])
 
 
 def watching_by_v2(world: World) -> Iterator[object]:

@@ -26,7 +26,6 @@ Source: the section on server-sent events in the HTML standard.
 from __future__ import annotations
 
 from asyncio import AbstractEventLoop
-from collections.abc import Iterable
 from itertools import groupby
 from typing import Final
 
@@ -34,7 +33,8 @@ from petcd.json_gateway.calls import metadata_head
 from petcd.json_gateway.key_errors import describe_error, error_response
 from petcd.json_gateway.method_calls import HttpResponse, Watch
 from petcd.json_gateway.responses import Responder
-from petcd.json_gateway.shapes import shape_of
+from petcd.json_gateway.shapes import Shape, shape_of
+from petcd.json_gateway.shared_json import converted
 from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.writing import write_message
 from petcd.transport.grpc_status import UNKNOWN
@@ -58,6 +58,8 @@ KEEPALIVE_S: Final = 15.0
 """Interval between keepalive comments. Proxies close idle connections after a minute or less."""
 _RETRYABLE: Final = (429, 503, 504)
 _COMMENT: Final = b":\n\n"
+_MESSAGE_START: Final = b'id: %d\ndata: {"revision":"%d","events":['
+_MESSAGE_END: Final = b"]}\n\n"
 _LEADER: Final = (b"hasleader", b"true")
 
 
@@ -67,7 +69,7 @@ class EventStream(StreamCall):
     The constructor's `more` argument lists extra headers to add to the HTTP response.
     """
 
-    __slots__ = ("_compacted", "_has_begun", "_has_missed", "_more", "_wanted")
+    __slots__ = ("_compacted", "_has_begun", "_has_missed", "_more", "_open_id", "_wanted")
 
     def __init__(
         self,
@@ -89,6 +91,7 @@ class EventStream(StreamCall):
         self._more = more
         self._has_begun = False
         self._compacted = 0
+        self._open_id = b""  # the ID of the message that the last part left incomplete, if any
         if isinstance(respond, Http1Responder):
             respond.is_endless = True
 
@@ -106,17 +109,30 @@ class EventStream(StreamCall):
 
     def _write(self, bodies: list[bytes]) -> None:
         for body in bodies:
+            messages = converted(_messages, shape_of(Event, True), body)
+            if messages:
+                self._send_text(messages)
+                continue
             response = WatchResponse.decode(body)
             revision = 0 if response.header is None else response.header.revision
             if response.canceled:
                 self._canceled(response)
             elif response.created:
                 self._created(revision)
-            elif response.events:
-                for changed, events in groupby(response.events, _revision_of):
-                    self._send_text(b"id: %d\ndata: %b\n\n" % (changed, _data(changed, events)))
             else:
                 self._send_text(b"id: %d\n\n" % revision)
+
+    def _write_part(self, data: bytes, is_first: bool, is_last: bool) -> None:
+        """Write the events of a part. A revision's message may span several parts."""
+        if is_first:
+            return
+        text = converted(_messages, shape_of(Event, True), data)
+        last_id = text[text.rfind(b"\nid: ") + 1 :].partition(b"\n")[0]
+        if self._open_id:
+            continues = text.startswith(self._open_id + b"\n")
+            text = b"," + text.partition(b"[")[2] if continues else _MESSAGE_END + text
+        self._open_id = b"" if is_last else last_id
+        self._send_text(text if is_last else text.removesuffix(_MESSAGE_END))
 
     def _created(self, revision: int) -> None:
         if self._has_missed:
@@ -154,7 +170,8 @@ class EventStream(StreamCall):
 
     def _send_keepalive(self) -> None:
         if not self.has_ended:
-            self._respond.write(_COMMENT)
+            if not self._open_id:
+                self._respond.write(_COMMENT)
             self._loop.call_later(KEEPALIVE_S, self._send_keepalive)
 
     def _close(self, code: int, text: str) -> None:
@@ -185,7 +202,10 @@ def _revision_of(event: Event) -> int:
     return 0 if event.kv is None else event.kv.mod_revision
 
 
-def _data(revision: int, events: Iterable[Event]) -> bytes:
-    shape = shape_of(Event, True)
-    written = b",".join([write_message(shape, event.encode()) for event in events])
-    return b'{"revision":"%d","events":[%b]}' % (revision, written)
+def _messages(shape: Shape, response: bytes) -> bytes:
+    """Convert the events of an encoded WatchResponse to one message per revision."""
+    parts: list[bytes] = []
+    for revision, events in groupby(WatchResponse.decode(response).events, _revision_of):
+        written = b",".join([write_message(shape, event.encode()) for event in events])
+        parts += (_MESSAGE_START % (revision, revision), written, _MESSAGE_END)
+    return b"".join(parts)

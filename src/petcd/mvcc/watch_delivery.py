@@ -35,6 +35,7 @@ from petcd.mvcc.watch_output import WatchOutput
 # copied costs one more unit.
 STEP_WORK: Final = 4_000
 EVENT_WORK: Final = 4
+PREV_KV_WORK: Final = 20
 RESPONSE_WORK: Final = 4
 LARGE_RESPONSE_WORK: Final = 400
 # The number of (change, topic) pairs that are matched before their events are encoded.
@@ -183,7 +184,7 @@ class Delivery:
                 events = self._new_events(change.revision, options)
             event = encoder.event(index, options & PREV_KV != 0)
             events.add(event, change.revision)
-            self._work += EVENT_WORK + (len(event) >> 10)
+            self._work += (PREV_KV_WORK if options & PREV_KV else EVENT_WORK) + (len(event) >> 10)
             if events.size > COMPLETE_FREE_BYTES and not self._reserve(events, options):
                 yield from self._give_up(topic, options, events)
                 return
@@ -200,7 +201,7 @@ class Delivery:
         hub, fragment_bytes = self._hub, 0
         if options & FRAGMENT:
             fragment_bytes = max(1, hub.fragment_bytes - len(self._head_for(revision)))
-        return Events(revision, fragment_bytes, hub.memory.watches)
+        return Events(revision, hub.memory.watches, fragment_bytes)
 
     def _reserve(self, events: Events, options: int) -> bool:
         """Charge `events` to the memory budget. Return False if the response must be dropped.

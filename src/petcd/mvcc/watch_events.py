@@ -100,7 +100,7 @@ class Events:
         "size",
     )
 
-    def __init__(self, first: int, fragment_bytes: int, account: Account) -> None:
+    def __init__(self, first: int, account: Account, fragment_bytes: int) -> None:
         """`fragment_bytes` limits the events of a message. The value 0 disables fragments."""
         self.first = self.last = first
         self.count = self.size = self.charged_bytes = 0

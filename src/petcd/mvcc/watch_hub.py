@@ -99,6 +99,7 @@ class WatchHub:
         store: WatchedStore,
         header: HeaderFactory,
         on_unsynced: Callable[[], None],
+        *,
         fragment_bytes: int = FRAGMENT_BYTES,
         memory: MemoryBudget | None = None,
     ) -> None:

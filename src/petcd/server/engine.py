@@ -168,7 +168,8 @@ class Engine:
             member.store,
             lambda revision: header_bytes(prefix, revision, member.term),
             lambda: self._watch_catch_up.start(),
-            self._config.max_request_bytes + GRPC_OVERHEAD_BYTES,
+            fragment_bytes=self._config.max_request_bytes + GRPC_OVERHEAD_BYTES,
+            memory=self.memory,
         )
         self._watch_catch_up = self.scheduler.job("watch catch-up", self.hub.catch_up_step, CLIENT)
         self.change_listeners = ChangeListeners(
@@ -413,7 +414,7 @@ class Engine:
             commit=self.committer.maybe_commit,
             checkpoint_leases=config.lease_checkpoint,
             progress_interval_s=progress_interval_s(config.watch_progress_interval_s, randrange),
-            progress=self.hub.progress_tick,
+            hub=self.hub,
         )
 
     def start(self, published: Callable[[], None], hosts: Sequence[MemberInfo] = ()) -> None:

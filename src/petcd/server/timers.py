@@ -6,6 +6,7 @@ every 500 ms        clear this member's NOSPACE alarm once its database has stay
                     below the quota for ALARM_PAUSE_S
                     leader: revoke expired leases, checkpoint long leases, and, if a v2 key
                     has expired, propose the current time so that all members delete the key
+every 10 s          retry the watches that wait for memory
 every interval      leader: automatic compaction
 """
 
@@ -15,6 +16,7 @@ from itertools import islice
 from petcd.cluster import format_id
 from petcd.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.member.quota import Quota
+from petcd.mvcc.watch_hub import WatchHub
 from petcd.server.auto_compaction import AutoCompaction
 from petcd.server.cluster_version import ClusterVersion
 from petcd.server.log import LogLines
@@ -29,6 +31,7 @@ from petcd.wire.v2request import Request
 
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
+WATCH_MEMORY_INTERVAL_S = 10.0
 # The most lease revocations proposed in one batch. etcd revokes at most 1,000 leases per second,
 # which is a frequent complaint. petcd has no such rate limit, because its revocations are cheap.
 # The batch size only keeps the event loop responsive.
@@ -70,7 +73,7 @@ class Timers:
         commit: Callable[[], None],
         checkpoint_leases: bool,
         progress_interval_s: float,
-        progress: Callable[[], None],
+        hub: WatchHub,
     ) -> None:
         self.leases_expired = 0
         self.latest_s = 0.0  # The longest time by which a Raft tick has run late since startup.
@@ -89,7 +92,7 @@ class Timers:
         self._commit = commit
         self._checkpoint_leases = checkpoint_leases
         self._progress_interval_s = progress_interval_s
-        self._progress = progress
+        self._hub = hub
         self._confirming = False
         self._headroom_since_s: float | None = None
         self._handles: dict[str, Handle] = {}
@@ -98,7 +101,8 @@ class Timers:
         """Start all timers."""
         self._every(TICK, self._heartbeat_s, self._tick)
         self._every("commit", self._commit_interval_s, self._commit)
-        self._every("progress", self._progress_interval_s, self._progress)
+        self._every("progress", self._progress_interval_s, self._hub.progress_tick)
+        self._every("watch memory", WATCH_MEMORY_INTERVAL_S, self._hub.free_memory)
         self._every("leases", LEASE_INTERVAL_S, self._run_periodic_checks)
         if self._compaction is not None:
             self._every("compaction", self._compaction.interval_s, self._compact)

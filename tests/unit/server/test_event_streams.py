@@ -154,3 +154,11 @@ def test_a_stream_ends_with_its_member_and_with_its_client(start) -> None:
     running.stop()
     assert sources[1].next() is None
     sources[1].close()
+
+
+def test_a_response_in_several_parts_still_has_one_message_per_revision(curl, listen) -> None:
+    """The watch catches up on all revisions at once, and a part ends inside a revision."""
+    written = [{f"big/{r}/{n}": "[x" * 1000 for n in range(50)} for r in range(3)]
+    revisions = [transaction(curl, *values.items()) for values in written]
+    source = listen("/v3/keys/big/?prefix&watch", revisions[0] - 1)
+    assert [changes(source) for _ in written] == list(zip(revisions, written, strict=True))

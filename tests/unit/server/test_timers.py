@@ -55,7 +55,7 @@ def timers(loop):
         commit=none,
         checkpoint_leases=False,
         progress_interval_s=9e9,
-        progress=none,
+        hub=none,
     )
     timers.start()
     loop.due = loop.due[:1]

@@ -7,11 +7,12 @@ afterwards, so the callback can safely create and cancel watches.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from typing import Final
 
 from petcd.api.service_host import Host
 from petcd.mvcc.watch_hub import WatchHub
+from petcd.scheduling.scheduler import CLIENT
 from petcd.wire.watch import WatchCreateRequest, WatchResponse
 
 # When this many watch responses are queued for the `changed` callback, the store's `WatchHub`
@@ -30,7 +31,7 @@ class KeyChanges:
         self, hub: WatchHub, host: Host, changed: Callable[[list[WatchResponse]], None]
     ) -> None:
         self.stream = hub.open(self)
-        self._host = host
+        self._delivery = host.scheduler.job("internal watch", self._deliver, CLIENT)
         self._changed = changed
         self._waiting: list[WatchResponse] = []
         self._head = b""
@@ -54,8 +55,7 @@ class KeyChanges:
         decoded = WatchResponse.decode(response)
         if decoded.canceled or decoded.events:
             self._waiting.append(decoded)
-            if len(self._waiting) == 1:
-                self._host.drive(_yield_once(), self._deliver, None)
+            self._delivery.start()
 
     def send_many(self, responses: list[bytes]) -> None:
         """Queue the responses that have events or cancel a watch."""
@@ -73,15 +73,12 @@ class KeyChanges:
     def abort(self) -> None:
         """Do nothing, because the queued responses are delivered without waiting for a client."""
 
-    def _deliver(self, context: None, outcome: object) -> None:
+    def _deliver(self) -> bool:
         waiting, self._waiting = self._waiting, []
         if self._is_closed:
-            return
+            return False
         self._changed(waiting)
         if self._owes_drained and not self._is_closed:
             self._owes_drained = False
             self.stream.drained()
-
-
-def _yield_once() -> Generator[None, None, None]:
-    yield
+        return False

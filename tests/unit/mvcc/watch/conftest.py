@@ -142,7 +142,9 @@ class World:
     def __init__(self, store=None, fragment_bytes: int = 2 * 1024 * 1024, memory=None) -> None:
         self.store = ListStore() if store is None else store
         self.signals = 0
-        self.hub = WatchHub(self.store, self.header, self._behind, fragment_bytes, memory)
+        self.hub = WatchHub(
+            self.store, self.header, self._behind, fragment_bytes=fragment_bytes, memory=memory
+        )
 
     def header(self, revision: int) -> bytes:
         return ResponseHeader(cluster_id=11, member_id=22, revision=revision, raft_term=3).encode()

@@ -329,6 +329,7 @@ def make_limits_small(limits: pytest.MonkeyPatch) -> None:
     limits.setattr(watch_stream, "SLICE_WATCHERS", 3)
     limits.setattr(watch_delivery, "STEP_WORK", 60)
     limits.setattr(watch_delivery, "LARGE_RESPONSE_WORK", 10)
+    limits.setattr(watch_delivery, "PREV_KV_WORK", 4)
     limits.setattr(watch_delivery, "HITS_MAX", 3)
     limits.setattr(watch_delivery, "UNFINISHED_FREE_BYTES", 0)
     limits.setattr(watch_output, "FLUSH_BYTES", 200)
