@@ -1,8 +1,7 @@
 """The version numbers that petcd reports.
 
-`PETCD_VERSION` is petcd's own version. `ETCD_VERSION` is the etcd version whose behaviour petcd
-matches. `/version` and Maintenance.Status report `ETCD_VERSION`, because clients use it to detect
-features.
+`PETCD_VERSION` is petcd's own version. `ETCD_VERSION` is the etcd version that a new cluster acts
+as. In a cluster of a later version, a member reports that version (see `petcd.cluster.versions`).
 """
 
 PETCD_VERSION = "0.2.0"

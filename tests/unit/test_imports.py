@@ -32,7 +32,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "mvcc": ("wire", "buckets", "slices", "memory_budget"),
     "lease": ("wire", "buckets"),
     "auth": ("wire", "buckets"),
-    "cluster": ("wire", "buckets"),
+    "cluster": ("wire", "buckets", "version"),
     "storage": ("wire", "raft.types", "buckets", "slices", "version"),
     "member": (
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "buckets", "slices", "version"),

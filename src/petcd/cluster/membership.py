@@ -3,6 +3,7 @@
     bucket `members`          key: ID in hexadecimal, value: JSON {"id", "peerURLs", "name", ...}
     bucket `members_removed`  key: ID in hexadecimal, value: "removed"
     bucket `cluster`          key: "clusterVersion", value: "3.5.0"
+                              key: "downgrade", value: JSON {"target-version", "enabled"}
                               key: "petcd/" + ID, value: the member's petcd version and feature
                               level, or "" for etcd (petcd's own keys, which etcd ignores)
 
@@ -20,11 +21,20 @@ from dataclasses import dataclass, replace
 from petcd.buckets import Buckets
 from petcd.cluster.ids import format_id
 from petcd.cluster.kinds import KIND_PREFIX, OPEN, kind_key, v2_writes
+from petcd.cluster.versions import (
+    OLDEST,
+    RELEASES,
+    Downgrade,
+    save_storage_version,
+    version_in_effect,
+    version_text,
+)
 
 MEMBERS = b"members"
 MEMBERS_REMOVED = b"members_removed"
 CLUSTER = b"cluster"
 CLUSTER_VERSION_KEY = b"clusterVersion"
+DOWNGRADE_KEY = b"downgrade"
 REMOVED_VALUE = b"removed"
 
 
@@ -135,6 +145,9 @@ class Membership:
         self.cluster_id = cluster_id
         self.local_id = local_id
         self.version: str | None = None
+        # The etcd version that this member acts as, such as (3, 6). It follows `version`.
+        self.etcd_version = OLDEST
+        self.downgrade = Downgrade()
         # Whether every member is known to run petcd. This matters to the v2 API, because etcd
         # members store v2 data separately from v3 data and petcd members do not.
         self.is_all_petcd = True
@@ -150,7 +163,7 @@ class Membership:
         self._kinds: dict[int, str] = {}
 
     def load(self) -> None:
-        """Read members, removed ids and the cluster version from the backend."""
+        """Read members, removed IDs, the cluster version and the downgrade from the backend."""
         self._members.clear()
         for _, value in self._backend.scan(MEMBERS, b"", None):
             member = MemberInfo.from_json(value)
@@ -165,6 +178,19 @@ class Membership:
         self._update_kind_flags()
         version = self._backend.get(CLUSTER, CLUSTER_VERSION_KEY)
         self.version = version.decode() if version is not None else None
+        self.etcd_version = version_in_effect(self.version)
+        downgrade = self._backend.get(CLUSTER, DOWNGRADE_KEY)
+        self.downgrade = Downgrade.from_json(downgrade) if downgrade else Downgrade()
+
+    @property
+    def server_version(self) -> str:
+        """The etcd release that this member reports to clients, such as "3.6.17"."""
+        return RELEASES[self.etcd_version]
+
+    @property
+    def storage_version(self) -> str:
+        """The storage version that this member reports, such as "3.6.0"."""
+        return version_text(self.etcd_version)
 
     def members(self) -> list[MemberInfo]:
         """Return all members, sorted by ID."""
@@ -287,9 +313,16 @@ class Membership:
             self._set_kind(member_id, petcd_version)
 
     def set_version(self, version: str) -> None:
-        """Record the cluster version, such as "3.5.0"."""
+        """Record the cluster version, such as "3.5.0", and the matching storage version."""
         self.version = version
+        self.etcd_version = version_in_effect(version)
+        save_storage_version(self._backend, version)
         self._backend.put(CLUSTER, CLUSTER_VERSION_KEY, version.encode())
+
+    def set_downgrade(self, downgrade: Downgrade) -> None:
+        """Record the start or the end of a downgrade."""
+        self.downgrade = downgrade
+        self._backend.put(CLUSTER, DOWNGRADE_KEY, downgrade.to_json())
 
     def _set_kind(self, member_id: int, petcd_version: str) -> None:
         self._kinds[member_id] = petcd_version

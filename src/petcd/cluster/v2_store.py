@@ -10,7 +10,8 @@
 
 A snapshot consists of this tree and a database, and both contain a member list. An etcd 3.5 member
 uses the list in the tree, because the list in the database may be older. petcd also uses the list
-in the tree when it receives a snapshot from an etcd member.
+in the tree when it receives a snapshot from an etcd member. From 3.6 on, etcd uses the list in the
+database, and etcd 3.8 sends no tree.
 
 Source: etcd 3.5's api/v2store (the JSON) and api/membership (the paths).
 """
@@ -31,6 +32,7 @@ from petcd.cluster.membership import (
     REMOVED_VALUE,
     MemberInfo,
 )
+from petcd.cluster.versions import save_storage_version
 
 _NEVER = "0001-01-01T00:00:00Z"
 # The capacity of the event history in etcd's v2 store. etcd restores the history array without
@@ -66,6 +68,7 @@ class MemberRecords:
             backend.put(MEMBERS_REMOVED, format_id(member_id).encode(), REMOVED_VALUE)
         if self.version:
             backend.put(CLUSTER, CLUSTER_VERSION_KEY, self.version.encode())
+            save_storage_version(backend, self.version)
 
     def encode(self) -> bytes:
         """Encode the records as the JSON of etcd's v2 store."""

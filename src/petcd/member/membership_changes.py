@@ -1,12 +1,14 @@
 """Applies the Raft entries that update the cluster's membership data.
 
-These entries are configuration changes, and updates of member attributes or the cluster version.
+These entries are configuration changes, and updates of member attributes, the cluster version and
+the downgrade record.
 """
 
 from petcd.cluster import MemberInfo, Membership, is_promotion
+from petcd.cluster.versions import Downgrade
 from petcd.member.publishing import PublishRequest
 from petcd.raft.types import ConfChange, ConfChangeType
-from petcd.wire.membership import ClusterVersionSetRequest
+from petcd.wire.membership import ClusterVersionSetRequest, DowngradeInfoSetRequest
 
 
 def change_membership(membership: Membership, change: ConfChange) -> None:
@@ -43,3 +45,9 @@ def publish_member(membership: Membership, body: bytes) -> None:
 def set_cluster_version(membership: Membership, body: bytes) -> None:
     """Apply an encoded ClusterVersionSetRequest. Raises DecodeError."""
     membership.set_version(ClusterVersionSetRequest.decode(body).ver)
+
+
+def set_downgrade(membership: Membership, body: bytes) -> None:
+    """Apply an encoded DowngradeInfoSetRequest. Raises DecodeError."""
+    request = DowngradeInfoSetRequest.decode(body)
+    membership.set_downgrade(Downgrade(True, request.ver) if request.enabled else Downgrade())

@@ -13,7 +13,7 @@ IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -38,12 +38,15 @@ class Headers(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """The IDs, peer URLs and version that this member sends to its peers."""
+    """The IDs, peer URLs and version that this member sends to its peers.
+
+    `version` is a function, because the reported version follows the cluster version.
+    """
 
     member_id: int
     cluster_id: int
     peer_urls: Sequence[str] = ()
-    version: str = ETCD_VERSION
+    version: Callable[[], str] = lambda: ETCD_VERSION
 
     def headers(self, to: int | None = None) -> list[Header]:
         """Return the headers that identify this member in a request to a peer.
@@ -52,7 +55,7 @@ class Identity:
         """
         headers = [
             (b"x-server-from", format_id(self.member_id).encode()),
-            (b"x-server-version", self.version.encode()),
+            (b"x-server-version", self.version().encode()),
             (b"x-min-cluster-version", MIN_CLUSTER_VERSION.encode()),
             (CLUSTER_ID, format_id(self.cluster_id).encode()),
         ]
@@ -71,7 +74,7 @@ class Identity:
         """
         theirs = _major_minor(other.header(b"x-server-version"))
         their_minimum = _major_minor(other.header(b"x-min-cluster-version"))
-        ours = _major_minor(self.version.encode())
+        ours = _major_minor(self.version().encode())
         if theirs < _major_minor(MIN_CLUSTER_VERSION.encode()) or their_minimum > ours:
             raise IncompatibleVersion
         if other.header(CLUSTER_ID) != format_id(self.cluster_id).encode():

@@ -37,7 +37,6 @@ class Pipeline:
         self._picker = picker
         self._status = status
         self._counters = context.counters.of(peer_id)
-        self._headers = [*context.identity.headers(), _PROTOBUF]
         self._queue: deque[Message] = deque()
         self._workers: set[asyncio.Task[None]] = set()
 
@@ -67,7 +66,12 @@ class Pipeline:
         body = encode_message(message)
         try:
             response = await self._context.client.fetch(
-                url, "POST", "/raft", self._headers, body, POST_TIMEOUT_S
+                url,
+                "POST",
+                "/raft",
+                [*self._context.identity.headers(), _PROTOBUF],
+                body,
+                POST_TIMEOUT_S,
             )
             if response.status != 204:
                 cluster_id = self._context.identity.cluster_id

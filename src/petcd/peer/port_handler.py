@@ -80,8 +80,6 @@ class PortHandler:
         self._snapshots = 0
         cluster_id = format_id(self._context.identity.cluster_id).encode()
         self._cluster: Header = (b"x-etcd-cluster-id", cluster_id)
-        version = self._context.identity.version.encode()
-        self._stream_headers: list[Header] = [(b"x-server-version", version), self._cluster]
         self.routes: dict[str, HttpHandler] = {
             _RAFT: self._pipeline,
             "/raft/snapshot": lambda request, respond: send_method_not_allowed(respond, "POST"),
@@ -190,7 +188,8 @@ class PortHandler:
         if request.method != "GET":
             send_method_not_allowed(respond, "GET")
             return
-        headers = self._stream_headers
+        version = self._context.identity.version().encode()
+        headers: list[Header] = [(b"x-server-version", version), self._cluster]
         why = self._incompatible(request)
         if why is not None:
             send_error(respond, 412, why, headers)

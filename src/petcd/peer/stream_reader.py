@@ -48,7 +48,6 @@ class StreamReader:
         self._status = status
         self._counters = context.counters.of(peer_id)
         self._target = f"{kind.path}/{format_id(context.identity.member_id)}"
-        self._headers = context.identity.headers(to=peer_id)
         self._stream: Stream | None = None
         self._timer: Timer | None = None
         self._stopped = False
@@ -72,7 +71,8 @@ class StreamReader:
         """Dial the peer immediately."""
         self._timer = None
         self._begin(self._picker.pick())
-        self._stream = self._context.client.open(self.url, self._target, self._headers, self)
+        headers = self._context.identity.headers(to=self._peer_id)
+        self._stream = self._context.client.open(self.url, self._target, headers, self)
 
     def stop(self) -> None:
         """Close the stream and stop reconnecting."""

@@ -13,11 +13,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from petcd.api.service_host import Applied
 from petcd.cluster import MemberInfo
+from petcd.cluster.versions import OLDEST, major_minor
 from petcd.member.apply import CLUSTER_VERSION_SET
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Loop
 from petcd.server.runtime import Runtime
-from petcd.server.start.versions import CLUSTER_VERSION_MIN, major_minor
+from petcd.server.start.versions import CLUSTER_VERSION_MIN
 from petcd.version import ETCD_VERSION
 from petcd.wire.hot import internal_request
 from petcd.wire.membership import ClusterVersionSetRequest
@@ -101,7 +102,10 @@ def decided(current: str | None, found: Iterable[str | None]) -> str | None:
     if current is None:
         return CLUSTER_VERSION_MIN if lowest is None else _text(lowest)
     now = major_minor(current)
-    if lowest is None or now is None or lowest == now or lowest[0] != now[0]:
+    if lowest is None or now is None or now > OLDEST or lowest[0] != now[0]:
+        return None
+    lowest = min(lowest, OLDEST)
+    if lowest == now:
         return None
     return _text(lowest) if lowest > now or lowest[1] == now[1] - 1 else None
 

@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from petcd.cluster import MemberInfo, format_id
+from petcd.cluster import MemberInfo, Membership, format_id
 from petcd.peer.context import Timeouts
 from petcd.peer.http_errors import ERROR_HEADERS, send_method_not_allowed
 from petcd.peer.identity import CLUSTER_ID, Identity
@@ -95,7 +95,10 @@ class PeerPort:
         self._listener: Listener | None = None
         self.network = PeerNetwork(
             identity=Identity(
-                identity.NodeID, identity.ClusterID, config.initial_advertise_peer_urls
+                identity.NodeID,
+                identity.ClusterID,
+                config.initial_advertise_peer_urls,
+                self._server_version,
             ),
             events=IgnoredPeerEvents(),
             log=log,
@@ -107,6 +110,10 @@ class PeerPort:
 
         self._members = ClusterMembers(self.network.client, identity.ClusterID)
         self._cluster: Header = (CLUSTER_ID, format_id(identity.ClusterID).encode())
+
+    def _server_version(self) -> str:
+        engine = self._engine
+        return ETCD_VERSION if engine is None else engine.member.membership.server_version
 
     def connect(self, engine: Engine, removed: Callable[[], None]) -> None:
         """Deliver peer events to `engine`.
@@ -124,8 +131,10 @@ class PeerPort:
         port_handler = PortHandler(self.network, self._snap_directory)
         membership = engine.member.membership
         port_handler.routes["/members"] = members_handler(membership.cluster_id, membership.members)
-        port_handler.routes["/version"] = version_handler(lambda: membership.version)
-        port_handler.routes["/downgrade/enabled"] = downgrade_handler(membership.cluster_id)
+        port_handler.routes["/version"] = version_handler(
+            lambda: membership.version, self._server_version
+        )
+        port_handler.routes["/downgrade/enabled"] = downgrade_handler(membership)
         port_handler.routes["/members/hashkv"] = hash_kv_handler(
             membership.cluster_id, engine.member.store, engine.scheduler
         )
@@ -263,7 +272,9 @@ def peer_dial_timeout_s(config: ServerConfig) -> float:
     return 1.0 + config.election_ms / 1000
 
 
-def version_handler(cluster: Callable[[], str | None]) -> HttpHandler:
+def version_handler(
+    cluster: Callable[[], str | None], server: Callable[[], str] = lambda: ETCD_VERSION
+) -> HttpHandler:
     """Return the handler for `/version`. Its `petcd` field lets peers tell petcd from etcd."""
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
@@ -271,7 +282,7 @@ def version_handler(cluster: Callable[[], str | None]) -> HttpHandler:
             send_method_not_allowed(respond, "GET")
             return
         versions = {
-            "etcdserver": ETCD_VERSION,
+            "etcdserver": server(),
             "etcdcluster": cluster() or "not_decided",
             "petcd": PETCD_VERSION,
         }
@@ -280,13 +291,10 @@ def version_handler(cluster: Callable[[], str | None]) -> HttpHandler:
     return handle
 
 
-def downgrade_handler(cluster_id: int) -> HttpHandler:
-    """Return the handler for `/downgrade/enabled`, which joining etcd members query.
-
-    The response is always `false`, because a petcd cluster is never in a downgrade.
-    """
+def downgrade_handler(membership: Membership) -> HttpHandler:
+    """Return the handler for `/downgrade/enabled`, which joining etcd members query."""
     headers: list[Header] = [
-        (b"x-etcd-cluster-id", format_id(cluster_id).encode()),
+        (b"x-etcd-cluster-id", format_id(membership.cluster_id).encode()),
         (b"content-type", b"text/plain"),
     ]
 
@@ -294,6 +302,6 @@ def downgrade_handler(cluster_id: int) -> HttpHandler:
         if request.method != "GET":
             send_method_not_allowed(respond, "GET")
         else:
-            respond.send(200, headers, b"false")
+            respond.send(200, headers, b"true" if membership.downgrade.enabled else b"false")
 
     return handle

@@ -2,8 +2,9 @@
 
 import pytest
 
+from petcd.cluster.versions import major_minor
 from petcd.server.cluster_version import INTERVAL_S, decided
-from petcd.server.start.versions import is_joinable, major_minor
+from petcd.server.start.versions import is_joinable
 
 
 @pytest.mark.parametrize(
@@ -36,7 +37,14 @@ def test_versions_are_read_as_etcd_writes_them():
 
 @pytest.mark.parametrize(
     ("version", "joinable"),
-    [("3.0.0", True), ("3.5.0", True), ("3.6.0", False), ("2.3.0", False), ("not_decided", False)],
+    [
+        ("3.0.0", True),
+        ("3.5.0", True),
+        ("3.7.0", True),
+        ("3.8.0", False),
+        ("2.3.0", False),
+        ("not_decided", False),
+    ],
 )
 def test_a_member_joins_clusters_up_to_its_own_version(version, joinable):
     assert is_joinable(version) == joinable

@@ -149,9 +149,12 @@ class SnapshotReceiver:
         """Build a temporary database from the snapshot's data. Runs in a worker."""
         snapshot = _snapshot(message)
         metadata = snapshot.metadata
-        records = MemberRecords.decode(snapshot.data)
+        tree = MemberRecords.decode(snapshot.data) if snapshot.data else None
 
         def edit(staged: Backend) -> None:
+            records = tree or MemberRecords.read(staged)
+            if not records.members:
+                raise ValueError("snapshot has no member list")
             records.write(staged)
             save_applied(staged, metadata.index, metadata.term)
             save_conf_state(staged, metadata.conf_state)

@@ -9,22 +9,24 @@
     .snap --entries up to the consistent index--> membership as of the database
           --later entries--> applied by the next member that opens the directory
 
-This module reconstructs the membership from the .snap file and the WAL, as etcd itself does,
-instead of reading the membership from the database.
+Up to etcd 3.5, the membership in the database can be stale, so this module reconstructs the
+membership from the .snap file and the WAL, as etcd does. A database with a storage version (etcd
+3.6 and later) holds the authoritative membership, and the .snap files are not read.
 
-Data from etcd 3.6 and later is rejected because petcd cannot use it. Data from versions before 3.4
-is rejected because it is untested. This module modifies no files.
+Data from versions before 3.4 is rejected because it is untested. This module modifies no files.
 
-Source: the member startup of etcd 3.5.
+Source: the member startup of etcd 3.5, 3.6 and 3.7.
 """
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
+from petcd.buckets import Row
 from petcd.cluster import ChangeRejected, Membership
 from petcd.cluster.v2_store import MemberRecords
+from petcd.cluster.versions import NEWEST, load_storage_version, major_minor
 from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
 from petcd.member.bare_requests import apply_bare_request
 from petcd.member.membership_changes import (
@@ -38,7 +40,7 @@ from petcd.raft.errors import RaftError
 from petcd.raft.types import ConfChange, ConfState, Entry, EntryType
 from petcd.server.start.member_directory import Position
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.versions import major_minor, newer_storage_version
+from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.datadir import has_etcd_database
 from petcd.storage.errors import StorageError
@@ -54,7 +56,7 @@ ETCD_ORIGINAL = "member.etcd"
 """The name to which `--take-over` renames etcd's original `member` directory."""
 ETCD_ORIGINAL_WAL = ETCD_ORIGINAL + ".wal"
 """The name of the copy of etcd's WAL that `--take-over` saves if etcd used a separate --wal-dir."""
-VERSIONS = ((3, 4), (3, 5))
+_VERSION_MIN = (3, 4)
 
 
 class TakeOverError(DataUnusable):
@@ -128,7 +130,7 @@ def read_etcd_member(member_dir: str, wal_dir: str) -> EtcdMember:
 
 def _read(member_dir: str, wal_dir: str) -> EtcdMember:
     snap_dir = os.path.join(member_dir, "snap")
-    snapshot = newest_snapshot(snap_dir, valid_snapshots(wal_dir))
+    snapshot = _newest_snapshot(snap_dir, wal_dir)
     wal_start = snapshot.index, snapshot.term
     replay = read_wal(wal_dir, wal_start)
     database, applied = _database(snap_dir, snapshot)
@@ -139,13 +141,55 @@ def _read(member_dir: str, wal_dir: str) -> EtcdMember:
             "pass the --wal-dir that etcd used"
         )
     identity = Metadata.decode(replay.metadata)
-    records = _members_at(snapshot, replay.entries[:applied_count], identity)
+    records = _stored_members(database)
+    if records is None:
+        # A database that was received during a downgrade to 3.5 can lack a storage version,
+        # although the database that it replaces has one.
+        if not snapshot.data:
+            matching = [r for r in valid_snapshots(wal_dir) if r.index == snapshot.index]
+            snapshot = newest_snapshot(snap_dir, matching)
+        records = _members_at(snapshot, replay.entries[:applied_count], identity)
     _check_version(records.version)
     term = replay.entries[applied_count - 1].term if applied_count else snapshot.term
     position = Position(applied, term, _conf_state(records))
     return EtcdMember(
         identity, database, position, records, wal_start, snapshot.index + len(replay.entries)
     )
+
+
+def _newest_snapshot(snap_dir: str, wal_dir: str) -> RaftSnapshot:
+    """Return the Raft snapshot that etcd would start from. From etcd 3.6 on, it has no data."""
+    records = valid_snapshots(wal_dir)
+    if _stored_members(os.path.join(snap_dir, "db")) is None:
+        return newest_snapshot(snap_dir, records)
+    newest = max(records, key=lambda record: record.index)
+    return RaftSnapshot(newest.index, newest.term)
+
+
+def _stored_members(path: str) -> MemberRecords | None:
+    """Return the membership in a database of etcd 3.6 or later, or None for an older database.
+
+    Raises TakeOverError if the database's format is too new.
+    """
+    with BoltFile(path) as file:
+        if version := newer_storage_version(file):
+            raise _too_new(version)
+        return MemberRecords.read(_Rows(file)) if load_storage_version(file) else None
+
+
+class _Rows:
+    """Presents a bbolt file as the rows that `MemberRecords.read` scans."""
+
+    def __init__(self, file: BoltFile) -> None:
+        self._file = file
+
+    def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
+        for rows in self.scan_chunks(bucket, start, end):
+            yield from rows
+
+    def scan_chunks(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[list[Row]]:
+        for rows in self._file.scan_chunks(bucket):
+            yield [row for row in rows if row[0] >= start and (end is None or row[0] < end)]
 
 
 def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
@@ -169,30 +213,27 @@ def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
 
 
 def _applied(path: str) -> int:
-    """Return a database's applied index. Raises TakeOverError if its format is too new."""
+    """Return a database's applied index."""
     with BoltFile(path) as file:
-        version = newer_storage_version(file)
-        if version:
-            raise _too_new(version)
         return load_applied(file)[0]
 
 
 def _check_version(version: str) -> None:
     """Reject an unsupported cluster version. `version` is "" if none has been decided yet."""
     found = major_minor(version)
-    if found is not None and found > VERSIONS[-1]:
+    if found is not None and found > NEWEST:
         raise _too_new(version)
-    if found is not None and found < VERSIONS[0]:
+    if found is not None and found < _VERSION_MIN:
         raise TakeOverError(
-            f"the cluster version is {version}, but petcd can only take over etcd 3.4 and 3.5; "
-            "upgrade all members to 3.4 or 3.5 first"
+            f"the cluster version is {version}, but petcd can only take over etcd 3.4 to "
+            f"{NEWEST_TEXT}; upgrade all members to 3.4, one minor version at a time, then retry"
         )
 
 
 def _too_new(version: str) -> TakeOverError:
     return TakeOverError(
-        f"the data has the format of etcd {version}, but petcd can only take over 3.4 and 3.5; "
-        "run `etcdctl downgrade enable 3.5` on the cluster first"
+        f"the data has the format of etcd {version}, but petcd can only take over 3.4 to "
+        f"{NEWEST_TEXT}; start etcd again, {downgrade_advice(version)}, then retry"
     )
 
 

@@ -15,13 +15,13 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from petcd.cluster import format_id, is_promotion
+from petcd.cluster.versions import major_minor
 from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
 from petcd.raft.changes import decode_conf_change
 from petcd.raft.errors import RaftError
 from petcd.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.server.start.etcd_directory import TakeOverError, places, request_in
 from petcd.server.start.etcd_v2_tree import MEMBERS, Key, Rejected, Tree
-from petcd.server.start.versions import major_minor
 from petcd.storage.raft_snapshot_file import newest_snapshot
 from petcd.storage.wal_reader import read_wal, valid_snapshots
 from petcd.wire.membership import ClusterVersionSetRequest

@@ -19,6 +19,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from petcd.cluster import MemberInfo, format_id
+from petcd.cluster.versions import NEWEST, major_minor
 from petcd.member.meta import load_conf_state, load_wal_start
 from petcd.peer.remote_requests import (
     ClusterMembers,
@@ -41,8 +42,9 @@ from petcd.server.start.opening import Opened
 from petcd.server.start.versions import (
     CLUSTER_VERSION_MIN,
     MEMBER_VERSION_MIN,
+    NEWEST_TEXT,
+    downgrade_advice,
     is_joinable,
-    major_minor,
 )
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import NameLookups
@@ -186,17 +188,25 @@ async def match_members(
 
 def check_versions(found: dict[int, Versions | None]) -> None:
     """Raise ConfigError if the peers report an incompatible version, or none reports a version."""
-    clusters = [versions.cluster for versions in found.values() if versions is not None]
-    decided = [version for version in clusters if version != "not_decided"]
-    if not decided or not all(is_joinable(version) for version in decided):
+    known = [versions for versions in found.values() if versions is not None]
+    decided = [versions.cluster for versions in known if versions.cluster != "not_decided"]
+    if not decided:
         raise ConfigError(
-            "incompatible with current running cluster "
-            f"(the cluster version is {', '.join(sorted(set(clusters))) or 'unknown'}; "
-            f"this member supports {CLUSTER_VERSION_MIN} up to its own version)"
+            "incompatible with current running cluster (no member reported a cluster version); "
+            "check that the other members are running and have a leader, then retry"
         )
-    servers = [versions.server for versions in found.values() if versions is not None]
-    if any((major_minor(server) or MEMBER_VERSION_MIN) < MEMBER_VERSION_MIN for server in servers):
+    for version in decided:
+        if not is_joinable(version):
+            is_newer = (major_minor(version) or NEWEST) > NEWEST
+            advice = downgrade_advice(version) if is_newer else "upgrade the cluster to etcd 3.5"
+            raise ConfigError(
+                f"incompatible with current running cluster (the cluster version is {version}; "
+                f"this member supports {CLUSTER_VERSION_MIN} to {NEWEST_TEXT}); {advice}, "
+                "then retry"
+            )
+    minor, oldest = min((major_minor(v.server) or MEMBER_VERSION_MIN, v.server) for v in known)
+    if minor < MEMBER_VERSION_MIN:
         raise ConfigError(
-            f"cannot join the cluster: it has etcd {min(servers)} members, which would crash when "
+            f"cannot join the cluster: it has etcd {oldest} members, which would crash when "
             "a petcd member joins; upgrade them to 3.5 first"
         )

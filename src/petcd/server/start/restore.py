@@ -7,6 +7,8 @@ cluster by mistake. With the old token and peer URLs the member gets the old IDs
 checks whether the old cluster is still running (see `first_start`). Members restored with the same
 flags, each under its own name, start as one cluster at the same Raft log position.
 
+The new cluster keeps the cluster version that is stored in the snapshot.
+
 Source: the rules of etcdutl 3.5.
 """
 
@@ -21,7 +23,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.start.initial_cluster import bootstrap_members, check_advertised, identity_of
 from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
-from petcd.server.start.versions import newer_storage_version
+from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.database_copy import read_database_copy
 from petcd.storage.datadir import UNFINISHED
@@ -84,8 +86,8 @@ def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
         version = newer_storage_version(file)
         if version:
             raise RestoreRejected(
-                f"the snapshot has the format of etcd {version}, but petcd reads only up to 3.5; "
-                "run `etcdctl downgrade enable 3.5` on the source cluster and save a new snapshot"
+                f"the snapshot has the format of etcd {version}, but petcd reads only up to "
+                f"{NEWEST_TEXT}; {downgrade_advice(version)}, then save a new snapshot"
             )
         yield read_buckets(file)
 

@@ -1,39 +1,25 @@
 """Compatibility rules for member and cluster versions.
 
-The cluster version is major.minor.0 of the member with the lowest version. A member can run in a
-cluster whose version is between `CLUSTER_VERSION_MIN` and the member's own version. Source: etcd
-3.5.
-
-Starting with 3.6, etcd records a storage version in its database once all members run that version.
-petcd follows etcd 3.5 and does not know the later storage formats, so it rejects a database that
-has a storage version.
+A petcd member can run in a cluster whose version is between `CLUSTER_VERSION_MIN` and the newest
+etcd version that petcd implements, and can read the databases of those versions.
+`petcd.cluster.versions` describes which version the member then acts as.
 """
 
-import re
-
 from petcd.buckets import Lookup
-from petcd.member.meta import META
-from petcd.version import CLUSTER_VERSION
+from petcd.cluster.versions import NEWEST, load_storage_version, major_minor
 
 CLUSTER_VERSION_MIN = "3.0.0"
 MEMBER_VERSION_MIN = (3, 5)
 """A new petcd member can join a cluster only if all etcd members have at least this version."""
-_STORAGE_VERSION = b"storageVersion"
-_VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
-
-
-def major_minor(version: str) -> tuple[int, int] | None:
-    """Return (major, minor), or None if `version` is not a valid version."""
-    match = _VERSION.fullmatch(version)
-    return (int(match[1]), int(match[2])) if match else None
+NEWEST_TEXT = f"{NEWEST[0]}.{NEWEST[1]}"
+"""The newest etcd version that petcd implements, as `etcdctl downgrade` takes it."""
 
 
 def is_joinable(cluster_version: str) -> bool:
     """Return whether this member can run in a cluster of the given version."""
-    found = major_minor(cluster_version)
-    lowest, highest = major_minor(CLUSTER_VERSION_MIN), major_minor(CLUSTER_VERSION)
-    assert lowest is not None and highest is not None
-    return found is not None and lowest <= found <= highest
+    found, lowest = major_minor(cluster_version), major_minor(CLUSTER_VERSION_MIN)
+    assert lowest is not None
+    return found is not None and lowest <= found <= NEWEST
 
 
 def has_older_members(cluster_version: str | None) -> bool:
@@ -48,5 +34,20 @@ def has_older_members(cluster_version: str | None) -> bool:
 
 
 def newer_storage_version(database: Lookup) -> str:
-    """Return the storage version written by etcd 3.6 or later, or "" if petcd can read the data."""
-    return (database.get(META, _STORAGE_VERSION) or b"").decode(errors="replace")
+    """Return the database's storage version if petcd cannot read that version, or else ""."""
+    version = load_storage_version(database)
+    return "" if not version or is_joinable(version) else version
+
+
+def downgrade_advice(version: str) -> str:
+    """Return the steps that bring a cluster of a newer etcd version within petcd's range.
+
+    etcd accepts only a downgrade to the previous minor version.
+    """
+    found = major_minor(version)
+    if found is None or found[0] != NEWEST[0] or found <= NEWEST:
+        return f"use a petcd release that supports etcd {version}"
+    steps = f"run `etcdctl downgrade enable {found[0]}.{found[1] - 1}` on the etcd cluster"
+    if found[1] - 1 > NEWEST[1]:
+        steps += f", replace the etcd binaries, repeat down to {NEWEST_TEXT},"
+    return f"{steps} and wait until every member reports storage version {NEWEST_TEXT}"

@@ -65,7 +65,7 @@ def test_a_cluster_of_another_version_is_not_joined():
     for found in (
         {1: None},
         {1: Versions("3.5.1", "not_decided")},
-        {1: Versions("3.6.1", "3.6.0"), 2: Versions("3.5.1", "3.5.0")},
+        {1: Versions("3.8.1", "3.8.0"), 2: Versions("3.5.1", "3.5.0")},
     ):
         with pytest.raises(ConfigError, match="incompatible with current running cluster"):
             check_versions(found)

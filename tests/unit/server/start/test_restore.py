@@ -195,11 +195,11 @@ def test_what_cannot_be_restored_is_refused_and_leaves_nothing(
 def test_a_snapshot_in_the_format_of_a_later_etcd_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "later.db"
     with open(path, "wb") as file:
-        write_bolt(file, [(b"key", []), (b"meta", [[(b"storageVersion", b"3.6.0")]])])
+        write_bolt(file, [(b"key", []), (b"meta", [[(b"storageVersion", b"3.8.0")]])])
     code, _, errors = etcdctl(
         "snapshot", "restore", path, "--data-dir", tmp_path / "r", "--skip-hash-check"
     )
-    assert code == 1 and "format of etcd 3.6.0" in errors and "downgrade enable 3.5" in errors
+    assert code == 1 and "format of etcd 3.8.0" in errors and "downgrade enable 3.7" in errors
     assert not (tmp_path / "r").exists()
 
 

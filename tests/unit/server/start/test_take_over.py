@@ -266,7 +266,7 @@ def test_a_snapshot_that_was_not_installed_yet_is_the_database(
 @pytest.mark.parametrize(
     ("row", "why"),
     [
-        ((b"meta", b"storageVersion", b"3.6.0"), "format of etcd 3.6.0.*downgrade enable 3.5"),
+        ((b"meta", b"storageVersion", b"3.8.0"), "format of etcd 3.8.0.*downgrade enable 3.7"),
         ((b"meta", b"consistent_index", (9999).to_bytes(8, "big")), "the WAL in .* ends earlier"),
         ((b"meta", b"consistent_index", (9).to_bytes(8, "big")), "older than the snapshot"),
     ],
