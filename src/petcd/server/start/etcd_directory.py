@@ -187,9 +187,11 @@ class _Rows:
         for rows in self.scan_chunks(bucket, start, end):
             yield from rows
 
-    def scan_chunks(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[list[Row]]:
-        for rows in self._file.scan_chunks(bucket):
-            yield [row for row in rows if row[0] >= start and (end is None or row[0] < end)]
+    def scan_chunks(
+        self, bucket: bytes, start: bytes, end: bytes | None, rows: int = 0
+    ) -> Iterator[list[Row]]:
+        for leaf in self._file.scan_chunks(bucket):
+            yield [row for row in leaf if row[0] >= start and (end is None or row[0] < end)]
 
 
 def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
