@@ -113,6 +113,9 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
     "petcd.cli.utl.take_over": (
         *("server.start.take_over", "server.start.opening", "storage", "transport.tls"),
     ),
+    "petcd.cli.migrate.survey": ("server.start.versions",),
+    "petcd.cli.migrate.cluster": ("server.config", "server.old_members", "server.start.versions"),
+    "petcd.cli.migrate.host": ("server.config", "server.start", "storage", "transport.tls"),
     "petcd.cli.serving": ("transport.event_loop",),
     "petcd.cli.etcd": ("server", "storage.errors"),
     "petcd.cli.etcd_gateway": ("proxy", "server.log"),

@@ -52,6 +52,17 @@ ROOT = Group(
         Entry("load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"),
         Entry("diff", "Compare two clusters, dumps or snapshots", _KEYS + "diff:DIFF"),
         Group(
+            "migrate",
+            "Migrate an etcd cluster to petcd",
+            (
+                Entry(
+                    "check",
+                    "Check an etcd cluster, and print its migration steps",
+                    "petcd.cli.migrate.check:CHECK",
+                ),
+            ),
+        ),
+        Group(
             "config",
             "Generate configuration files from keys",
             (

@@ -23,7 +23,16 @@ from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 PETCD = [sys.executable, "-m", "petcd.cli.petcd"]
 SECTIONS = ["NAME", "USAGE", "DESCRIPTION", "EXAMPLES", "OPTIONS"]
-EXIT_2_FOR_BAD_FLAGS = {"", "init", "render", "console", "compile", "version", "help"}
+EXIT_2_FOR_BAD_FLAGS = {
+    "migrate check",
+    "",
+    "init",
+    "render",
+    "console",
+    "compile",
+    "version",
+    "help",
+}
 """The other subcommands exit with 1, like etcdctl. Scripts depend on these codes."""
 ARGUMENTS = {
     "load": "dump.jsonl",

@@ -1,4 +1,4 @@
-"""Reads a metric from a member's `/metrics` endpoint."""
+"""Reads a member's HTTP endpoints, such as `/metrics`."""
 
 from __future__ import annotations
 
@@ -20,6 +20,11 @@ class MetricFault(Exception):
 
 def resident_memory(endpoint: Endpoint, tls: ClientTls | None) -> float:
     """Return the resident memory of a member's process, in bytes. Raises MetricFault."""
+    return metric(fetch(endpoint, tls, "/metrics"), RESIDENT_MEMORY)
+
+
+def fetch(endpoint: Endpoint, tls: ClientTls | None, path: str) -> str:
+    """Return the body of the member's response to `GET path`. Raises MetricFault."""
     try:
         host, port = split_host_port(endpoint.address)
         connection = HTTPConnection(host, int(port), timeout=TIMEOUT_S)
@@ -28,13 +33,12 @@ def resident_memory(endpoint: Endpoint, tls: ClientTls | None) -> float:
                 connection.connect()
                 connection.sock = tls.wrap(connection.sock, endpoint)
                 connection.sock.do_handshake()
-            connection.request("GET", "/metrics")
-            text = connection.getresponse().read().decode("utf-8", "replace")
+            connection.request("GET", path)
+            return connection.getresponse().read().decode("utf-8", "replace")
         finally:
             connection.close()
     except (OSError, HTTPException, AddressError, ValueError) as error:
         raise MetricFault(f"fetch error: {error}") from None
-    return metric(text, RESIDENT_MEMORY)
 
 
 def metric(text: str, name: str) -> float:
