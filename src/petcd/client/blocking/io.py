@@ -102,17 +102,17 @@ class Io:
         left = list(endpoints)
         while True:
             endpoint, sock = connect_any(left, until, self.now, self._tls, hello(), wanted=wanted)
-            connection = Connection(
-                sock=sock,
-                authority=endpoint.authority,
-                user_agent=USER_AGENT,
-                keepalive_s=self._keepalive_s,
-                keepalive_timeout_s=self._keepalive_timeout_s,
-                checks_liveness=self._checks_liveness,
-                clock=self.now,
-            )
-            connection.endpoint = endpoint
             try:
+                connection = Connection(
+                    sock=sock,
+                    authority=endpoint.authority,
+                    user_agent=USER_AGENT,
+                    keepalive_s=self._keepalive_s,
+                    keepalive_timeout_s=self._keepalive_timeout_s,
+                    checks_liveness=self._checks_liveness,
+                    clock=self.now,
+                )
+                connection.endpoint = endpoint
                 fault = connection.greet(until, has_said_hello=not endpoint.tls)
             except BaseException:
                 sock.close()
