@@ -71,6 +71,7 @@ LONG_FIRST = (
     "simulation/test_museum.py",
     "conformance/test_article.py",
     "robustness/test_cluster.py",
+    "robustness/test_hazards.py",
     "conformance/test_etcdctl_v3.py",
     "smoke/test_apis.py",  # short, because the worker that runs the simulation is given this next
     "conformance/test_etcdctl_auth.py",

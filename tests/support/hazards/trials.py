@@ -1,0 +1,334 @@
+"""Applies each hazard to the scenarios, and checks that no key, lease, thread or socket leaks."""
+
+import gc
+import itertools
+import json
+import logging
+import os
+import random
+import select
+import signal
+import socket
+import stat
+import sys
+import threading
+import time
+import traceback
+from contextlib import asynccontextmanager, suppress
+
+from hazards import asyncio_runtime as runtime
+from hazards.asyncio_runtime import Background, sleep
+from hazards.scenarios import LATE_S, SCENARIOS, TIMEOUT_S, WAIT_S, eventually
+
+TTL_S = 300
+"""So long that no lease expires during a trial: only a complete cleanup removes a key."""
+OUTAGE_TTL_S = 8
+HANDOVER_S = 0.01
+"""How long a rival stays in its block, so that the interrupted client has to wait for the rival."""
+FAILOVER_LIMIT_S = 15.0
+"""The client abandons a frozen member within 3 seconds. The rest is for a loaded machine."""
+WAITS_MAX = 200
+UNHANDLED = []
+
+
+def emit(**fields):
+    os.write(1, json.dumps(fields).encode() + b"\n")
+
+
+def socket_descriptors():
+    found = set()
+    for number in map(int, os.listdir("/dev/fd")):
+        with suppress(OSError):
+            if stat.S_ISSOCK(os.fstat(number).st_mode):
+                found.add(number)
+    return found
+
+
+def connected_ports():
+    ports = set()
+    for number in socket_descriptors():
+        with suppress(OSError, IndexError), socket.socket(fileno=os.dup(number)) as copy:
+            ports.add(copy.getpeername()[1])
+    return ports
+
+
+class Trials:
+    """The clients of one worker, and the steps that all hazards share."""
+
+    def __init__(self, mode, hazard, endpoints):
+        self.hazard, self.endpoints = hazard, endpoints
+        self.namespace = f"{mode}/{hazard}/"
+        # Both workers use one cluster. The TTL shows which worker granted a lease.
+        self.ttl = (OUTAGE_TTL_S if hazard == "outage" else TTL_S) + (mode == "blocking")
+        self.numbers = itertools.count()
+        self.logins = 0
+
+    def connect(self, *, is_rival=False, timeout=WAIT_S):
+        """The rival avoids the first endpoint, which is the member that a test freezes."""
+        endpoints = self.endpoints[1:] if is_rival and self.endpoints[1:] else self.endpoints
+        options = {"namespace": self.namespace, "timeout": timeout}
+        if self.endpoints[1:]:
+            options |= {"user": "root", "password": "secret" if is_rival else self.password}
+        return runtime.Client(endpoints, **options)
+
+    def password(self):
+        self.logins += 1
+        return "secret"
+
+    @asynccontextmanager
+    async def checked_for_leaks(self):
+        """Provides `self.client` and `self.rival`. Both are checked while they are still open."""
+        before, sockets = runtime.activities(), socket_descriptors()
+
+        async def nothing_runs():
+            left = [text for key, text in runtime.activities().items() if key not in before]
+            assert not left, f"leaked threads or tasks: {left}"
+
+        async def no_socket_is_open():
+            # A signal can arrive between opening a socket and storing it, which no code can handle.
+            if self.hazard == "interrupt" and not socket_descriptors() <= sockets:
+                gc.collect()
+            assert socket_descriptors() <= sockets, "leaked sockets"
+
+        UNHANDLED.clear()
+        async with self.connect() as self.client, self.connect(is_rival=True) as self.rival:
+            old_leases = set(await self.rival.leases.list())
+            yield
+            await eventually(nothing_runs)  # A lease that is being renewed has a thread or task.
+            if self.hazard in ("fork", "expired token", "restart"):  # No grant was interrupted.
+                await eventually(lambda: self.no_new_lease(old_leases))
+        await eventually(no_socket_is_open)
+        await eventually(nothing_runs)
+        assert not UNHANDLED, UNHANDLED
+
+    async def no_new_lease(self, old_leases):
+        for lease in set(await self.rival.leases.list()) - old_leases:
+            assert await self.granted_ttl(lease) != self.ttl, "leaked a lease"
+
+    async def granted_ttl(self, lease):
+        status = await self.rival.leases.status(lease)
+        return 0 if status is None else status.ttl
+
+    async def prepared(self, name):
+        scenario = SCENARIOS[name](f"{name}-{next(self.numbers):04}", self.rival, self.ttl)
+        await scenario.prepare()
+        return scenario
+
+    async def settle(self, scenario):
+        """Checks the invariant, and that only the leases of stored jobs and messages have keys."""
+
+        async def no_key_is_leased():
+            for kv in await self.rival.range(prefix=scenario.name):
+                if kv.lease and "/jobs/" not in kv.key and "/messages/" not in kv.key:
+                    raise AssertionError(f"leaked the key {kv.key}")
+
+        await scenario.settle(is_exact=self.hazard != "interrupt")
+        await eventually(no_key_is_leased)
+
+    async def unblock(self, scenario, client, is_done):
+        async def has_returned():
+            await scenario.unblock(client)
+            await sleep(0.002)
+            assert is_done()
+
+        with suppress(AssertionError):  # The caller reports where the follower is waiting.
+            await eventually(has_returned)
+
+    async def run_through(self, name, hazard):
+        """Uses a recipe from start to end, and calls `hazard(scenario, block)` inside the block."""
+        scenario = await self.prepared(name)
+        block = scenario.use(self.client)
+        async with block:
+            follower = Background(lambda: scenario.follow(self.client))
+            await scenario.verify(self.client)
+            await hazard(scenario, block)
+            if follower.is_done() and self.hazard != "outage":
+                await follower.result(0)
+                raise AssertionError("the follower did not wait")
+        await self.unblock(scenario, self.client, follower.is_done)
+        await follower.result(0)
+        await self.settle(scenario)
+
+    # -- hazards inside the process ----------------------------------------------------------------
+
+    async def fork(self, name):
+        async def in_child(scenario, block, error):
+            await scenario.inherit(self.client)
+            await block.__aexit__(error and type(error), error, None)
+            await self.client.close()
+
+        async def fork_twice(scenario, block):
+            for error in (None, SystemExit()):  # gunicorn recycles a worker with SystemExit.
+                if (child := os.fork()) == 0:
+                    exit_child(lambda error=error: runtime.run(in_child(scenario, block, error)))
+                while (status := os.waitpid(child, os.WNOHANG))[0] == 0:
+                    await sleep(0.005)
+                assert status[1] == 0, f"the child failed with status {status[1]}; see stderr"
+                await scenario.verify(self.client)
+
+        await self.run_through(name, fork_twice)
+
+    async def interrupt_use(self, name, interrupt):
+        """Lets `interrupt(work)` run and interrupt an uncontended use. Returns its result."""
+        scenario = await self.prepared(name)
+
+        async def work(client):
+            async with scenario.use(client):
+                pass
+            await scenario.unblock(client)
+
+        result = await interrupt(work)
+        await self.settle(scenario)
+        return result
+
+    async def interrupt_follow(self, name, interrupt):
+        """Lets `interrupt(work)` run and interrupt a client that waits for the rival."""
+        scenario = await self.prepared(name)
+        state = set()
+
+        async def hand_over():
+            async with scenario.use(self.rival):
+                state.add("entered")
+                await sleep(HANDOVER_S)
+            await self.unblock(scenario, self.rival, lambda: "returned" in state)
+
+        rival = Background(hand_over)
+        while not state and not rival.is_done():
+            await sleep(0.001)
+        try:
+            result = await interrupt(scenario.follow)
+        finally:
+            state.add("returned")
+        await rival.result(WAIT_S)
+        await self.settle(scenario)
+        return result
+
+    async def cancellation(self, name):
+        trials = (self.interrupt_use, self.interrupt_follow)
+        for trial, (how, cancel) in itertools.product(trials, runtime.CANCELLATIONS.items()):
+            for number in itertools.count():
+                try:
+                    if not await trial(name, lambda work: cancel(work, self.client, number)):  # noqa: B023
+                        break
+                except Exception as error:
+                    error.add_note(f"{trial.__name__}, cancelled {how} at wait {number}")
+                    raise
+                assert number < WAITS_MAX, "the number of waits keeps growing"
+            assert number > 0 or trial == self.interrupt_follow, "nothing was cancelled"
+
+    async def interrupt(self, name):
+        async def duration(work):
+            began = time.monotonic()
+            await work(self.client)
+            return time.monotonic() - began
+
+        for trial in (self.interrupt_use, self.interrupt_follow):
+            longest_s = await trial(name, duration)
+
+            def interrupt(work, longest_s=longest_s):
+                delay_s = random.random() * longest_s
+                return runtime.interrupted(work, self.client, self.connect, delay_s)
+
+            for _ in range(runtime.INTERRUPTS):
+                await trial(name, interrupt)
+        await self.run_through(name, lambda *_: sleep(0))  # The client still works.
+
+    async def one_at_a_time(self, names):
+        for name in names:
+            async with reported(name), self.checked_for_leaks():
+                await getattr(self, self.hazard)(name)
+        emit(cell="leaks", failure="")
+
+    # -- faults of the cluster ---------------------------------------------------------------------
+
+    async def during_fault(self, scenario):
+        began = time.monotonic()
+        if self.hazard == "frozen member":
+            await scenario.verify(self.client)
+            assert time.monotonic() - began < FAILOVER_LIMIT_S, "the failover took too long"
+        elif self.hazard == "outage":
+            await scenario.time_out(self.client, self.hasty)
+            await sleep(max(began + self.ttl - time.monotonic(), 0))
+
+    async def after_fault(self, scenario):
+        scenario.has_had_fault = True
+        await (scenario.recover if self.hazard == "outage" else scenario.verify)(self.client)
+
+    async def all_at_once(self, names):
+        """Runs all scenarios on one client through one fault, which the test starts and ends."""
+        arrivals, passed = dict.fromkeys(names, 0), [0]
+
+        async def gate(name):
+            arrivals[name] += 1
+            while passed[0] < arrivals[name]:
+                await sleep(0.05)
+
+        async def cell(name):
+            async def fault(scenario, block):
+                await gate(name)
+                await self.during_fault(scenario)
+                await gate(name)
+                await self.after_fault(scenario)
+
+            await self.run_through(name, fault)
+            await self.run_through(name, lambda *_: sleep(0))  # New waits and watches also work.
+
+        async def open_gate(number):
+            until = time.monotonic() + WAIT_S + LATE_S
+            while time.monotonic() < until:
+                if all(arrivals[name] >= number or cells[name].is_done() for name in names):
+                    break
+                await sleep(0.05)
+            if number == 1:
+                await sleep(0.3)  # Most followers are waiting by then.
+            emit(ports=sorted(port for port in connected_ports() if isinstance(port, int)))
+            while not select.select([0], [], [], 0)[0]:
+                await sleep(0.05)
+            os.read(0, 1)
+            passed[0] = number
+
+        async with reported("leaks"), self.checked_for_leaks():
+            async with self.connect(timeout=TIMEOUT_S) as self.hasty:
+                cells = {name: Background(lambda name=name: cell(name)) for name in names}
+                await open_gate(1)
+                logins = self.logins
+                await open_gate(2)
+                until = time.monotonic() + 2 * WAIT_S
+                for name in names:
+                    async with reported(name):
+                        await cells[name].result(max(until - time.monotonic(), 0))
+            assert self.logins > logins or self.hazard != "expired token", "no token expired"
+
+
+@asynccontextmanager
+async def reported(cell):
+    try:
+        yield
+    except Exception:
+        emit(cell=cell, failure=traceback.format_exc())
+    else:
+        emit(cell=cell, failure="")
+
+
+def exit_child(work):
+    signal.alarm(int(WAIT_S))
+    try:
+        work()
+        os._exit(0)
+    except BaseException:
+        traceback.print_exc()
+        os._exit(1)
+
+
+class LoopErrors(logging.Handler):
+    def emit(self, record):
+        UNHANDLED.append(self.format(record))
+
+
+def main(mode, hazard, endpoints, names):
+    threading.excepthook = lambda error: UNHANDLED.append(traceback.format_exc())
+    logging.getLogger("asyncio").addHandler(LoopErrors(logging.ERROR))
+    logging.basicConfig(stream=sys.stderr, format="%(relativeCreated)d %(message)s")
+    trials = Trials(mode, hazard, endpoints)
+    run = trials.all_at_once if endpoints[1:] else trials.one_at_a_time
+    runtime.run(run(names or list(SCENARIOS)))

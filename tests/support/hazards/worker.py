@@ -1,0 +1,39 @@
+"""Runs scenarios through one hazard: `python -m hazards.worker MODE HAZARD ENDPOINTS [NAME...]`.
+
+Each line of output is a JSON object: a result `{"cell": NAME, "failure": TEXT}`, or `{}` when the
+worker waits for the test to start or end a cluster fault. A line on stdin lets the worker continue.
+"""
+
+import faulthandler
+import importlib
+import re
+import sys
+from pathlib import Path
+from types import ModuleType
+
+LIMIT_S = 240
+BLOCKING = {
+    r"\b(async|await) ": "",
+    r"\basynccontextmanager\b": "contextmanager",
+    r"\ba(next|closing)\b": r"\1",
+    r"__a(enter|exit)__": r"__\1__",
+    r"\basyncio_runtime\b": "blocking_runtime",
+}
+
+
+def import_as_blocking(name: str) -> None:
+    path = Path(__file__).with_name(f"{name}.py")
+    source = path.read_text()
+    for pattern, replacement in BLOCKING.items():
+        source = re.sub(pattern, replacement, source)
+    module = sys.modules[f"hazards.{name}"] = ModuleType(f"hazards.{name}")
+    exec(compile(source, path, "exec"), vars(module))
+
+
+if __name__ == "__main__":
+    mode, hazard, endpoints, *names = sys.argv[1:]
+    faulthandler.dump_traceback_later(LIMIT_S, exit=True)
+    if mode == "blocking":
+        import_as_blocking("scenarios")
+        import_as_blocking("trials")
+    importlib.import_module("hazards.trials").main(mode, hazard, endpoints.split(","), names)
