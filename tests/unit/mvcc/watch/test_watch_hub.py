@@ -188,7 +188,7 @@ def test_history_is_read_without_pairs_before_when_nobody_wants_them_any_more(wo
     client.created(b"k", start_revision=1, prev_kv=True)
     world.hub.catch_up_step()
     client.stream.cancel(1)
-    world.hub.catch_up_step()
+    world.catch_up()
     assert [with_prev for _, _, with_prev in world.store.history_calls] == [True, False]
 
 
