@@ -5,6 +5,7 @@ import sys
 
 import uvloop
 
+from bench.etcd_releases import SERIES
 from bench.servers import ServerFailed
 from faults.cycles import Outcome, drawn, harmed
 from faults.duplicates import AT_MOST_ONCE
@@ -32,8 +33,14 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=2379, help="random seed for faults and load")
     parser.add_argument(
         "--members",
-        default="petcd,petcd,petcd",
-        help="comma-separated list with `petcd` or `etcd` for each member",
+        help="comma-separated list with `petcd` or `etcd` for each member "
+        "(default: petcd,petcd,petcd, or petcd,etcd,etcd with --etcd)",
+    )
+    parser.add_argument(
+        "--etcd",
+        choices=SERIES,
+        help="run the latest release of this series as the etcd members, instead of etcd 3.5.1; "
+        "the release is built with Go",
     )
     parser.add_argument(
         "--only", action="append", metavar="FAULT", help="inject only this fault (repeatable)"
@@ -49,6 +56,14 @@ def options(arguments: list[str]) -> argparse.Namespace:
     unknown = set(chosen.only or ()) - set(BY_NAME)
     if unknown:
         parser.error(f"unknown fault {unknown.pop()!r}; choose from {', '.join(BY_NAME)}")
+    members = chosen.members or ("petcd,etcd,etcd" if chosen.etcd else "petcd,petcd,petcd")
+    kinds = members.split(",")
+    if set(kinds) - {"petcd", "etcd"}:
+        parser.error(f"--members accepts only petcd and etcd, not {members}")
+    if chosen.etcd and "etcd" not in kinds:
+        parser.error("--etcd has no effect, because --members lists no etcd member")
+    etcd = f"etcd-{chosen.etcd}" if chosen.etcd else "etcd"
+    chosen.kinds = [etcd if kind == "etcd" else kind for kind in kinds]
     return chosen
 
 
@@ -85,7 +100,7 @@ def go_client(mode: str) -> GoClient | None:
 
 
 async def campaign(chosen: argparse.Namespace, go: GoClient | None) -> int:
-    kinds = chosen.members.split(",")
+    kinds = chosen.kinds
     if chosen.minutes:
         soaked = await soak(kinds, chosen.minutes, chosen.seed, say, go)
         for line in (*report(soaked.outcome), *soaked.lines()):

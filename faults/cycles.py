@@ -34,7 +34,6 @@ ALONE_WINDOWS_MAX = 8  # of that length, until the floor is reached
 HEAL_TIMEOUT_S = 30.0
 HASH_TIMEOUT_S = 20.0
 FLAGS = ("--snapshot-count", "200")  # entries: the log is cut back all the time
-FLAGS_OF_PETCD = ("--snapshot-catchup-entries", "100")  # etcd 3.5.1 keeps 5,000
 
 Say = Callable[[str], None]
 
@@ -175,10 +174,7 @@ async def loaded(
 
 def short_memories(kinds: Sequence[str]) -> list[Server]:
     """Members of these kinds whose logs are short, so that who was away needs a snapshot."""
-    return [
-        Member(kind, *FLAGS, *(FLAGS_OF_PETCD if kind == "petcd" else ()), name=f"m{number}")
-        for number, kind in enumerate(kinds, 1)
-    ]
+    return [Member(kind, *FLAGS, name=f"m{number}") for number, kind in enumerate(kinds, 1)]
 
 
 async def harmed(

@@ -7,13 +7,19 @@ import sys
 from bench.servers import ROOT, Server, command_of
 
 SHIM = ROOT / "faults" / "shim.py"
+# Leaders retain few entries, so that a member that was down has to catch up from a snapshot.
+CATCH_UP = "--snapshot-catchup-entries=100"
+CATCH_UP_OF_OLDER_ETCD = {
+    "etcd": (),  # 3.5.1 has no such flag and retains 5,000 entries
+    "etcd-3.5": ("--experimental-snapshot-catchup-entries=100",),
+}
 
 
 class Member(Server):
     """A server whose disk and clock do what `suffer` says. Only petcd has them in our hands."""
 
     def command(self) -> list[str]:
-        words = super().command()
+        words = [*super().command(), *CATCH_UP_OF_OLDER_ETCD.get(self.kind, (CATCH_UP,))]
         if self.kind != "petcd":
             return words
         behind = [sys.executable, "-P", str(SHIM), str(self.folder / "misfortune")]

@@ -40,7 +40,7 @@ class Stand:
         self.paused: set[str] = set()
         for member, port in zip(self.members, ports, strict=True):
             Proxy(self.network, member.name, port, member.peer_port)
-            member.peer_url = f"http://127.0.0.1:{port}"
+            member.peer_url = f"{member.peer_url.rpartition(':')[0]}:{port}"
         self.cluster.introduce()
 
     async def start(self) -> None:
@@ -172,7 +172,7 @@ class Stand:
     async def replace(self, member: Server, kind: str = "") -> None:
         """Removes the member for good and lets a new one with an empty disk take its place.
 
-        The new one may be of another kind, `petcd` or `etcd`.
+        The new one may be of another kind, such as `petcd` or `etcd-3.7`.
         """
         others = [one for one in self.awake() if one is not member]
         self.kill(member)
