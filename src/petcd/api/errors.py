@@ -108,6 +108,11 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
         INVALID_ARGUMENT,
         "etcdserver: invalid downgrade target version",
     ),
+    member.DowngradeInProgress: (
+        FAILED_PRECONDITION,
+        "etcdserver: cluster has a downgrade job in progress",
+    ),
+    member.UnknownMethod: (UNKNOWN, "etcdserver: unknown method"),
     member.NoDowngrade: (FAILED_PRECONDITION, "etcdserver: no inflight downgrade job"),
     member.NotServedByLearner: (UNAVAILABLE, "etcdserver: rpc not supported for learner"),
     member.V2NotWritable: (

@@ -34,7 +34,9 @@ from petcd.cluster.ids import format_id
 #   record for each revision in which the v2 API created directories.
 # * Level 2: in addition, the member checks the requesting user's permissions when it applies an
 #   entry.
-LEVEL = 2
+# * Level 3: in addition, the member can act as etcd 3.6 and 3.7, applies downgrade entries, and
+#   publishes its attributes again when another member requests them.
+LEVEL = 3
 
 OPEN, WAITING, REFUSED = range(3)
 

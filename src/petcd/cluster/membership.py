@@ -147,6 +147,7 @@ class Membership:
         self.version: str | None = None
         # The etcd version that this member acts as, such as (3, 6). It follows `version`.
         self.etcd_version = OLDEST
+        self.version_changes = 0  # incremented whenever an entry sets the cluster version
         self.downgrade = Downgrade()
         # Whether every member is known to run petcd. This matters to the v2 API, because etcd
         # members store v2 data separately from v3 data and petcd members do not.
@@ -157,6 +158,8 @@ class Membership:
         self.v2_writes = OPEN  # OPEN, WAITING or REFUSED; see `kinds.v2_writes`
         # Incremented on every change of the member list, so that callers can detect changes.
         self.changes = 0
+        # How often other members have requested that this member publish its attributes again.
+        self.publication_requests = 0
         self._learners_max = learners_max
         self._members: dict[int, MemberInfo] = {}
         self._removed: set[int] = set()
@@ -315,6 +318,7 @@ class Membership:
     def set_version(self, version: str) -> None:
         """Record the cluster version, such as "3.5.0", and the matching storage version."""
         self.version = version
+        self.version_changes += 1
         self.etcd_version = version_in_effect(version)
         save_storage_version(self._backend, version)
         self._backend.put(CLUSTER, CLUSTER_VERSION_KEY, version.encode())

@@ -37,7 +37,7 @@ from petcd.lease import LeaseError, LeaseNotFound, Lessor
 from petcd.member.alarms import AlarmStore
 from petcd.member.bare_requests import apply_bare_request
 from petcd.member.errors import ClusterCorrupt, NoSpace, NotSupported
-from petcd.member.membership_changes import publish_member, set_cluster_version
+from petcd.member.membership_changes import publish_member, set_cluster_version, set_downgrade
 from petcd.member.quota import (
     LEASE_OVERHEAD_BYTES,
     PUT_OVERHEAD_BYTES,
@@ -76,6 +76,7 @@ ALARM: Final = 10
 LEASE_CHECKPOINT: Final = 11
 CLUSTER_VERSION_SET: Final = 1300
 CLUSTER_MEMBER_ATTR_SET: Final = 1301
+DOWNGRADE_INFO_SET: Final = 1302
 
 # The message types of requests that a client can pad with any number of unknown or repeated fields.
 _PADDABLE: Final[dict[int, type[Message]]] = {
@@ -151,6 +152,7 @@ class Applier:
             LEASE_CHECKPOINT: self._lease_checkpoint,
             CLUSTER_VERSION_SET: self._cluster_version_set,
             CLUSTER_MEMBER_ATTR_SET: self._cluster_member_attr_set,
+            DOWNGRADE_INFO_SET: self._downgrade_info_set,
         }
         self._stepwise_handlers: dict[int, Callable[[bytes], Steps]] = {
             V2: self._v2,
@@ -450,6 +452,10 @@ class Applier:
 
     def _cluster_version_set(self, body: bytes) -> Outcome:
         set_cluster_version(self.membership, body)
+        return None
+
+    def _downgrade_info_set(self, body: bytes) -> Outcome:
+        set_downgrade(self.membership, body)
         return None
 
     def _cluster_member_attr_set(self, body: bytes) -> Outcome:

@@ -81,6 +81,14 @@ class DowngradeTarget(RequestError):
     """The cluster cannot be downgraded to the target version."""
 
 
+class DowngradeInProgress(RequestError):
+    """A downgrade is already in progress."""
+
+
+class UnknownMethod(RequestError):
+    """The request names an action that does not exist."""
+
+
 class NoDowngrade(RequestError):
     """There is no downgrade to cancel."""
 

@@ -40,6 +40,8 @@ def publish_member(membership: Membership, body: bytes) -> None:
         membership.publish(
             request.member_ID, attributes.name, attributes.client_urls, request.petcd_version
         )
+    if request.wants_others and request.member_ID != membership.local_id:
+        membership.publication_requests += 1
 
 
 def set_cluster_version(membership: Membership, body: bytes) -> None:

@@ -7,16 +7,18 @@ store, whereas etcd keeps them separate.
 
 from __future__ import annotations
 
-from petcd.wire.codec import STRING, UINT64, Message, field
+from petcd.wire.codec import BOOL, STRING, UINT64, Message, field
 from petcd.wire.membership import Attributes
 
 
 class PublishRequest(Message):
-    """etcd's membershippb.ClusterMemberAttrSetRequest, plus the field `petcd_version`.
+    """etcd's membershippb.ClusterMemberAttrSetRequest, plus two fields of petcd's own.
 
     `petcd_version` is "" for etcd members. `petcd.cluster.kinds` describes its format.
+    `wants_others` requests that all other petcd members publish their attributes again.
     """
 
     member_ID: int = field(1, UINT64)
     member_attributes: Attributes | None = field(2, Attributes)
     petcd_version: str = field(100, STRING)
+    wants_others: bool = field(101, BOOL)

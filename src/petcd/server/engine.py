@@ -356,13 +356,20 @@ class Engine:
             slow_requests=self.slow_requests,
         )
         self.callers = self.runtime.callers
-        self.cluster_version = ClusterVersion(self.runtime, loop, self._ask_versions, self._log)
+        self.cluster_version = ClusterVersion(
+            runtime=self.runtime,
+            loop=loop,
+            ask=self._ask_versions,
+            log=self._log,
+            requested=config.etcd_version,
+        )
         self.peers = Peers(member.membership, network, self.mailbox.send_held)
         self.cycles.hooks.extend(
             (
                 self.runtime.measure_headroom,
                 self._campaign_after_replay,
                 self.old_members.check,
+                lambda: self._publication.maybe_repeat(),
                 self._report_removal,
                 ClusterEvents(member, self._log).check,
                 self.peers.follow,

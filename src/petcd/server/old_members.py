@@ -169,6 +169,23 @@ class OldMembers:
         If another petcd member is the leader, that member proposes the removal.
         """
         member = self._member
+        info = member.membership.get(member_id)
+        if info is None:
+            return
+        about = {
+            "member_id": format_id(member_id),
+            "member_name": info.name,
+            "peer_urls": list(info.peer_urls),
+            "error": str(why),
+        }
+
+        def removed(context: None, outcome: object) -> None:
+            if isinstance(outcome, Exception):
+                self._log.warn("failed to remove the member", **about, cause=repr(outcome))
+            else:
+                advice = "upgrade the member, delete its data directory, and add the member again"
+                self._log.error("removed a member whose version is too old", **about, advice=advice)
+
         if member.is_leader or member.membership.kind_of(member.leader_id) == "":
-            self._log.error("removing a new member whose version is too old", error=str(why))
-            self._remove(member_id, lambda context, outcome: None, None)
+            self._log.error("removing a new member whose version is too old", **about)
+            self._remove(member_id, removed, None)

@@ -113,7 +113,7 @@ class PeerPort:
 
     def _server_version(self) -> str:
         engine = self._engine
-        return ETCD_VERSION if engine is None else engine.member.membership.server_version
+        return ETCD_VERSION if engine is None else engine.cluster_version.peer_version()
 
     def connect(self, engine: Engine, removed: Callable[[], None]) -> None:
         """Deliver peer events to `engine`.

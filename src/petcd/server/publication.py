@@ -6,6 +6,10 @@ counts as unstarted. The proposal is retried until it is applied.
 etcd members ignore the petcd version, because they do not know that field. etcd before 3.5 crashes
 on an unknown request type, so if the cluster has such members, this member publishes its attributes
 as a v2 request, which they understand.
+
+A database from etcd, whether taken over or received in a snapshot, does not record which members
+run petcd. A member with such a database requests that all petcd members publish again. Otherwise
+the member would reject v2 writes even after the last etcd member has left.
 """
 
 from collections.abc import Callable
@@ -26,7 +30,7 @@ Propose = Callable[[int, bytes, Applied[None], None], None]
 
 
 class Publication:
-    """Publishes the attributes once, and calls `done` when the entry is applied."""
+    """Publishes the attributes, and calls `done` when the first such entry is applied."""
 
     def __init__(
         self,
@@ -45,20 +49,54 @@ class Publication:
         self._client_urls = client_urls
         self._done = done
         self._is_done = False
+        self._requests_seen = 0
+        self._may_lack_kinds = True  # true after startup and after a snapshot, until checked
+        self._is_repeating = False
 
     def start(self) -> None:
         """Propose the attributes."""
+        self._publish(self._attributes_applied, wants_others=False)
+
+    def maybe_repeat(self) -> None:
+        """Publish again if another member requested it, or if this member must request it.
+
+        Call this after every Raft cycle.
+        """
+        membership = self._member.membership
+        is_requested = membership.publication_requests != self._requests_seen
+        if not (is_requested or self._may_lack_kinds) or not self._is_done or self._is_repeating:
+            return
+        wants_others = self._may_lack_kinds and any(
+            member.is_started and membership.kind_of(member.id) is None
+            for member in membership.members()
+        )
+        self._requests_seen, self._may_lack_kinds = membership.publication_requests, False
+        if is_requested or wants_others:
+            self._repeat(wants_others)
+
+    def _repeat(self, wants_others: bool) -> None:
+        def applied(context: None, outcome: object) -> None:
+            self._is_repeating = False
+            if isinstance(outcome, Exception) and not isinstance(outcome, Stopped):
+                self._requests_seen = -1  # makes `maybe_repeat` retry
+                self._may_lack_kinds |= wants_others
+
+        self._is_repeating = True
+        self._publish(applied, wants_others)
+
+    def _publish(self, applied: Applied[None], wants_others: bool) -> None:
         request = PublishRequest(
             member_ID=self._member.id,
             member_attributes=Attributes(name=self._name, client_urls=list(self._client_urls)),
             petcd_version=kind_of_petcd(PETCD_VERSION),
+            wants_others=wants_others,
         )
         request_id = self._next_request_id()
         if has_older_members(self._member.membership.version):
             data = bare_publication(request_id, request)
         else:
             data = internal_request(request_id, CLUSTER_MEMBER_ATTR_SET, request.encode())
-        self._propose(request_id, data, self._attributes_applied, None)
+        self._propose(request_id, data, applied, None)
 
     def _attributes_applied(self, context: None, outcome: object) -> None:
         if self._is_done:
@@ -74,6 +112,7 @@ class Publication:
         The snapshot may include the proposed entry, in which case this member never applies the
         entry and the proposal gets no outcome.
         """
+        self._may_lack_kinds = True
         local = self._member.membership.local
         wanted = (self._name, self._client_urls)
         if not self._is_done and local is not None and (local.name, local.client_urls) == wanted:

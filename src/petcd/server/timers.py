@@ -189,7 +189,7 @@ class Timers:
                 self._propose(kind, request.encode())
 
     def _lead(self) -> None:
-        """On the leader, maintain the cluster version and start a lease expiry pass."""
+        """Maintain the cluster version and, on the leader, start a lease expiry pass."""
         runtime = self._runtime
         self._cluster_version.maybe_decide()
         if not runtime.member.is_leader:

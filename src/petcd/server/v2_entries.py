@@ -16,13 +16,17 @@ entries. A member that turns out to be etcd receives the v2 writes in a snapshot
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from petcd.cluster import Membership
-from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, V2
+from petcd.cluster.versions import Minor, major_minor
+from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET, V2
 from petcd.member.publishing import PublishRequest
 from petcd.raft.storage import MemoryStorage
 from petcd.raft.types import Entry, EntryType, Message
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal
+from petcd.wire.membership import ClusterVersionSetRequest
 
 
 class Withholding:
@@ -78,6 +82,24 @@ def last_v2_entry(log: MemoryStorage, applied_index: int) -> int:
     for entry in reversed(log.entries(first, applied_index + 1)):
         if is_v2(entry):
             return entry.index
+    return 0
+
+
+def last_higher_version_entry(log: MemoryStorage, applied_index: int, version: Minor) -> int:
+    """Return the index of the last applied entry that set a cluster version above `version`, or 0.
+
+    After a downgrade, a new etcd member of the lower version would exit when applying that entry.
+    """
+    first = log.first_index()
+    for entry in reversed(log.entries(first, applied_index + 1) if first <= applied_index else []):
+        # The size and the substring only spare this loop from parsing most entries.
+        if entry.type == EntryType.NORMAL and len(entry.data) < 64 and b".0" in entry.data:
+            with suppress(DecodeError):
+                _, field_number, body = parse_internal(entry.data)
+                if field_number == CLUSTER_VERSION_SET:
+                    found = major_minor(ClusterVersionSetRequest.decode(body).ver)
+                    if found is not None and found > version:
+                        return entry.index
     return 0
 
 

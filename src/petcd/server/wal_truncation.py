@@ -30,7 +30,7 @@ from petcd.raft.sizes import payloads_size
 from petcd.raft.storage import MemoryStorage
 from petcd.raft.types import ConfState, Entry, HardState
 from petcd.server.committer import Committer
-from petcd.server.v2_entries import Withholding, last_v2_entry
+from petcd.server.v2_entries import Withholding, last_higher_version_entry, last_v2_entry
 from petcd.server.wal_writer import WalWriter
 
 # The number of WAL bytes after which a truncation starts. This limit matters only for large
@@ -85,6 +85,8 @@ class WalTruncation:
         self._sync_s = 0.0  # how long the last snapshot record took to sync
         self._seen_changes = -1
         self._v2_until = 0
+        self._seen_versions = -1
+        self._higher_version_until = 0
 
     def maybe_start(self) -> None:
         """Start a WAL truncation if one is due.
@@ -98,7 +100,7 @@ class WalTruncation:
         is_due = gathered >= self._entries_between or (
             gathered > 0 and self._wal.bytes_written - self._bytes_at_cut >= SPAN_BYTES
         )
-        if is_due or self._may_etcd_join():
+        if is_due or self._may_etcd_join() or self._has_higher_version():
             self._waiting = True
             self._bytes_at_start = self._wal.bytes_written
             self._committer.when_synced(self._synced)
@@ -119,6 +121,20 @@ class WalTruncation:
         self._seen_changes = membership.changes
         self._v2_until = last_v2_entry(self._member.raft_storage, self._member.applied_index)
         return self._v2_until > 0
+
+    def _has_higher_version(self) -> bool:
+        """Whether the log still has an entry that set the cluster version from before a downgrade.
+
+        Truncating the log past that entry makes Raft send a snapshot to a new member instead.
+        """
+        member, storage = self._member, self._member.raft_storage
+        if member.membership.version_changes != self._seen_versions:
+            self._seen_versions = member.membership.version_changes
+            self._higher_version_until = last_higher_version_entry(
+                storage, member.applied_index, member.membership.etcd_version
+            )
+        index = self._higher_version_until
+        return index > 0 and index >= storage.first_index() and not self._is_wanted(index)
 
     def _is_stuck(self) -> bool:
         """Whether an etcd member cannot advance until the log is truncated.
@@ -181,12 +197,15 @@ class WalTruncation:
     def _forget_entries(self) -> None:
         """Compact the in-memory log, keeping entries for slow followers.
 
-        v2 entries are not kept if the cluster may have an etcd member.
+        v2 entries are not kept if the cluster may have an etcd member, and neither are entries
+        that set a higher cluster version than the current version.
         """
         storage = self._member.raft_storage
         cut = self._last_cut
         kept_bytes = KEPT_BYTES if len(self._member.membership.members()) > 1 else 0
-        keep_from = min(max(cut - self._entries_kept, self._v2_until), cut)
+        keep_from = min(
+            max(cut - self._entries_kept, self._v2_until, self._higher_version_until), cut
+        )
         keep_from = _kept_from(storage, keep_from, cut, kept_bytes)
         if keep_from >= storage.first_index() and not self._is_wanted(keep_from):
             storage.compact(keep_from)

@@ -1,4 +1,4 @@
-"""`etcdctl downgrade`, asked of petcd, which has no version to go down to."""
+"""`etcdctl downgrade` against a petcd member."""
 
 import io
 from collections.abc import Callable
@@ -27,3 +27,21 @@ def test_no_version_is_taken(start: Callable[..., Any], command: str, text: str)
     words = ["--endpoints", f"{host}:{port}", "downgrade", *command.split()]
     assert etcdctl.run(words, {}, Console(io.BytesIO(), io.BytesIO(), errors)) != 0
     assert errors.getvalue().decode().splitlines()[-1] == f"Error: {text}"
+
+
+def downgrade(server: Any, command: str) -> str:
+    """Run `etcdctl downgrade` and return the last line of its output."""
+    host, port = server.address
+    output = io.BytesIO()
+    words = ["--endpoints", f"{host}:{port}", "downgrade", *command.split()]
+    etcdctl.run(words, {}, Console(io.BytesIO(), output, output))
+    return output.getvalue().decode().splitlines()[-1]
+
+
+def test_a_cluster_of_version_3_7_accepts_only_3_6(start: Callable[..., Any]) -> None:
+    server = start(etcd_version="3.7")
+    assert downgrade(server, "enable 3.5").endswith("invalid downgrade target version")
+    assert downgrade(server, "validate 3.6") == "Downgrade validate success, cluster version 3.7"
+    assert downgrade(server, "enable 3.6.2").startswith("Downgrade enable success")
+    assert downgrade(server, "validate 3.6").startswith("Error: etcdserver: ")
+    assert downgrade(server, "cancel").startswith("Downgrade cancel success")

@@ -29,7 +29,10 @@ class Rig:
     def __init__(self, kinds: dict[int, str], versions: dict[int, str | None]) -> None:
         self.members = [MemberInfo(i, ("http://x:1",), f"m{i}") for i in (1, 2, 3)]
         self.membership = SimpleNamespace(
-            members=lambda: self.members, kind_of=kinds.get, changes=1
+            members=lambda: self.members,
+            get=lambda i: next(m for m in self.members if m.id == i),
+            kind_of=kinds.get,
+            changes=1,
         )
         self.users = SimpleNamespace(enabled=False)
         self.member: Any = SimpleNamespace(
@@ -44,7 +47,8 @@ class Rig:
         self.deaths: list[BaseException] = []
         loop: Any = SimpleNamespace(call_later=lambda delay_s, *call: self.later.append(call))
         self.removed: list[int] = []
-        log: Any = SimpleNamespace(error=lambda message, **fields: None)
+        self.logged: list[dict[str, Any]] = []
+        log: Any = SimpleNamespace(error=lambda message, **fields: self.logged.append(fields))
         self.old = OldMembers(
             member=self.member,
             loop=loop,
@@ -172,3 +176,13 @@ def test_however_often_the_list_changes_a_silent_member_is_asked_in_one_row() ->
     for again, *what in waiting:
         again(*what)
     assert len(rig.later) == 1
+
+
+def test_the_log_names_the_removed_member_and_the_reason() -> None:
+    rig = Rig({2: "0.1.0+2", 3: ""}, {3: "3.6.17"})
+    rig.users.enabled = True
+    rig.old.check()
+    rig.join("3.6.5")
+    [fields] = rig.logged
+    assert (fields["member_id"], fields["peer_urls"]) == ("4", ["http://x:1"])
+    assert "runs etcd 3.6.5" in fields["error"] and "3.6.11" in fields["error"]

@@ -1,18 +1,16 @@
 """etcdserverpb.Maintenance: Status, Alarm, Hash, HashKV, Defragment, Snapshot, Downgrade.
 
-petcd implements no etcd version older than 3.5, so there is nothing to downgrade to. Downgrade
-rejects every target version, using etcd's own error messages so that clients recognize them.
+The `snapshot` and `downgrade` modules implement the last two methods.
 """
-
-import re
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
+from petcd.api.v3.downgrade import DowngradeHandler
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.snapshot import SnapshotSender
 from petcd.member.apply import ALARM
-from petcd.member.errors import DowngradeFormat, DowngradeTarget, NoDowngrade, NoLeader
+from petcd.member.errors import NoLeader
 from petcd.scheduling.scheduler import created_later
 from petcd.transport.http2.call import Call
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
@@ -26,9 +24,7 @@ from petcd.wire.maintenance import (
     AlarmType,
     DefragmentRequest,
     DefragmentResponse,
-    DowngradeAction,
     DowngradeInfo,
-    DowngradeRequest,
     HashKVRequest,
     HashKVResponse,
     HashRequest,
@@ -40,7 +36,6 @@ from petcd.wire.maintenance import (
 )
 
 _SERVICE = b"/etcdserverpb.Maintenance/"
-_VERSION = re.compile(r"\d+\.\d+(\.\d+([-+].*)?)?", re.ASCII)
 _ALARM_ACTIONS = (AlarmAction.GET, AlarmAction.ACTIVATE, AlarmAction.DEACTIVATE)
 _ALARMS = (AlarmType.NONE, AlarmType.NOSPACE, AlarmType.CORRUPT)
 
@@ -92,7 +87,7 @@ class MaintenanceService:
             (b"HashKV", self.hash_kv),
             (b"Defragment", self.defragment),
             (b"MoveLeader", self.move_leader),
-            (b"Downgrade", self.downgrade),
+            (b"Downgrade", DowngradeHandler(self._host).handle),
         ):
             router.add(Method(_SERVICE + name, UNARY, handler))
         router.add(Method(_SERVICE + b"Snapshot", SERVER_STREAM, self.snapshot))
@@ -121,20 +116,6 @@ class MaintenanceService:
             call.fail(*status_of(outcome))
         else:
             call.reply(MoveLeaderResponse().encode())
-
-    def downgrade(self, call: Call, body: bytes) -> None:
-        """Handle Downgrade. Always fails, because petcd has no older version to downgrade to."""
-        try:
-            request = DowngradeRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-        rejection: Exception = DowngradeTarget()
-        if request.action == DowngradeAction.CANCEL:
-            rejection = NoDowngrade()
-        elif _VERSION.fullmatch(request.version) is None:
-            rejection = DowngradeFormat()
-        call.fail(*status_of(rejection))
 
     def alarm(self, call: Call, body: bytes) -> None:
         """Handle Alarm. As in etcd, GET, ACTIVATE and DEACTIVATE all go through the Raft log.

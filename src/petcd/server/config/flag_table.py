@@ -299,7 +299,7 @@ TUNING = (
         "5s",
         "Interval between checks of a cluster downgrade's status.",
         NO_EFFECT,
-        "petcd has no older cluster version to downgrade to",
+        "petcd checks every 5 seconds",
     ),
     Flag(
         "snapshot-catchup-entries",
@@ -449,8 +449,16 @@ OTHER = (
         "take-over",
         B,
         "false",
-        "Convert a stopped etcd 3.4 or 3.5 member's data directory in place. The original is kept "
+        "Convert a stopped etcd 3.4 to 3.7 member's data directory in place. The original is kept "
         "in member.etcd.",
+        note="petcd only",
+    ),
+    Flag(
+        "etcd-version",
+        T,
+        "3.5",
+        "Raise the cluster version to 3.6 or 3.7 as soon as every member can run that version. "
+        "This flag never lowers the cluster version.",
         note="petcd only",
     ),
     Flag(

@@ -12,6 +12,7 @@ from petcd.server.config.flag_values import read_duration_s, read_list, read_url
 
 CHOICES = {
     "initial-cluster-state": ("new", "existing"),
+    "etcd-version": ("3.5", "3.6", "3.7"),
     "proxy": ("off", "readonly", "on"),
     "discovery-fallback": ("proxy", "exit"),
 }

@@ -147,6 +147,7 @@ class ServerConfig:
     initial_election_tick_advance: bool
     force_new_cluster: bool
     take_over: bool
+    etcd_version: str
     auto_compaction_mode: str
     auto_compaction_retention: str
     snapshot_catchup_entries: int
@@ -253,9 +254,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         **_listen_urls(settings),
         initial_advertise_peer_urls=value("initial-advertise-peer-urls"),
         advertise_client_urls=value("advertise-client-urls"),
-        initial_cluster=_initial_cluster(settings),
-        initial_cluster_state=settings.text("initial-cluster-state"),
-        initial_cluster_token=settings.text("initial-cluster-token"),
+        **_bootstrap(settings),
         max_wals=value("max-wals"),
         quota_backend_bytes=value("quota-backend-bytes"),
         backend_batch_interval_s=value("backend-batch-interval"),
@@ -274,6 +273,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         initial_election_tick_advance=value("initial-election-tick-advance"),
         force_new_cluster=value("force-new-cluster"),
         take_over=value("take-over"),
+        etcd_version=settings.text("etcd-version"),
         auto_compaction_mode=settings.text("auto-compaction-mode"),
         auto_compaction_retention=settings.text("auto-compaction-retention"),
         snapshot_catchup_entries=value("snapshot-catchup-entries"),
@@ -311,6 +311,14 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
 def _compact_hash_check_time_s(settings: Settings) -> float:
     is_on = settings.value("compact-hash-check-enabled")
     return float(settings.value("compact-hash-check-time")) if is_on else 0.0
+
+
+def _bootstrap(settings: Settings) -> dict[str, Any]:
+    return {
+        "initial_cluster": _initial_cluster(settings),
+        "initial_cluster_state": settings.text("initial-cluster-state"),
+        "initial_cluster_token": settings.text("initial-cluster-token"),
+    }
 
 
 def _initial_cluster(settings: Settings) -> str:
