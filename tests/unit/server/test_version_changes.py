@@ -186,7 +186,9 @@ def test_a_snapshot_without_a_v2_tree_is_installed(in_memory_cluster, monkeypatc
     monkeypatch.setattr(sender, "snapshot_of", without_tree)
     rig = Rig(in_memory_cluster("a", "b", "c", snapshot_count=2, snapshot_catchup_entries=0))
     rig.set_version("3.7.0")
+    assert rig.settled() == V37
     add_and_start(rig.cluster, "d")
+    assert rig.cluster["d"].member.membership.version_changes == 0  # no entry was replayed
     assert len(rig.cluster["d"].member.membership.members()) == 4
     assert rig.settled() == V37
 
