@@ -187,9 +187,11 @@ def write_slices(
 
 def _long_text(row: Row, data: bytes, start: int, end: int) -> Generator[None, None, list[bytes]]:
     """Convert a long key, value or string like `_text`, one chunk per step."""
-    if row.is_text and not (yield from _is_utf8(data, start, end)):
-        return [b'{"base64":', *(yield from _chunks(row, data, start, end, True)), b"}"]
-    return (yield from _chunks(row, data, start, end, row.kind == BYTES and not row.is_text))
+    is_text = False
+    if row.is_text:
+        is_text = yield from _is_utf8(data, start, end)
+    parts = yield from _chunks(row, data, start, end, row.kind == BYTES and not is_text)
+    return [b'{"base64":', *parts, b"}"] if row.is_text and not is_text else parts
 
 
 def _chunks(
