@@ -105,7 +105,8 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
         *("server.start.offline_snapshot", "server.start.opening", "storage.errors"),
     ),
     "petcd.cli.utl.hashkv": ("server.start.offline_checks", "mvcc.errors", "storage.bbolt_page"),
-    "petcd.cli.utl.migrate": ("storage.datadir",),
+    "petcd.cli.utl.migrate": ("storage", "cluster.versions"),
+    "petcd.cli.utl.lock_wait": ("storage.errors",),
     "petcd.cli.utl.verify": (
         *("server.start.offline_checks", "server.start.opening"),
         *("storage.datadir", "storage.errors", "lease.errors"),
@@ -113,8 +114,10 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
     "petcd.cli.utl.take_over": (
         *("server.start.take_over", "server.start.opening", "storage", "transport.tls"),
     ),
-    "petcd.cli.migrate.survey": ("server.start.versions",),
-    "petcd.cli.migrate.cluster": ("server.config", "server.old_members", "server.start.versions"),
+    "petcd.cli.migrate.survey": ("cluster.versions",),
+    "petcd.cli.migrate.cluster": (
+        *("server.config", "server.old_members", "server.start.versions", "cluster.versions"),
+    ),
     "petcd.cli.migrate.host": ("server.config", "server.start", "storage", "transport.tls"),
     "petcd.cli.serving": ("transport.event_loop",),
     "petcd.cli.etcd": ("server", "storage.errors"),

@@ -21,7 +21,7 @@ from petcd.cli.ctl import environment
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import ERROR, SUCCESS, CommandError, Ended
 from petcd.cli.ctl.session import Session
-from petcd.cli.ctl.table import GLOBAL_FLAGS
+from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.etcdctl import execute, program
 from petcd.cli.flags import HELP, FlagError, FlagSet
 from petcd.cli.petcd_commands import ROOT
@@ -44,7 +44,7 @@ class PetcdSession(Session):
     def read_variables(self, known_variables: Sequence[str]) -> None:
         """Set the connection flags that are not on the command line from their `ETCDCTL_*`
         environment variables."""
-        known = [*known_variables, *(environment.variable_of(flag.name) for flag in GLOBAL_FLAGS)]
+        known = [*known_variables, *(environment.variable_of(flag.name) for flag in ETCDCTL.flags)]
         for warning in environment.apply_as_defaults(self.flags, self.inherited, self.env, known):
             self.warn(warning)
 

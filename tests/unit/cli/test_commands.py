@@ -117,6 +117,7 @@ def test_the_help_of_the_program_names_every_command() -> None:
 NOT_COMPARED = (
     *("downgrade validate", "downgrade enable", "downgrade cancel", "completion"),
     "member replace",  # etcd has none
+    "options",  # compared in tests/conformance/test_commands_of_3_7.py
 )
 
 

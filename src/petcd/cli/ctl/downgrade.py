@@ -1,7 +1,6 @@
 """`etcdctl downgrade validate`, `enable` and `cancel`.
 
-These commands downgrade a cluster of etcd 3.6 or later by one minor version at a time. To migrate
-such a cluster to petcd, downgrade it to etcd 3.5, whose data directories petcd can convert.
+These commands downgrade a cluster of version 3.6 or later by one minor version at a time.
 """
 
 from __future__ import annotations
@@ -53,8 +52,8 @@ ENABLE = Command(
     run_enable,
     """
 Prepares the cluster to run members of <TARGET_VERSION>, which must be one minor version below
-the cluster version. You can then restart the members on the older version, one at a time. A
-petcd cluster has version 3.5 and cannot be downgraded.""",
+the cluster version. You can then restart the etcd members on the older version, one at a time.
+petcd members follow the cluster version without a restart. The lowest target is 3.5.""",
     (
         ("% downgrade enable 3.5", "start downgrading an etcd 3.6 cluster"),
         (

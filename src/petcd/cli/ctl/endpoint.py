@@ -161,7 +161,8 @@ STATUS = Command(
     run_status,
     """
 The simple format prints these columns: endpoint, member ID, version, database size, is leader,
-is learner, Raft term, Raft index, Raft applied index, errors.""",
+is learner, Raft term, Raft index, Raft applied index, errors. If a member reports version 3.6 or
+later, the table format also shows the storage version, space in use, quota and any downgrade.""",
     (
         ("% endpoint status --cluster -w table", "show all members as a table"),
         ("% endpoint status -w json", "print JSON, which includes the database size in use"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_FEATURE, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, Flag
 from petcd.client import methods
@@ -39,7 +39,12 @@ def member_list(session: Session, channel: Channel | None = None) -> MemberListR
 
 
 def run_list(session: Session) -> None:
-    session.printer.member_list(member_list(session))
+    consistency = session.flags.string("consistency")
+    if consistency not in ("l", "s"):
+        raise CommandError(BAD_FEATURE, f"unknown consistency flag {quote(consistency)}")
+    request = MemberListRequest(linearizable=consistency == "l")
+    response = session.call(methods.MEMBER_LIST, request, MemberListResponse, repeatable=True)
+    session.printer.member_list(response)
 
 
 # -- changes ---------------------------------------------------------------------------------------
@@ -140,6 +145,14 @@ The simple format prints these columns: ID, status, name, peer URLs, client URLs
         (
             "% member list -w json --hex",
             "print JSON with hexadecimal IDs, as other commands expect them",
+        ),
+    ),
+    (
+        Flag(
+            "consistency",
+            STRING,
+            "l",
+            "l for a linearizable read, s for a serializable read, which works without a quorum",
         ),
     ),
 )

@@ -29,7 +29,10 @@ class TablePrinter(Printer):
         self._table(rows.HEALTH_COLUMNS, rows.health_rows(found))
 
     def endpoint_status(self, found: Sequence[tuple[str, StatusResponse]]) -> None:
-        self._table(rows.STATUS_COLUMNS, rows.status_rows(found))
+        if rows.has_newer_member(found):
+            self._table(rows.NEWER_STATUS_COLUMNS, rows.newer_status_rows(found))
+        else:
+            self._table(rows.STATUS_COLUMNS, rows.status_rows(found))
 
     def endpoint_hashkv(self, found: Sequence[tuple[str, HashKVResponse]]) -> None:
         self._table(rows.HASH_COLUMNS, rows.hash_rows(found))

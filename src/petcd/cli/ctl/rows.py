@@ -18,6 +18,10 @@ STATUS_COLUMNS = (
     *("endpoint", "ID", "version", "db size", "is leader", "is learner", "raft term"),
     *("raft index", "raft applied index", "errors"),
 )
+NEWER_STATUS_COLUMNS = (
+    *("endpoint", "ID", "version", "storage version", "db size", "in use", "percentage not in use"),
+    *("quota", *STATUS_COLUMNS[4:], "downgrade target version", "downgrade enabled"),
+)
 HASH_COLUMNS = ("endpoint", "hash")
 SNAPSHOT_COLUMNS = ("hash", "revision", "total keys", "total size")
 
@@ -66,6 +70,23 @@ def status_rows(found: Sequence[tuple[str, StatusResponse]]) -> list[list[str]]:
                 ", ".join(status.errors),
             ]
         )
+    return rows
+
+
+def has_newer_member(found: Sequence[tuple[str, StatusResponse]]) -> bool:
+    """Return whether any endpoint reports etcd 3.6 or later."""
+    return any(s.storageVersion and not s.version.startswith("3.5.") for _, s in found)
+
+
+def newer_status_rows(found: Sequence[tuple[str, StatusResponse]]) -> list[list[str]]:
+    """Return one row per endpoint, with the columns of etcdctl 3.6 and later."""
+    rows = status_rows(found)
+    for row, (_, status) in zip(rows, found, strict=True):
+        unused = 100 - status.dbSizeInUse * 100 // status.dbSize if status.dbSize else 0
+        row[4:4] = [format_size(status.dbSizeInUse), f"{unused}%", format_size(status.dbSizeQuota)]
+        row.insert(3, status.storageVersion)
+        downgrade = status.downgradeInfo
+        row += [downgrade.targetVersion, truth(downgrade.enabled)] if downgrade else ["", "false"]
     return rows
 
 

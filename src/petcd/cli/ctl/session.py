@@ -15,6 +15,7 @@ from petcd.cli.ctl import environment
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
 from petcd.cli.ctl.printers import Printer, load_printer
+from petcd.cli.ctl.table import NEWER_FLAGS
 from petcd.cli.flags import Flag, FlagSet
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.credentials import Credentials
@@ -121,14 +122,18 @@ class Session:
 
     def _show_flags(self) -> None:
         for flag in sorted(self.inherited, key=lambda flag: flag.name):
+            if flag in NEWER_FLAGS and self.flags.get(flag.name) == flag.default:
+                continue  # scripts may expect exactly the lines of etcdctl 3.5
             value = flag.shown(self.flags.get(flag.name))
             if flag.name == "user":
                 value = value.partition(":")[0]
-            elif flag.name == "password" and value:
+            elif flag.name in ("password", "auth-jwt-token") and value:
                 value = "(hidden)"
             self.console.error_line(f"{environment.variable_of(flag.name)}={value}")
 
     def _read_credentials(self) -> Credentials | None:
+        if "auth-jwt-token" in self.flags.flags and self.flags.string("auth-jwt-token"):
+            return _with_token(self.flags.string("auth-jwt-token").strip())
         user = self.flags.string("user")
         password = self.flags.string("password")
         if not user:
@@ -200,7 +205,13 @@ class Session:
         parsed = [self.parsed(text) for text in endpoints]
         if not parsed:
             raise CommandError(BAD_CONNECTION, "etcdclient: no available endpoints")
-        channel = Channel(
+        limits = self._message_limits()
+        kind = Channel
+        if any(limits):
+            from petcd.cli.ctl.message_limits import LimitedChannel
+
+            kind = LimitedChannel
+        channel = kind(
             endpoints=parsed,
             io=Io(
                 tls=self.tls_for(parsed),
@@ -211,12 +222,28 @@ class Session:
             dial_timeout_s=self.flags.seconds("dial-timeout"),
             log=self.channel_log(logger),
         )
+        if any(limits):
+            assert isinstance(channel, LimitedChannel)
+            channel.request_bytes_max, channel.response_bytes_max = limits
         try:
             channel.log_in()
         except ClientError:
             channel.close()
             raise
         return channel
+
+    def _message_limits(self) -> tuple[int, int]:
+        """Return `--max-request-bytes` and `--max-recv-bytes`. Raises CommandError."""
+        if "max-recv-bytes" not in self.flags.flags:
+            return 0, 0
+        send, receive = map(self.flags.integer, ("max-request-bytes", "max-recv-bytes"))
+        if 0 < receive < send:
+            raise CommandError(
+                BAD_CONNECTION,
+                f"gRPC message recv limit ({receive} bytes) must be greater than send limit "
+                f"({send} bytes)",
+            )
+        return send, receive
 
     # -- TLS ---------------------------------------------------------------------------------------
 
@@ -290,6 +317,16 @@ class Session:
         return decode(
             response, target.unary(path, request.encode(), timeout_s, repeatable=repeatable)
         )
+
+
+def _with_token(token: str) -> Credentials:
+    """Return credentials that send `token` and never log in. Raises CommandError."""
+    if not (token.isascii() and token.isprintable()):
+        text = "--auth-jwt-token must be printable ASCII: pass the token that the login returned"
+        raise CommandError(BAD_ARGUMENTS, text)
+    credentials = Credentials(user="", password="")
+    credentials.token, credentials.logins = token.encode(), 1
+    return credentials
 
 
 def decode(response: type[_Response], body: bytes) -> _Response:

@@ -6,7 +6,7 @@ To add a command, add an `Entry` here and a `Command` in the module that the ent
 from __future__ import annotations
 
 from petcd.cli.commands import Entry, Group
-from petcd.cli.flags import BOOL, DURATION, STRING, STRINGS, Flag
+from petcd.cli.flags import BOOL, DURATION, INT, STRING, STRINGS, Flag
 from petcd.go_text.units import SECOND
 
 _HERE = "petcd.cli.ctl."
@@ -64,6 +64,13 @@ GLOBAL_FLAGS = (
     Flag("discovery-srv", STRING, "", "DNS domain whose SRV records list the endpoints", "d"),
     Flag("discovery-srv-name", STRING, "", "service name suffix of the --discovery-srv records"),
 )
+
+NEWER_FLAGS = (
+    Flag("auth-jwt-token", STRING, "", "auth token to send instead of logging in with --user"),
+    Flag("max-request-bytes", INT, 0, "reject larger requests before sending them; 0 is no limit"),
+    Flag("max-recv-bytes", INT, 0, "fail if a response message is larger; 0 is no limit"),
+)
+"""The global flags that etcdctl 3.6 and 3.7 added. The subcommands of `petcd` do not have them."""
 
 _CLUSTER = Flag("cluster", BOOL, False, "use the endpoints of all cluster members")
 
@@ -148,7 +155,7 @@ ROOT = Group(
         ),
         Group(
             "downgrade",
-            "Downgrade a cluster of etcd 3.6 or later by one minor version.",
+            "Downgrade a cluster of version 3.6 or later by one minor version.",
             (
                 Entry(
                     "validate",
@@ -251,8 +258,9 @@ ROOT = Group(
             "Print a shell completion script",
             _HERE + "completion:COMPLETION",
         ),
+        Entry("options", "Show the global flags", _HERE + "version:OPTIONS"),
         Entry("help", "Show the help of a command", _HERE + "version:HELP"),
     ),
-    GLOBAL_FLAGS,
+    (*GLOBAL_FLAGS, *NEWER_FLAGS),
     API_SELECTION_HELP,
 )

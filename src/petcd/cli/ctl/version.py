@@ -1,9 +1,10 @@
-"""`etcdctl version`, and the declaration of `etcdctl help`, which `cli.etcdctl` implements."""
+"""`etcdctl version` and `options`, and the declaration of `help`, which `cli.etcdctl` runs."""
 
 from __future__ import annotations
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.session import Session
+from petcd.cli.help_text import flag_lines
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
 API_VERSION = CLUSTER_VERSION.rpartition(".")[0]
@@ -15,6 +16,12 @@ def run(session: Session) -> None:
     session.console.line(f"petcd version: {PETCD_VERSION}")
 
 
+def run_options(session: Session) -> None:
+    session.console.line("The following options can be passed to any command:\n")
+    for line in flag_lines(session.inherited):
+        session.console.line(f"  {line}")
+
+
 def _never(session: Session) -> None:
     raise AssertionError("help is shown by the program")
 
@@ -23,6 +30,12 @@ VERSION = Command(
     "version",
     run,
     "\nPrints the etcdctl version that this command is compatible with, and the petcd version.",
+)
+OPTIONS = Command(
+    "options",
+    run_options,
+    "\nLists the flags that all commands accept.",
+    (("% options", "list the global flags"),),
 )
 HELP = Command(
     "help [command]",

@@ -5,6 +5,7 @@ from typing import Final
 
 from petcd.cli.migrate.findings import Finding, Level
 from petcd.cli.migrate.survey import Survey, SurveyedMember
+from petcd.cluster.versions import NEWEST
 from petcd.go_text.units import format_size
 from petcd.server.config.checks import reject_unsupported
 from petcd.server.config.command_line import parse_arguments
@@ -14,7 +15,6 @@ from petcd.server.old_members import PATCH_MIN, checks_permissions
 from petcd.server.start.versions import MEMBER_VERSION_MIN
 
 OLDEST: Final = (3, 4)
-NEWEST: Final = (3, 7)
 NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}
 """The first releases that reject a put in a nested transaction during a NOSPACE alarm."""
 TXN_DEPTH_MAX: Final = 149

@@ -9,6 +9,7 @@ from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import STRING, Flag
+from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.go_text.units import format_size
 from petcd.storage.data_format import check_format
@@ -26,7 +27,7 @@ def run(session: Session) -> None:
         check_format(data_dir)
         if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
             raise CommandError(ERROR, f"no member data found in {data_dir}")
-        directory = DataDir(path=data_dir)
+        directory = when_unlocked(session, lambda: DataDir(path=data_dir))
         try:
             _defragment_and_log(session, directory.db_path)
         finally:

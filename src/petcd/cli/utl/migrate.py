@@ -1,31 +1,38 @@
-"""`etcdutl migrate`. petcd has only one storage format, so this command converts nothing and only
-validates the target version."""
+"""`etcdutl migrate`. petcd's storage version follows the cluster version, so this command converts
+nothing. It compares the target version with the storage version of a data directory."""
 
 from __future__ import annotations
 
 import os
 import re
+from contextlib import closing
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
+from petcd.cluster.versions import OLDEST, RELEASES, Minor, load_storage_version, major_minor
 from petcd.go_text.quoting import quote
-from petcd.storage.datadir import has_etcd_database
+from petcd.storage.data_format import check_format
+from petcd.storage.datadir import DataDir, has_etcd_database
+from petcd.storage.errors import StorageError
+from petcd.storage.lmdb_backend import LmdbBackend
 
 CALLER = "utl/migrate.py"
-FORMAT = "3.5"
 
 
 def run(session: Session) -> None:
     data_dir, target = need_data_dir(session), session.flags.string("target-version")
     if not target:
         raise CommandError(ERROR, 'required flag(s) "target-version" not set')
-    if not re.fullmatch(r"\d+\.\d+", target):
+    if not re.fullmatch(r"\d{1,9}\.\d{1,9}", target):
         text = f'wrong target version format, expected "X.Y", got {quote(target)}'
         raise CommandError(BAD_ARGUMENTS, text)
-    if tuple(map(int, target.split("."))) < (3, 5):
+    major, minor = map(int, target.split("."))
+    wanted = (major, minor)
+    if wanted < OLDEST:
         text = f'target version {quote(target)} not supported. Minimal "3.5"'
         raise CommandError(BAD_ARGUMENTS, text)
     member = os.path.join(data_dir, "member")
@@ -37,22 +44,49 @@ def run(session: Session) -> None:
             f"{data_dir} is an etcd data directory. Migrate it with etcd's own etcdutl, or "
             "convert it for petcd with `etcdutl take-over`",
         )
-    if target != FORMAT:
+    try:
+        check_format(data_dir)
+        current = when_unlocked(session, lambda: _storage_version(data_dir))
+    except StorageError as error:
+        raise CommandError(ERROR, str(error)) from None
+    if wanted != current:
         raise CommandError(
             ERROR,
-            f"petcd supports only storage version {FORMAT}. To move to etcd {target}, run "
-            f"`etcdutl snapshot save FILE --data-dir {data_dir}`, then restore FILE with "
-            "that etcd version",
+            f"{data_dir} has storage version {_text(current)}, and petcd's storage version always "
+            f"follows the cluster version. {_advice(current, wanted)}To move to etcd, run "
+            f"`etcdutl snapshot save FILE --data-dir {data_dir}`, then restore FILE with etcd "
+            f"{_text(current)} or later",
         )
-    session.log()("info", CALLER, "storage version up-to-date", {"storage-version": FORMAT})
+    session.log()("info", CALLER, "storage version up-to-date", {"storage-version": _text(current)})
+
+
+def _storage_version(data_dir: str) -> Minor:
+    with closing(DataDir(path=data_dir)) as directory:
+        if not os.path.exists(directory.db_path):
+            raise CommandError(ERROR, f"no member data found in {data_dir}")
+        with closing(LmdbBackend(directory.db_path)) as backend:
+            return major_minor(load_storage_version(backend)) or OLDEST
+
+
+def _advice(current: Minor, wanted: Minor) -> str:
+    if wanted < current:
+        previous = _text((current[0], current[1] - 1))
+        return f"To lower it, start the member and run `etcdctl downgrade enable {previous}`. "
+    if wanted in RELEASES:
+        return f"To raise it, start the member with --etcd-version {_text(wanted)}. "
+    return ""
+
+
+def _text(version: Minor) -> str:
+    return f"{version[0]}.{version[1]}"
 
 
 MIGRATE = Command(
     "migrate --data-dir <directory> --target-version <X.Y>",
     run,
     """
-A petcd data directory always has storage version 3.5, so this command changes nothing. For any
-later target version, it fails and explains how to move the data with a snapshot.""",
+petcd's storage version follows the cluster version, so this command changes nothing. If the
+target version differs from the data directory's, the command fails and explains what to do.""",
     (
         (
             "% migrate --data-dir default.etcd --target-version 3.5",

@@ -11,6 +11,7 @@ from petcd.cli.ctl import snapshot
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import STRING, Flag
+from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.server.start.offline_snapshot import save_snapshot
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
@@ -40,8 +41,9 @@ def run_save(session: Session) -> None:
     if len(session.args) != 1:
         raise CommandError(BAD_ARGUMENTS, "snapshot save expects one argument")
     (path,) = session.args
+    wal_dir = session.flags.string("wal-dir")
     try:
-        save_snapshot(data_dir, session.flags.string("wal-dir"), path)
+        when_unlocked(session, lambda: save_snapshot(data_dir, wal_dir, path))
     except (DataUnusable, StorageError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:

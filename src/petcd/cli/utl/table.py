@@ -1,9 +1,10 @@
-"""The table of etcdutl's commands, and the one global flag that all of these commands accept."""
+"""The table of etcdutl's commands, and their global flags."""
 
 from __future__ import annotations
 
 from petcd.cli.commands import Entry, Group
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.flags import DURATION, STRING, Flag
+from petcd.go_text.units import SECOND
 
 _HERE = "petcd.cli.utl."
 
@@ -70,6 +71,12 @@ ROOT = Group(
             "simple",
             "output format: simple, fields, json, table",
             "w",
+        ),
+        Flag(
+            "timeout",
+            DURATION,
+            10 * SECOND,
+            "how long to wait for a data directory that is in use; 0 waits indefinitely",
         ),
     ),
 )

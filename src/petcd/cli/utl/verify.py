@@ -12,6 +12,7 @@ from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import STRING, Flag
+from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.lease.errors import LeaseRecordCorrupt
 from petcd.server.start.offline_checks import find_v2_content, verify
@@ -34,7 +35,7 @@ def _inspect(work: Callable[[str, str], T], session: Session) -> T:
     """Call `work` with the data directory and the WAL directory. Raises CommandError."""
     data_dir = need_data_dir(session)
     with reported(data_dir):
-        return work(data_dir, session.flags.string("wal-dir"))
+        return when_unlocked(session, lambda: work(data_dir, session.flags.string("wal-dir")))
 
 
 @contextmanager

@@ -78,6 +78,7 @@ def test_formats_that_petcd_does_not_have_are_refused_with_a_way(
     member: Any, tmp_path: Path
 ) -> None:
     directory = member.server.config.data_dir
+    member.stop()
 
     def migrate(where: object, target: str) -> tuple[int, str]:
         code, _, errors = etcdutl("migrate", "--data-dir", where, "--target-version", target)
@@ -86,7 +87,7 @@ def test_formats_that_petcd_does_not_have_are_refused_with_a_way(
     code, told = migrate(directory, "3.5")
     assert code == 0 and "storage version up-to-date" in told
     code, told = migrate(directory, "3.6")
-    assert code == 1 and "etcdutl snapshot save" in told
+    assert code == 1 and "etcdutl snapshot save" in told and "--etcd-version 3.6" in told
     assert migrate(directory, "3.4") == (
         128,
         'Error: target version "3.4" not supported. Minimal "3.5"\n',

@@ -94,7 +94,7 @@ def test_a_stopped_members_directory_becomes_a_snapshot(
     code, _, errors = run(petcd.cli.etcdutl, *words)
     assert code == 1 and "1 entries that are not in the database yet; start the member" in errors
     member = start("source")
-    code, _, errors = run(petcd.cli.etcdutl, *words)
+    code, _, errors = run(petcd.cli.etcdutl, *words, "--timeout=1ms")
     assert code == 1 and "is in use by" in errors
     member.stop()
     assert run(petcd.cli.etcdutl, *words)[0] == 0
@@ -301,7 +301,7 @@ def test_a_stopped_members_database_is_defragmented(
     member = start("m")
     for _ in range(30):
         member.call(PUT, PutRequest(key=b"k", value=bytes(100_000)), PutResponse)
-    busy = run(petcd.cli.etcdutl, "defrag", "--data-dir", tmp_path / "m")
+    busy = run(petcd.cli.etcdutl, "defrag", "--data-dir", tmp_path / "m", "--timeout=1ms")
     assert busy[0] == 1 and "is in use by" in busy[2]
     member.stop()
     path = tmp_path / "m" / "member" / "snap" / "db"
