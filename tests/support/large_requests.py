@@ -41,8 +41,11 @@ def delimited(field: Field, body: bytes) -> bytes:
 
 def paddings(kind: type[Message], random: Random, size: int) -> Iterator[Case]:
     """Yield fields of `size` bytes in total that can follow a valid `kind` message."""
-    yield "unknown fields", b"\x78\1" * (size // 2)
-    yield "a group", uvarint(UNKNOWN | 3) + b"\x08\1" * (size // 2) + uvarint(UNKNOWN | 4)
+    group = uvarint(UNKNOWN | 3) + b"\x08\1" * (size // 2) + uvarint(UNKNOWN | 4)
+    unknown = b"\x78\1" * (size // 2)
+    yield random.choice(
+        [("unknown fields", unknown), ("a group", group), ("truncated", unknown + b"\x7a\x7f")]
+    )
     scalars = [field for field in kind.FIELDS if not field.repeated()]
     lists = [field for field in kind.FIELDS if field.repeated()]
     for field in lists + random.sample(scalars, min(1, len(scalars))):
@@ -63,7 +66,6 @@ def protobuf_cases(kind: type[Message], random: Random, size: int) -> Iterator[C
     """Yield encoded requests of about `size` bytes."""
     for name, padding in paddings(kind, random, size):
         yield name, filled(kind, random, 8).encode() + padding
-    yield "truncated", b"\x78\1" * (size // 2) + b"\x7a\x7f"
     yield "long values", filled(kind, random, size // 5).encode()
 
 

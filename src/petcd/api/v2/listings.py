@@ -32,9 +32,9 @@ MEMORY_BYTES_MAX: Final = 96 << 20
 # requested since the previous call.
 SWEEP_INTERVAL_S: Final = 60.0
 # A listing that was dropped from the cache is freed gradually, this many chunks per call of
-# `Listings.step`. That many chunks hold about 10,000 JSON fragments, and freeing them takes half a
-# millisecond.
-FREED_CHUNKS: Final = 24
+# `Listings.step`. That many chunks hold about 5,000 JSON fragments, and freeing them takes a
+# quarter of a millisecond.
+FREED_CHUNKS: Final = 12
 # Many requests may wait for the same listing. Once the listing is up to date, each call of
 # `Listings.step` responds to at most this many of them.
 RESPONSES_MAX: Final = 8
