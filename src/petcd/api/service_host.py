@@ -13,6 +13,7 @@ from petcd.api.large_responses import LargeResponses
 from petcd.auth import Identity
 from petcd.auth.store import Login
 from petcd.cluster import MemberInfo
+from petcd.lease import TimeToLive
 from petcd.member import Member
 from petcd.member.apply import Outcome
 from petcd.memory_budget import MemoryBudget
@@ -31,6 +32,8 @@ Applied = Callable[[ContextT, Outcome], None]
 # A callback whose context and outcome are not checked.
 Finish = Callable[[Any, object], None]
 Members = list[MemberInfo]
+# The result of a TTL query: the lease's TTLs, and its keys if the caller requested them.
+LeaseStatus = tuple[TimeToLive, list[bytes]]
 
 
 class Export(Protocol):
@@ -65,18 +68,18 @@ class Maintenance(Protocol):
         """Call `done` once compaction up to `revision` is complete and the backend is synced."""
         ...
 
-    def hash_all(self, finish: Finish, context: Any) -> None:
+    def hash_all(self, finish: Done[ContextT, tuple[int, int]], context: ContextT) -> None:
         """Hash all buckets off the event loop. The outcome is (hash, current revision)."""
         ...
 
-    def export(self, finish: Finish, context: Any) -> None:
+    def export(self, finish: Done[ContextT, Export], context: ContextT) -> None:
         """Create a snapshot off the event loop.
 
         The outcome is an `Export`, which the caller must release with `end_export`.
         """
         ...
 
-    def read_export(self, export: Any, size: int, finish: Finish, context: Any) -> None:
+    def read_export(self, export: Export, size: int, finish: Done[ContextT, bytes], context: ContextT) -> None:
         """Read the export's next bytes off the event loop. The outcome is 1 to `size` bytes.
 
         The caller must wait for one read to finish before starting the next, and must not read past
@@ -84,11 +87,11 @@ class Maintenance(Protocol):
         """
         ...
 
-    def end_export(self, export: Any) -> None:
+    def end_export(self, export: Export) -> None:
         """Release an export's file."""
         ...
 
-    def defragment(self, finish: Finish, context: Any) -> None:
+    def defragment(self, finish: Done[ContextT, None], context: ContextT) -> None:
         """Defragment the backend file in the background. The outcome is None."""
         ...
 
@@ -147,11 +150,10 @@ class Leases(Protocol):
         """
         ...
 
-    def time_to_live(self, lease_id: int, keys: bool, finish: Finish, context: Any) -> None:
+    def time_to_live(self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT) -> None:
         """Look up a lease's TTL and, if `keys` is true, the keys attached to the lease.
 
-        The outcome passed to `finish` is the tuple ((remaining TTL, granted TTL), attached keys),
-        or a LeaseNotFound error.
+        The outcome for an unknown lease is LeaseNotFound.
         """
         ...
 

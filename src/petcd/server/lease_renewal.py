@@ -14,12 +14,12 @@ Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd
 """
 
 from collections.abc import Callable, Generator
-from typing import Any, NamedTuple
+from typing import Any, Generic, NamedTuple
 
-from petcd.api.service_host import ContextT, Done, Finish
+from petcd.api.service_host import Applied, ContextT, Done, LeaseStatus, ResultT
 from petcd.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
 from petcd.member import Member
-from petcd.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE
+from petcd.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, Outcome
 from petcd.member.errors import NoLeader, Stopped, TimedOut, TimedOutByLeaderFailure
 from petcd.raft.kinds import NONE
 from petcd.scheduling.scheduler import URGENT, Scheduler
@@ -58,9 +58,11 @@ NOT_FOUND = b"lease not found\n"
 # A function that sends one request to the leader. Its arguments are the leader's ID, a timeout, and
 # a callback that receives the HTTP status and body of the response.
 Ask = Callable[[int, float, Callable[[int, bytes], None]], None]
+# The leader's parsed response: the outcome, or None to retry. A large response is parsed in steps.
+Parsed = ResultT | Exception | None | Generator[None, None, ResultT | None]
 
 
-class _LeaderRequest(NamedTuple):
+class _LeaderRequest(NamedTuple, Generic[ResultT]):
     """A lease request that only the leader can serve, with the functions that handle it.
 
     If this member is the leader, the `here` function serves the request locally. Otherwise the
@@ -69,11 +71,11 @@ class _LeaderRequest(NamedTuple):
     passed to the `finish` callback.
     """
 
-    here: Callable[[Finish], None]
+    here: Callable[[Done[None, ResultT]], None]
     ask: Ask
-    read: Callable[[int, bytes], object | None]
+    read: Callable[[int, bytes], Parsed[ResultT]]
     until_s: float
-    finish: Done[Any, Any]
+    finish: Done[Any, ResultT]
     context: Any
 
 
@@ -84,7 +86,7 @@ class _Renewal(NamedTuple):
     """
 
     lease_id: int
-    finish: Finish
+    finish: Done[Any, int]
     context: Any
     led_s: float
 
@@ -113,7 +115,7 @@ class Leases:
         self._calls = calls
         self._timeout_s = request_timeout_s
         self._confirmed_for_s = CONFIRMED_FOR * election_timeout_s
-        self._unanswered: list[_LeaderRequest] = []  # waiting for a retry
+        self._unanswered: list[_LeaderRequest[Any]] = []  # waiting for a retry
 
     # -- renewal ------------------------------------------------------------------------------
 
@@ -122,7 +124,7 @@ class Leases:
     ) -> None:
         """Renew a lease. The outcome is its TTL in seconds, or 0 if the lease does not exist."""
 
-        def here(done: Finish) -> None:
+        def here(done: Done[None, int]) -> None:
             self.renew_as_leader(lease_id, done, None, caller)
 
         def ask(leader_id: int, timeout_s: float, answered: Callable[[int, bytes], None]) -> None:
@@ -133,12 +135,12 @@ class Leases:
         self._dispatch(_LeaderRequest(here, ask, parse_renewal, until_s, finish, context))
 
     def renew_as_leader(
-        self, lease_id: int, finish: Finish, context: Any, caller: object = None
+        self, lease_id: int, finish: Done[ContextT, int], context: ContextT, caller: object = None
     ) -> None:
         """Renew a lease without forwarding. The outcome is NotPrimary on a follower."""
         self._reads.confirm(self._confirmed, (lease_id, finish, context), caller)
 
-    def _confirmed(self, asked: tuple[int, Finish, Any], error: Exception | None) -> None:
+    def _confirmed(self, asked: tuple[int, Done[Any, int], Any], error: Exception | None) -> None:
         """Continue a renewal once leadership is confirmed. Waits for entries only if necessary."""
         if error is None and not self._member.is_lease_current(asked[0]):
             self._reads.read(self._caught_up, asked)
@@ -156,7 +158,7 @@ class Leases:
         member = self._member
         return self._loop.time() if member.is_leader and member.is_sole_voter else self._reads.led_s
 
-    def _caught_up(self, asked: tuple[int, Finish, Any], refusal: object) -> None:
+    def _caught_up(self, asked: tuple[int, Done[Any, int], Any], refusal: Exception | None) -> None:
         """Continue a renewal once leadership is confirmed and the lease state is up to date."""
         lease_id, finish, context = asked
         if isinstance(refusal, Exception):
@@ -201,7 +203,7 @@ class Leases:
             raise NotPrimary
         return now_s
 
-    def _propose(self, field_number: int, body: bytes, applied: Finish, renewal: _Renewal) -> None:
+    def _propose(self, field_number: int, body: bytes, applied: Applied[_Renewal], renewal: _Renewal) -> None:
         """Propose a lease entry to this member's own Raft log, never forwarding it.
 
         The entry is based on this leader's lease expiry times, which another leader does not share.
@@ -211,7 +213,7 @@ class Leases:
         data = internal_request(request_id, field_number, body, *who)
         self._proposals.decide_as_leader(request_id, data, applied, renewal)
 
-    def _clear_checkpoint(self, applied: Finish, renewal: _Renewal) -> None:
+    def _clear_checkpoint(self, applied: Applied[_Renewal], renewal: _Renewal) -> None:
         """Propose clearing the lease's checkpoint.
 
         Otherwise the next leader would use the checkpoint and expire the renewed lease too early.
@@ -222,11 +224,13 @@ class Leases:
         # been the leader when it proposed the entry. Record the proposal time as `led_s`.
         self._propose(LEASE_CHECKPOINT, body, applied, renewal._replace(led_s=self._loop.time()))
 
-    def _expired(self, renewal: _Renewal, outcome: object) -> None:
-        is_refused = isinstance(outcome, Exception) and not isinstance(outcome, LeaseNotFound)
-        renewal.finish(renewal.context, _not_primary_if_deposed(outcome) if is_refused else 0)
+    def _expired(self, renewal: _Renewal, outcome: Outcome) -> None:
+        if isinstance(outcome, Exception) and not isinstance(outcome, LeaseNotFound):
+            renewal.finish(renewal.context, _not_primary_if_deposed(outcome))
+        else:
+            renewal.finish(renewal.context, 0)
 
-    def _checkpoint_cleared(self, renewal: _Renewal, outcome: object) -> None:
+    def _checkpoint_cleared(self, renewal: _Renewal, outcome: Outcome) -> None:
         """Clear the checkpoint a second time if necessary, then renew.
 
         The leader may have proposed a new checkpoint, with the old remaining TTL, while the first
@@ -239,7 +243,7 @@ class Leases:
         else:
             self._extend_unless_failed(renewal, outcome)
 
-    def _extend_unless_failed(self, renewal: _Renewal, outcome: object) -> None:
+    def _extend_unless_failed(self, renewal: _Renewal, outcome: Outcome) -> None:
         if isinstance(outcome, Exception):
             renewal.finish(renewal.context, _not_primary_if_deposed(outcome))
             return
@@ -250,10 +254,10 @@ class Leases:
 
     # -- time to live ------------------------------------------------------------------------------
 
-    def time_to_live(self, lease_id: int, keys: bool, finish: Finish, context: Any) -> None:
+    def time_to_live(self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT) -> None:
         """Query a lease. The outcome is (TimeToLive, attached keys) or LeaseNotFound."""
 
-        def here(done: Finish) -> None:
+        def here(done: Done[None, LeaseStatus]) -> None:
             self.time_to_live_as_leader(lease_id, keys, done, None)
 
         def ask(leader_id: int, timeout_s: float, answered: Callable[[int, bytes], None]) -> None:
@@ -261,18 +265,18 @@ class Leases:
             body = LeaseInternalRequest(LeaseTimeToLiveRequest=request).encode()
             self._calls.ask(leader_id, TIME_TO_LIVE_PATH, body, timeout_s, answered)
 
-        def read(status: int, body: bytes) -> object | None:
+        def read(status: int, body: bytes) -> Parsed[LeaseStatus]:
             return parse_time_to_live(lease_id, status, body)
 
         until_s = self._loop.time() + self._timeout_s
         self._dispatch(_LeaderRequest(here, ask, read, until_s, finish, context))
 
     def time_to_live_as_leader(
-        self, lease_id: int, keys: bool, finish: Finish, context: Any
+        self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT
     ) -> None:
         """Query a lease without forwarding. The outcome is NotPrimary on a follower."""
 
-        def confirmed(context: Any, refusal: object) -> None:
+        def confirmed(context: ContextT, refusal: Exception | None) -> None:
             if isinstance(refusal, Exception):
                 finish(context, refusal)
                 return
@@ -295,11 +299,11 @@ class Leases:
     ) -> None:
         """Serve a TTL query that a follower forwarded. `respond` gets the HTTP status and body."""
 
-        def found(_: None, outcome: object) -> None:
+        def found(_: None, outcome: LeaseStatus | Exception) -> None:
             steps = time_to_live_response_steps(lease_id, outcome)
             self._scheduler.run(steps, encoded, None, name="lease keys")
 
-        def encoded(_: None, outcome: object) -> None:
+        def encoded(_: None, outcome: tuple[int, bytes] | Exception) -> None:
             assert isinstance(outcome, tuple), outcome
             respond(*outcome)
 
@@ -307,7 +311,7 @@ class Leases:
 
     def _with_keys_steps(
         self, left: TimeToLive, keys: list[bytes]
-    ) -> Generator[None, None, tuple[TimeToLive, list[bytes]]]:
+    ) -> Generator[None, None, LeaseStatus]:
         """Return the outcome of a TTL query, without the keys that v3 clients do not see."""
         shown: list[bytes] = []
         for start in range(0, len(keys), STEP_ITEMS):
@@ -319,7 +323,7 @@ class Leases:
 
     # -- forwarding to the leader ------------------------------------------------------------------
 
-    def _dispatch(self, pending: _LeaderRequest) -> None:
+    def _dispatch(self, pending: _LeaderRequest[ResultT]) -> None:
         """Serve locally on the leader, or forward to the leader. Retries until the deadline."""
 
         def answered(status: int, body: bytes) -> None:
@@ -329,7 +333,7 @@ class Leases:
             else:
                 done(None, outcome)
 
-        def done(_: object, outcome: object | None) -> None:
+        def done(_: None, outcome: ResultT | Exception | None) -> None:
             if outcome is None or isinstance(outcome, NotPrimary):
                 self._retry_later(pending)
             else:
@@ -348,7 +352,7 @@ class Leases:
         else:
             self._retry_later(pending)
 
-    def _retry_later(self, pending: _LeaderRequest) -> None:
+    def _retry_later(self, pending: _LeaderRequest[ResultT]) -> None:
         self._unanswered.append(pending)
         if len(self._unanswered) == 1:
             self._loop.call_later(RETRY_S, self._retry_all)
@@ -370,19 +374,19 @@ class Leases:
             self._retry_steps(retries), _raise_error, None, name="lease retries", priority=URGENT
         )
 
-    def _retry_steps(self, retries: list[_LeaderRequest]) -> Generator[None, None, None]:
+    def _retry_steps(self, retries: list[_LeaderRequest[Any]]) -> Generator[None, None, None]:
         for number, pending in enumerate(retries, 1):
             self._dispatch(pending)
             if number % RETRIES_PER_STEP == 0 or self._scheduler.is_step_over():
                 yield
 
 
-def _raise_error(context: None, outcome: object) -> None:
+def _raise_error(context: None, outcome: Exception | None) -> None:
     if isinstance(outcome, Exception):
         raise outcome
 
 
-def _not_primary_if_deposed(refusal: object) -> object:
+def _not_primary_if_deposed(refusal: Exception) -> Exception:
     """Convert a proposal error caused by lost leadership to NotPrimary, which triggers a retry."""
     is_deposed = isinstance(refusal, (NoLeader, TimedOutByLeaderFailure))
     return NotPrimary() if is_deposed else refusal
@@ -391,7 +395,7 @@ def _not_primary_if_deposed(refusal: object) -> object:
 # -- responses on the peer port --------------------------------------------------------------------
 
 
-def parse_renewal(status: int, body: bytes) -> object | None:
+def parse_renewal(status: int, body: bytes) -> int | None:
     """Parse the leader's renewal response: the TTL, 0 for an unknown lease, or None to retry."""
     if (status, body) == (404, NOT_FOUND):  # check the body: a proxy may also respond with 404
         return 0
@@ -401,17 +405,16 @@ def parse_renewal(status: int, body: bytes) -> object | None:
         return None
 
 
-def renewal_response(lease_id: int, outcome: object) -> tuple[int, bytes]:
+def renewal_response(lease_id: int, outcome: int | Exception) -> tuple[int, bytes]:
     """Return the HTTP status and body of the response to a forwarded renewal."""
     if outcome == 0:
         return 404, NOT_FOUND
     if isinstance(outcome, Exception):
         return _error_response(outcome)
-    assert isinstance(outcome, int), outcome
     return 200, LeaseKeepAliveResponse(ID=lease_id, TTL=outcome).encode()
 
 
-def parse_time_to_live(lease_id: int, status: int, body: bytes) -> object | None:
+def parse_time_to_live(lease_id: int, status: int, body: bytes) -> Parsed[LeaseStatus]:
     """Parse the leader's TTL response: (TimeToLive, keys), LeaseNotFound, or None to retry.
 
     For a response with many keys, returns a generator of steps whose return value is that result.
@@ -424,7 +427,7 @@ def parse_time_to_live(lease_id: int, status: int, body: bytes) -> object | None
     return finish_steps(steps) if is_light(LeaseInternalResponse, body) else steps
 
 
-def _time_to_live_steps(body: bytes) -> Generator[None, None, object | None]:
+def _time_to_live_steps(body: bytes) -> Generator[None, None, LeaseStatus | None]:
     try:
         answer = (yield from decode_steps(LeaseInternalResponse, body)).LeaseTimeToLiveResponse
     except DecodeError:
@@ -433,14 +436,13 @@ def _time_to_live_steps(body: bytes) -> Generator[None, None, object | None]:
 
 
 def time_to_live_response_steps(
-    lease_id: int, outcome: object
+    lease_id: int, outcome: LeaseStatus | Exception
 ) -> Generator[None, None, tuple[int, bytes]]:
     """Return the HTTP status and body of the response to a forwarded TTL query."""
     if isinstance(outcome, LeaseNotFound):
         return 404, NOT_FOUND
     if isinstance(outcome, Exception):
         return _error_response(outcome)
-    assert isinstance(outcome, tuple), outcome
     left, keys = outcome
     answer = LeaseTimeToLiveResponse(
         header=ResponseHeader(),

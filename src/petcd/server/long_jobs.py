@@ -8,12 +8,19 @@ hashing has separate workers.
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any
+from typing import Any, TypeVar
 
 from petcd.server.loop_and_clocks import Environment, Worker
 
 Prepare = Callable[[], Callable[[], Any]]
 Done = Callable[["Future[Any]"], None]
+_T = TypeVar("_T")
+
+
+def outcome_of(future: "Future[_T]") -> _T | Exception:
+    """Return the result of a finished job, or the exception that the job raised."""
+    error = future.exception()
+    return error if isinstance(error, Exception) else future.result()
 
 
 class LongJobs:

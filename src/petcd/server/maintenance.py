@@ -12,16 +12,16 @@ compaction from the compaction revisions stored in the database, and resumes it.
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from typing import Any
 
 import google_crc32c
 
-from petcd.api.service_host import Finish
+from petcd.api import service_host
+from petcd.api.service_host import ContextT, Done, ResultT
 from petcd.member import Member
 from petcd.member.errors import TooManyRequests
 from petcd.server.committer import Committer
 from petcd.server.log import LogLines
-from petcd.server.long_jobs import LongJobs
+from petcd.server.long_jobs import LongJobs, outcome_of
 from petcd.server.loop_and_clocks import Environment
 from petcd.server.snapshots.downloads import Download, Downloads
 from petcd.storage.backend import BUCKETS, Backend, View
@@ -146,7 +146,7 @@ class Maintenance:
 
     # -- defragmentation ----------------------------------------------------------------------
 
-    def defragment(self, finish: Finish, context: Any) -> None:
+    def defragment(self, finish: Done[ContextT, None], context: ContextT) -> None:
         """Defragment the database: copy the pages that are in use to a new file, and then replace
         the old file with it. The member keeps serving requests during the copy."""
         if self._defragmenting:
@@ -157,7 +157,7 @@ class Maintenance:
         before_bytes = self.file_bytes()
         self._log.info("starting defragment", current_db_size_bytes=before_bytes)
 
-        def end(outcome: object) -> None:
+        def end(outcome: Exception | None) -> None:
             self._defragmenting = False
             self._committer.resume()
             took_s = self._stopwatch_s() - started_s
@@ -175,7 +175,7 @@ class Maintenance:
             finish(context, outcome)
 
         def copied(future: "Future[None]") -> None:
-            error = future.exception()
+            error = outcome_of(future)
             if error is not None:
                 self._backend.cancel_defragment()
                 end(error)
@@ -200,12 +200,12 @@ class Maintenance:
 
     # -- hash of the whole database ----------------------------------------------------------------
 
-    def hash_all(self, finish: Finish, context: Any) -> None:
+    def hash_all(self, finish: Done[ContextT, tuple[int, int]], context: ContextT) -> None:
         """Hash all buckets in a worker. The outcome is (hash, current revision)."""
 
         started_s = self._stopwatch_s()
 
-        def hashed(outcome: object, revision: int) -> None:
+        def hashed(outcome: int | Exception, revision: int) -> None:
             self.hash_durations_s(self._stopwatch_s() - started_s)
             finish(context, outcome if isinstance(outcome, Exception) else (outcome, revision))
 
@@ -213,7 +213,7 @@ class Maintenance:
 
     # -- snapshot for a client ----------------------------------------------------------------
 
-    def export(self, finish: Finish, context: Any) -> None:
+    def export(self, finish: Done[ContextT, Download], context: ContextT) -> None:
         """Create a snapshot file in a worker. The outcome is a Download for `read_export`."""
         if self._downloads_making + self._downloads.held >= DOWNLOADS_MAX:
             finish(context, TooManyRequests())
@@ -221,7 +221,7 @@ class Maintenance:
         self._downloads_making += 1
         started_s = self._stopwatch_s()
 
-        def made(outcome: object, revision: int) -> None:
+        def made(outcome: Export | Exception, revision: int) -> None:
             self.export_durations_s(self._stopwatch_s() - started_s)
             self._downloads_making -= 1
             if isinstance(outcome, Export):
@@ -231,20 +231,22 @@ class Maintenance:
 
         self._with_view(self._snapshots.export, made)
 
-    def read_export(self, export: Download, size: int, finish: Finish, context: Any) -> None:
+    def read_export(self, export: service_host.Export, size: int, finish: Done[ContextT, bytes], context: ContextT) -> None:
         """In a worker, read the next chunk of the snapshot download `export`: at least one byte and
         at most `size` bytes.
 
         The caller must wait for `finish` before it starts the next read of this download.
         """
+        assert isinstance(export, Download), export
         self._downloads.read(export, size, finish, context)
 
-    def end_export(self, export: Download) -> None:
+    def end_export(self, export: service_host.Export) -> None:
         """Release a snapshot file."""
+        assert isinstance(export, Download), export
         self._downloads.end(export)
 
     def _with_view(
-        self, work: Callable[[View], object], finish: Callable[[object, int], None]
+        self, work: Callable[[View], ResultT], finish: Callable[[ResultT | Exception, int], None]
     ) -> None:
         """Run `work` in a worker, on a read-only view of the database with all writes so far.
 
@@ -255,16 +257,16 @@ class Maintenance:
         view: View | None = None
         revision = 0
 
-        def prepare() -> Callable[[], object]:
+        def prepare() -> Callable[[], ResultT]:
             nonlocal view, revision
             view, revision = self._backend.snapshot_view(), self._store.revision
             return partial(work, view)
 
-        def done(future: "Future[object]") -> None:
-            error = future.exception()
-            if error is not None and view is not None:
+        def done(future: "Future[ResultT]") -> None:
+            outcome = outcome_of(future)
+            if isinstance(outcome, Exception) and view is not None:
                 view.close()
-            finish(error if error is not None else future.result(), revision)
+            finish(outcome, revision)
 
         self._committer.when_synced(lambda: self._jobs.run(prepare, done))
 

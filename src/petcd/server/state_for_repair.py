@@ -113,15 +113,14 @@ class _Sending:
         if not self._making:
             self._end()
 
-    def _made(self, context: None, outcome: object) -> None:
+    def _made(self, context: None, outcome: Export | Exception) -> None:
         self._making = False
         if isinstance(outcome, Exception):
             self._cut()
             return
-        export: Export = outcome  # type: ignore[assignment]
         reader = self._reader = ExportReader(
             self._host.maintenance,
-            export,
+            outcome,
             queued_bytes=lambda: self._respond.queued_bytes,
             send=lambda data, left_bytes: self._respond.write(data),
             finish=self._finish,

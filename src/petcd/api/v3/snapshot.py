@@ -55,14 +55,13 @@ class SnapshotSender:
         if not self._begun:
             self._call.finish(INTERNAL, "EOF")
 
-    def _exported(self, context: None, outcome: object) -> None:
+    def _exported(self, context: None, outcome: Export | Exception) -> None:
         if isinstance(outcome, Exception):
             self._fail(outcome)
             return
-        export: Export = outcome  # type: ignore[assignment]
         reader = self._reader = ExportReader(
             self._host.maintenance,
-            export,
+            outcome,
             queued_bytes=lambda: self._call.queued_bytes,
             send=self._send,
             finish=self._call.finish,

@@ -14,10 +14,10 @@ the files and limits their number.
 from concurrent.futures import Future
 from functools import partial
 from math import inf
-from typing import Any, Final
+from typing import Final
 
-from petcd.api.service_host import Finish
-from petcd.server.long_jobs import LongJobs
+from petcd.api.service_host import ContextT, Done
+from petcd.server.long_jobs import LongJobs, outcome_of
 from petcd.server.loop_and_clocks import Loop
 from petcd.storage.snapshot_store import Export
 
@@ -77,7 +77,7 @@ class Downloads:
             self._loop.call_later(CHECK_INTERVAL_S, self._check_downloads)
         return download
 
-    def read(self, download: Download, size: int, finish: Finish, context: Any) -> None:
+    def read(self, download: Download, size: int, finish: Done[ContextT, bytes], context: ContextT) -> None:
         """Read up to `size` more bytes of the snapshot in a worker thread.
 
         Afterwards, calls `finish(context, outcome)`, where `outcome` is the bytes or an exception.
@@ -89,7 +89,7 @@ class Downloads:
 
         def done(future: "Future[bytes]") -> None:
             download.idle_since_s = self._loop.time()
-            finish(context, future.exception() or future.result())
+            finish(context, outcome_of(future))
 
         self._jobs.run(lambda: partial(_read, download.file, size), done)
 
