@@ -35,12 +35,13 @@ class DownloadAborted(Exception):
 class Download:
     """One snapshot download. Implements `petcd.api.service_host.Export`."""
 
-    __slots__ = ("file", "idle_since_s", "refusal")
+    __slots__ = ("file", "idle_since_s", "is_checking_disk", "refusal")
 
     def __init__(self, file: Export, now_s: float) -> None:
         self.file = file
         # When the client's last read finished, or infinity while a read is in progress.
         self.idle_since_s = now_s
+        self.is_checking_disk = False
         self.refusal: DownloadAborted | None = None
 
     @property
@@ -104,26 +105,35 @@ class Downloads:
     def _check_downloads(self) -> None:
         """Abort downloads that cannot continue. Runs every second while any download is open."""
         for download in self._open:
-            why = "" if download.refusal else _why_not(download, self._loop.time())
-            if why:
-                download.refusal = DownloadAborted(why)
-                self._jobs.clean_up(download.file.close)
+            if download.file.is_stream and self._loop.time() - download.idle_since_s > STALL_MAX_S:
+                self._abort(
+                    download,
+                    f"the client read nothing for {STALL_MAX_S:.0f} seconds, "
+                    "and the member lacks the disk space to keep the snapshot",
+                )
+            self._check_disk_space(download)
         self._is_checking = bool(self._open)
         if self._is_checking:
             self._loop.call_later(CHECK_INTERVAL_S, self._check_downloads)
 
+    def _check_disk_space(self, download: Download) -> None:
+        """Abort a download if the disk is nearly full. A worker asks, because a disk can hang."""
+        disk_space = download.file.disk_space
+        if disk_space is None or download.refusal is not None or download.is_checking_disk:
+            return
+        download.is_checking_disk = True
 
-def _why_not(download: Download, now_s: float) -> str:
-    """Return the reason to abort `download`, or "" if it can continue."""
-    file = download.file
-    if file.disk_space is not None and file.disk_space.is_short:
-        return "the member's disk is nearly full"
-    if file.is_stream and now_s - download.idle_since_s > STALL_MAX_S:
-        return (
-            f"the client read nothing for {STALL_MAX_S:.0f} seconds, "
-            "and the member lacks the disk space to keep the snapshot"
-        )
-    return ""
+        def checked(future: "Future[bool]") -> None:
+            download.is_checking_disk = False
+            if outcome_of(future) is True:
+                self._abort(download, "the member's disk is nearly full")
+
+        self._jobs.run(lambda: lambda: disk_space.is_short, checked)
+
+    def _abort(self, download: Download, why: str) -> None:
+        if download.refusal is None and download in self._open:
+            download.refusal = DownloadAborted(why)
+            self._jobs.clean_up(download.file.close)
 
 
 def _read(file: Export, size: int) -> bytes:

@@ -32,7 +32,7 @@ from petcd.member.meta import META, load_applied, load_conf_state
 from petcd.raft.types import Message, Snapshot, SnapshotMetadata
 from petcd.server.committer import Committer
 from petcd.server.log import LogLines
-from petcd.server.long_jobs import LongJobs
+from petcd.server.long_jobs import LongJobs, outcome_of
 from petcd.server.loop_and_clocks import Loop
 from petcd.server.network import Network
 from petcd.storage.backend import Backend, View
@@ -211,11 +211,17 @@ class SnapshotSender:
         self._network.send_snapshot(message, made.saved.body, made.saved.size_bytes)
 
     def _check_disk_space(self, peer: _Peer, made: Made) -> None:
-        """Discard the snapshot's data if the disk becomes nearly full. The transfer then fails."""
+        """Discard the snapshot's data if the disk becomes nearly full. The transfer then fails.
+
+        A worker reads the free space, because the disk can hang.
+        """
         disk_space = made.saved.disk_space
-        if peer.made is not made or disk_space is None:
-            return
-        if disk_space.is_short:
+        if peer.made is made and disk_space is not None:
+            checked = partial(self._disk_space_checked, peer, made)
+            self._short_jobs.run(lambda: lambda: disk_space.is_short, checked)
+
+    def _disk_space_checked(self, peer: _Peer, made: Made, is_short: "Future[bool]") -> None:
+        if peer.made is made and outcome_of(is_short) is True:
             self._log.warn("aborted a snapshot transfer: the disk is nearly full", index=made.up_to)
             self._drop_body(peer)
         else:

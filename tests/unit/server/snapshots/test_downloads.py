@@ -91,3 +91,21 @@ def test_nobody_looks_when_nothing_is_sent(rig: Rig) -> None:
             rig.downloads.end(download)
         rig.run(10.0)
         assert not rig.loop._events
+
+
+def test_only_a_worker_reads_the_free_space_and_checks_do_not_pile_up(rig: Rig) -> None:
+    class Disk:
+        checks = 0
+
+        @property
+        def is_short(self) -> bool:
+            self.checks += 1
+            return False
+
+    rig.disk_space, rig.job_s = Disk(), 20.0
+    rig.begin(is_stream=False)
+    rig.run(10.0)
+    assert rig.disk_space.checks <= 1
+    rig.job_s = 0.001
+    rig.run(12.5)
+    assert 2 <= rig.disk_space.checks <= 3
