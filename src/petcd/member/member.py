@@ -37,8 +37,9 @@ from petcd.member.apply import Applier, Outcome
 from petcd.member.errors import NoLeader
 from petcd.member.membership_changes import change_membership
 from petcd.member.meta import save_applied, save_conf_state
-from petcd.member.unapplied_revocations import UnappliedRevocations
+from petcd.member.unapplied_leases import UnappliedLeases
 from petcd.member.unfinished import Unfinished
+from petcd.member.v2.expiry import LEASE_BASE
 from petcd.raft.changes import decode_conf_change
 from petcd.raft.errors import ProposalDropped
 from petcd.raft.kinds import STATE_NAMES
@@ -96,7 +97,7 @@ class Member:
         self._position = 0
         # The request ID and the remaining steps of the first queued entry, if it is half applied.
         self._unfinished: tuple[int, Unfinished] | None = None
-        self._revocations = UnappliedRevocations(node.raft.log)
+        self._unapplied_leases = UnappliedLeases(node.raft.log)
         self._backend = backend
         self._election_timeout_s = election_timeout_s
         self._first_commit_term = 0
@@ -162,16 +163,16 @@ class Member:
         return raft.state == StateType.LEADER and self._first_commit_term == raft.term
 
     def is_lease_current(self, lease_id: int) -> bool:
-        """Whether this leader knows that a lease exists after all committed entries, even though it
+        """Whether this leader knows if a lease exists after all committed entries, even though it
         may not have applied all of them.
 
-        The result is False for the lease of a v2 key, because any write may revoke that lease.
+        The result is False for the lease of a v2 key, because any write may grant or revoke it.
         """
         return (
             self.is_primary
-            and self.lessor.exists(lease_id)
+            and (self.lessor.exists(lease_id) or lease_id >> 48 != LEASE_BASE >> 48)
             and lease_id not in self.applier.v2.expiries
-            and not self._revocations.may_include(lease_id)
+            and not self._unapplied_leases.may_include(lease_id)
         )
 
     # -- events -------------------------------------------------------------------------------

@@ -7,6 +7,7 @@ import pytest
 from petcd.member.apply import LEASE_GRANT, LEASE_REVOKE, PUT
 from petcd.member.meta import load_applied
 from petcd.member.unfinished import Unfinished
+from petcd.member.v2.expiry import LEASE_BASE
 from petcd.raft.types import ConfChange, ConfChangeType
 from petcd.scheduling.scheduler import CallerGone
 from petcd.wire.hot import internal_request
@@ -95,12 +96,12 @@ def test_a_renewal_waits_only_for_entries_about_its_own_lease(trio):
     revoked = propose(follower, LEASE_REVOKE, LeaseRevokeRequest(ID=2))
     granted = propose(follower, LEASE_GRANT, LeaseGrantRequest(ID=3, TTL=30))
     trio.run_until(lambda: revoked and granted)
-    renewals = [renew(follower, lease_id) for lease_id in (1, 2, 3)]
+    renewals = [renew(follower, lease_id) for lease_id in (1, 2, 3, 4, LEASE_BASE | 9)]
     trio.run(2.0)
-    assert renewals == [[60], [], []]
+    assert renewals == [[60], [], [], [0], []]
     entry.end()
     trio.run(0.2)
-    assert renewals == [[60], [0], [30]]
+    assert renewals == [[60], [0], [30], [0], [0]]
 
 
 def test_a_member_does_not_campaign_with_an_unapplied_membership_change(trio):

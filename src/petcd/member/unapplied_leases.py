@@ -1,40 +1,40 @@
-"""Finds the leases that committed but unapplied entries revoke.
+"""Finds the leases that committed but unapplied entries grant or revoke.
 
-Another member may already have applied such an entry and reported the revocation to a client. The
-leader must therefore not renew that lease, but may renew all other leases without waiting.
+Another member may already have applied such an entry and reported the result to a client. A
+renewal of that lease must therefore wait, but the leader may answer all other renewals immediately.
 
 Each entry is examined at most once, and only if a renewal arrives while the entry is unapplied.
 """
 
 from typing import Final
 
-from petcd.member.apply import LEASE_REVOKE
+from petcd.member.apply import LEASE_GRANT, LEASE_REVOKE
 from petcd.raft.kinds import EntryType
 from petcd.raft.log import RaftLog
 from petcd.raft.types import Entry
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal
-from petcd.wire.lease import LeaseRevokeRequest
+from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 
 # Limits on the entries that one call examines.
 ENTRIES_MAX: Final = 2_048
 BYTES_MAX: Final = 8 << 20
-# A longer revocation request is padded with unknown fields, and is not decoded here.
+# A longer request is padded with unknown fields, and is not decoded here.
 REQUEST_BYTES_MAX: Final = 256
 # Stands for all leases. No lease has the ID 0.
 _ANY_LEASE: Final = 0
 
 
-class UnappliedRevocations:
-    """An index of the lease revocations between the applied index and the commit index."""
+class UnappliedLeases:
+    """An index of the grants and revocations between the applied index and the commit index."""
 
     def __init__(self, log: RaftLog) -> None:
         self._log = log
         self._examined_index = 0
-        self._indexes: dict[int, int] = {}  # lease ID -> its last revocation, in log order
+        self._indexes: dict[int, int] = {}  # lease ID -> its last entry, in log order
 
     def may_include(self, lease_id: int) -> bool:
-        """Return False only if no committed, unapplied entry is a revocation of this lease."""
+        """Return False only if no committed, unapplied entry grants or revokes this lease."""
         log, indexes = self._log, self._indexes
         while indexes:
             oldest = next(iter(indexes))
@@ -56,10 +56,10 @@ class UnappliedRevocations:
             return
         try:
             _, field_number, body = parse_internal(entry.data)
-            if field_number != LEASE_REVOKE:
+            if field_number not in (LEASE_GRANT, LEASE_REVOKE):
                 return
-            is_short = len(body) <= REQUEST_BYTES_MAX
-            lease_id = LeaseRevokeRequest.decode(body).ID if is_short else _ANY_LEASE
+            kind = LeaseGrantRequest if field_number == LEASE_GRANT else LeaseRevokeRequest
+            lease_id = kind.decode(body).ID if len(body) <= REQUEST_BYTES_MAX else _ANY_LEASE
         except DecodeError:  # a bare v2 request, or an entry that stops the member when applied
             return
         self._indexes.pop(lease_id, None)
