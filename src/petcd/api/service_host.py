@@ -79,7 +79,9 @@ class Maintenance(Protocol):
         """
         ...
 
-    def read_export(self, export: Export, size: int, finish: Done[ContextT, bytes], context: ContextT) -> None:
+    def read_export(
+        self, export: Export, size: int, finish: Done[ContextT, bytes], context: ContextT
+    ) -> None:
         """Read the export's next bytes off the event loop. The outcome is 1 to `size` bytes.
 
         The caller must wait for one read to finish before starting the next, and must not read past
@@ -150,7 +152,9 @@ class Leases(Protocol):
         """
         ...
 
-    def time_to_live(self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT) -> None:
+    def time_to_live(
+        self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT
+    ) -> None:
         """Look up a lease's TTL and, if `keys` is true, the keys attached to the lease.
 
         The outcome for an unknown lease is LeaseNotFound.

@@ -69,6 +69,8 @@ CHECKPOINT_INTERVAL_S = 300.0
 # leases that the call may examine and find to need no action. Examining one lease takes 2 to 4 us
 # when there are 100,000 leases.
 EXAMINED_MAX = 1_000
+# The number of leases that `read_steps` decodes in one step.
+LOADED_PER_STEP = 250
 
 _NEVER = float("inf")
 _MASK_64 = (1 << 64) - 1
@@ -173,18 +175,36 @@ class Lessor:
     # -- replicated state: called while a log entry is applied -------------------------------------
 
     def load(self) -> None:
-        """Load the leases from the backend, after a restart or after installing a snapshot.
+        """Load the leases from the backend, after a restart.
 
         The leases have no keys until the store loads and attaches them. The lessor is not the
         primary afterwards. Raises LeaseRecordCorrupt for a corrupt row.
         """
-        self.demote()
-        self._leases.clear()
-        self.with_detached_keys.clear()
-        for key, value in self._backend.scan(BUCKET, b"", None):
+        self.adopt(finish(self.read_steps(self._backend)))
+
+    def read_steps(self, source: Buckets) -> Generator[None, None, "Lessor"]:
+        """Load the leases of `source` into a new lessor, for `adopt`. Raises LeaseRecordCorrupt."""
+        loaded = Lessor(backend=source)
+        for count, (key, value) in enumerate(source.scan(BUCKET, b"", None), 1):
             stored = _decode(key, value)
             ttl_s = max(stored.TTL, self._ttl_s_min)
-            self._leases[stored.ID] = _Lease(ttl_s, stored.RemainingTTL)
+            loaded._leases[stored.ID] = _Lease(ttl_s, stored.RemainingTTL)
+            if count % LOADED_PER_STEP == 0:
+                yield
+        return loaded
+
+    def adopt(self, other: "Lessor") -> None:
+        """Stop being the primary, and exchange all leases and their keys with `other`."""
+        self.demote()
+        self.with_detached_keys.clear()
+        self._leases, other._leases = other._leases, self._leases
+
+    def free_steps(self) -> Generator[None, None, None]:
+        """Free the leases that `adopt` left in this lessor, in steps."""
+        while self._leases:
+            for _ in range(min(len(self._leases), EXAMINED_MAX)):
+                self._leases.popitem()
+            yield
 
     def grant(self, lease_id: int, ttl_s: int, now_s: float) -> int:
         """Create a lease and return its TTL, which is raised to the minimum TTL if necessary.

@@ -45,6 +45,10 @@ class KeyMap(Generic[_V]):
             self.size += 1
         shard[key] = value
 
+    def parts(self) -> list[object]:
+        """Return the objects that hold the entries. An entry is freed with its part."""
+        return [shard for shard in self._shards if shard]
+
     def get(self, key: bytes) -> _V | None:
         """Return the key's value, or None if the key is absent."""
         return self._shards[(hash(key) & _HASH_MASK) % SHARDS].get(key)

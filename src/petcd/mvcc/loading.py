@@ -66,12 +66,21 @@ def load_steps(space: KeySpace, time_sliced: bool = False) -> Generator[int, Non
     space.index.turnover = Turnover(space.revision)
 
 
-def attach_leases(space: KeySpace) -> None:
-    """Attach the loaded keys to their leases."""
-    for key in space.lease_of:
+def attach_steps(space: KeySpace) -> Generator[None, None, None]:
+    """Attach the loaded keys to their leases, in steps."""
+    for count, key in enumerate(space.lease_of, 1):
+        if count % CHUNK_ROWS == 0:
+            yield
         lease = space.lease_of[key]
         if space.leases.exists(lease):
             space.leases.attach(lease, key)
+
+
+def parts_of(space: KeySpace) -> list[object]:
+    """Return the large parts of a keyspace. Once it is dropped, they can be freed one at a time."""
+    index = space.index
+    maps = index.live.parts() + index.history.parts() + space.lease_of.parts()
+    return maps + index.ordered.parts() + index.dead.parts()
 
 
 def _load_rows(space: KeySpace, rows: list[tuple[bytes, bytes]]) -> None:

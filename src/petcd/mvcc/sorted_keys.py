@@ -77,6 +77,10 @@ class SortedKeys:
         self._runs_created = 0
         self._redistribute(0, 1)
 
+    def parts(self) -> list[object]:
+        """Return the objects that hold the keys. A key is freed with its part."""
+        return [run for run in self._runs if run.keys or run.fresh]
+
     def __len__(self) -> int:
         return self._size
 

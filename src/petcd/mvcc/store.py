@@ -46,7 +46,7 @@ from petcd.mvcc.hashing import HashJob, HashKV, hash_steps
 from petcd.mvcc.history import prev_kv, read_history
 from petcd.mvcc.keyspace import Counts, KeySpace
 from petcd.mvcc.lease_book import LeaseBook
-from petcd.mvcc.loading import attach_leases, load_steps
+from petcd.mvcc.loading import attach_steps, load_steps
 from petcd.mvcc.pin import Pin
 from petcd.mvcc.range import RangeResult, Steps, range_now, range_steps
 from petcd.mvcc.range_chunk import RangeChunk, read_chunk
@@ -143,6 +143,7 @@ class Store:
         """
         space = KeySpace(self._space.backend, self._space.leases)
         yield from load_steps(space)
+        finish(attach_steps(space))
         self.adopt(space)
 
     def read_steps(self, source: Buckets) -> Generator[int, None, KeySpace]:
@@ -155,18 +156,18 @@ class Store:
         yield from load_steps(space, time_sliced=True)
         return space
 
-    def adopt(self, space: KeySpace) -> None:
-        """Switch to a keyspace that `read_steps` loaded from another backend.
+    def adopt(self, space: KeySpace) -> KeySpace:
+        """Switch to a keyspace that `read_steps` loaded from another backend. Return the old one.
 
-        The caller must first replace the contents of this store's backend and lessor with the keys
-        and leases of that other backend. Incremental reads in progress fail with StoreReplaced.
+        The caller must first replace the contents of this store's backend and lessor with that
+        backend's keys, and its leases with keys attached. Reads in progress raise StoreReplaced.
         """
         assert not self._space.sub, "keyspace replaced while a revision is being written"
-        space.step_work = self._space.step_work
-        space.backend = self._space.backend
-        space.counts = self._space.counts
-        attach_leases(space)
+        old = self._space
+        space.step_work, space.counts = old.step_work, old.counts
+        space.backend, space.leases = old.backend, old.leases
         self._attach(space)
+        return old
 
     def _while_current(self, steps: Generator[None, None, _T]) -> Generator[None, None, _T]:
         """Run the generator ``steps``, and raise StoreReplaced if `adopt` is called meanwhile."""

@@ -31,7 +31,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Generator
 from heapq import heapify, heappop, heappush
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 RAFT: Final = 0
 URGENT: Final = 1
@@ -67,6 +67,7 @@ _UNCOUNTED_FRACTION: Final = 0.25
 """The scheduler asks the loop to mark the next iteration only after inline work has used this
 fraction of a budget. A lightly loaded member therefore needs no extra callback per request."""
 
+_T = TypeVar("_T")
 Steps = Generator[object, None, Any]
 Done = Callable[[Any, object], None]
 
@@ -427,8 +428,8 @@ class Scheduler:
 
     def run(
         self,
-        steps: Steps,
-        done: Done,
+        steps: Generator[object, None, _T],
+        done: Callable[[Any, _T | Exception], None],
         context: Any,
         *,
         name: str,

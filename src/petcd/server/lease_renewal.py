@@ -14,7 +14,7 @@ Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd
 """
 
 from collections.abc import Callable, Generator
-from typing import Any, Generic, NamedTuple
+from typing import Any, Generic, NamedTuple, TypeAlias
 
 from petcd.api.service_host import Applied, ContextT, Done, LeaseStatus, ResultT
 from petcd.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
@@ -59,7 +59,7 @@ NOT_FOUND = b"lease not found\n"
 # a callback that receives the HTTP status and body of the response.
 Ask = Callable[[int, float, Callable[[int, bytes], None]], None]
 # The leader's parsed response: the outcome, or None to retry. A large response is parsed in steps.
-Parsed = ResultT | Exception | None | Generator[None, None, ResultT | None]
+Parsed: TypeAlias = Generator[None, None, ResultT | None] | ResultT | Exception | None
 
 
 class _LeaderRequest(NamedTuple, Generic[ResultT]):
@@ -203,7 +203,9 @@ class Leases:
             raise NotPrimary
         return now_s
 
-    def _propose(self, field_number: int, body: bytes, applied: Applied[_Renewal], renewal: _Renewal) -> None:
+    def _propose(
+        self, field_number: int, body: bytes, applied: Applied[_Renewal], renewal: _Renewal
+    ) -> None:
         """Propose a lease entry to this member's own Raft log, never forwarding it.
 
         The entry is based on this leader's lease expiry times, which another leader does not share.
@@ -254,7 +256,9 @@ class Leases:
 
     # -- time to live ------------------------------------------------------------------------------
 
-    def time_to_live(self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT) -> None:
+    def time_to_live(
+        self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT
+    ) -> None:
         """Query a lease. The outcome is (TimeToLive, attached keys) or LeaseNotFound."""
 
         def here(done: Done[None, LeaseStatus]) -> None:

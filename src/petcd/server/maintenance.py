@@ -231,7 +231,13 @@ class Maintenance:
 
         self._with_view(self._snapshots.export, made)
 
-    def read_export(self, export: service_host.Export, size: int, finish: Done[ContextT, bytes], context: ContextT) -> None:
+    def read_export(
+        self,
+        export: service_host.Export,
+        size: int,
+        finish: Done[ContextT, bytes],
+        context: ContextT,
+    ) -> None:
         """In a worker, read the next chunk of the snapshot download `export`: at least one byte and
         at most `size` bytes.
 

@@ -186,7 +186,9 @@ class V2View:
         """Run `apply_steps` to completion without yielding."""
         return finish(self.apply_steps(body, now_s))
 
-    def apply_steps(self, body: bytes, now_s: float) -> Generator[None, None, Event | ValueError | None]:
+    def apply_steps(
+        self, body: bytes, now_s: float
+    ) -> Generator[None, None, Event | ValueError | None]:
         """Apply an encoded v2 Request in steps. Return its Event, or None for a SYNC request.
 
         An unsupported path or method returns a ValueError as the result. `now_s` is the monotonic

@@ -78,7 +78,9 @@ class Downloads:
             self._loop.call_later(CHECK_INTERVAL_S, self._check_downloads)
         return download
 
-    def read(self, download: Download, size: int, finish: Done[ContextT, bytes], context: ContextT) -> None:
+    def read(
+        self, download: Download, size: int, finish: Done[ContextT, bytes], context: ContextT
+    ) -> None:
         """Read up to `size` more bytes of the snapshot in a worker thread.
 
         Afterwards, calls `finish(context, outcome)`, where `outcome` is the bytes or an exception.

@@ -1,6 +1,6 @@
 """Prepares and installs snapshots received from the leader.
 
-    body received --> staged next to the backend (worker) --> keys indexed (time-sliced)
+    body received --> staged next to the backend (worker) --> keys and leases loaded (in steps)
         --> commits held, message passed to Raft --> installed if Raft accepts it, else dropped
 
 A snapshot's "body" is the copy of the database that follows the Raft message. Preparing a snapshot
@@ -17,7 +17,7 @@ This module neither reads the body from the network (the peer transport does) no
 install the snapshot (Raft does).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from concurrent.futures import Future
 from functools import partial
 from typing import Any, NamedTuple, Protocol
@@ -26,12 +26,14 @@ from petcd.cluster import format_id
 from petcd.cluster.kinds import kind_key, level_of
 from petcd.cluster.membership import CLUSTER
 from petcd.cluster.v2_store import MemberRecords
+from petcd.lease import Lessor
 from petcd.member import Member
 from petcd.member.meta import save_applied, save_conf_state, save_wal_start
 from petcd.member.v2.markers import mark_noted
 from petcd.mvcc.keyspace import KeySpace
+from petcd.mvcc.loading import attach_steps, parts_of
 from petcd.raft.types import ConfState, Entry, HardState, Message, Snapshot
-from petcd.scheduling.scheduler import RAFT, Scheduler
+from petcd.scheduling.scheduler import BACKGROUND, RAFT, Scheduler
 from petcd.server.committer import Committer
 from petcd.server.log import LogLines
 from petcd.server.long_jobs import LongJobs
@@ -54,6 +56,7 @@ class Prepared(NamedTuple):
 
     snapshot: Snapshot
     staged: Backend
+    leases: Lessor
     space: KeySpace
 
 
@@ -176,22 +179,27 @@ class SnapshotReceiver:
             return
         staged = future.result()
 
-        def read(context: None, outcome: object) -> None:
+        def read(context: None, outcome: Prepared | Exception) -> None:
             self._read(message, staged, outcome)
 
-        steps = self._member.store.read_steps(staged)
+        steps = self._read_steps(_snapshot(message), staged)
         self._scheduler.run(steps, read, None, name="index a snapshot", priority=RAFT)
 
-    def _read(self, message: Message, staged: Backend, outcome: object) -> None:
+    def _read_steps(self, snapshot: Snapshot, staged: Backend) -> Generator[object, None, Prepared]:
+        leases = yield from self._member.lessor.read_steps(staged)
+        space = yield from self._member.store.read_steps(staged)
+        space.leases = leases
+        yield from attach_steps(space)
+        return Prepared(snapshot, staged, leases, space)
+
+    def _read(self, message: Message, staged: Backend, outcome: Prepared | Exception) -> None:
         if isinstance(outcome, Exception):
             self._log.error(
                 "failed to load a received snapshot", **_fields(message), error=str(outcome)
             )
             self._drop(staged)
             return
-        assert isinstance(outcome, KeySpace), outcome
-        prepared = Prepared(_snapshot(message), staged, outcome)
-        self._committer.hold(lambda: self._pass_to_raft(message, prepared))
+        self._committer.hold(lambda: self._pass_to_raft(message, outcome))
 
     def _pass_to_raft(self, message: Message, prepared: Prepared) -> None:
         """Queue the prepared snapshot for Raft, which decides whether to install it."""
@@ -238,9 +246,9 @@ class SnapshotReceiver:
         assert prepared is not None and prepared.snapshot == snapshot, snapshot
         metadata, member = snapshot.metadata, self._member
         self._jobs.clean_up(self._store.install(prepared.staged))
-        # Load leases first, because the store attaches its keys to their leases.
-        member.lessor.load()
-        member.store.adopt(prepared.space)
+        member.lessor.adopt(prepared.leases)
+        steps = _free_steps(prepared.leases, parts_of(member.store.adopt(prepared.space)))
+        self._scheduler.run(steps, _freed, None, name="free the old index", priority=BACKGROUND)
         member.membership.load()
         member.alarms.load()
         member.applier.users.load()
@@ -266,6 +274,18 @@ class SnapshotReceiver:
         if self._next is not None:
             waiting, self._next = self._next, None
             self.received(*waiting)
+
+
+def _free_steps(leases: Lessor, index_parts: list[object]) -> Generator[None, None, None]:
+    """Free the state that a snapshot has replaced."""
+    yield from leases.free_steps()
+    while index_parts:
+        index_parts.pop()
+        yield
+
+
+def _freed(context: None, outcome: Exception | None) -> None:
+    assert outcome is None, outcome
 
 
 def _snapshot(message: Message) -> Snapshot:
