@@ -31,8 +31,9 @@ from collections.abc import Callable, Generator
 from typing import Final
 
 from petcd.auth import AccessRules, AuthError, AuthStore, Identity
+from petcd.auth.store import Login
 from petcd.buckets import Buckets
-from petcd.cluster import Membership
+from petcd.cluster import MemberInfo, Membership
 from petcd.lease import LeaseError, LeaseNotFound, Lessor
 from petcd.member.alarms import AlarmStore
 from petcd.member.bare_requests import apply_bare_request
@@ -50,9 +51,11 @@ from petcd.member.user_requests import AUTHENTICATE, CHANGES, REQUEST_TYPES, ROL
 from petcd.member.v2 import V2View
 from petcd.member.v2.access import V2Access
 from petcd.member.v2.errors import V2Rejected
+from petcd.member.v2.nodes import Event
 from petcd.mvcc.errors import MvccError
 from petcd.mvcc.step_budget import StepBudget
-from petcd.mvcc.store import Store
+from petcd.mvcc.store import DeleteOutcome, PutOutcome, Store
+from petcd.mvcc.txn_response import TxnResult
 from petcd.wire.auth import AuthRoleDeleteRequest
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.hot import parse_internal, parse_put, parse_signed
@@ -89,7 +92,20 @@ _PADDABLE: Final[dict[int, type[Message]]] = {
     **REQUEST_TYPES,
 }
 
-Outcome = object
+# The result of a request, or the exception that explains why the request failed.
+Outcome = (
+    int  # the store's revision: a put without options, a compaction, a revocation, a checkpoint
+    | PutOutcome
+    | DeleteOutcome
+    | TxnResult
+    | tuple[int, int, int]  # a lease grant: the lease's ID, its TTL and the store's revision
+    | Event  # a v2 write
+    | Login
+    | list[AlarmMember]
+    | list[MemberInfo]  # a membership change
+    | Exception
+    | None
+)
 Steps = Generator[None, None, Outcome]
 REJECTIONS: Final = (MvccError, LeaseError, V2Rejected, AuthError, NoSpace, ClusterCorrupt)
 # A member caches the decoded transactions that it proposes until it applies them.
@@ -179,7 +195,7 @@ class Applier:
         self.now_s = now_s
         self._headroom_bytes = self.quota.headroom_bytes(self._backend.size_in_use())
 
-    def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome]:
+    def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome | Unfinished[Outcome]]:
         """Apply the normal entry at `index` and return (request ID, outcome).
 
         The outcome is `Unfinished` if the entry needs more steps. An unknown request type has the
@@ -223,13 +239,14 @@ class Applier:
     def _handler(self, field_number: int) -> Callable[[bytes], Outcome]:
         return self._handlers.get(field_number) or self._user_request(field_number)
 
-    def _start(self, handler: Steps) -> Outcome:
+    def _start(self, handler: Steps) -> Outcome | Unfinished[Outcome]:
         """Run a handler's first step. Return its outcome, or `Unfinished` if more steps remain."""
         steps = self._entry_steps(handler)
         try:
             next(steps)
         except StopIteration as end:
-            return end.value
+            outcome: Outcome = end.value
+            return outcome
         self._set_unfinished(True)
         return Unfinished(steps)
 

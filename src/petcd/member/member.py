@@ -96,7 +96,7 @@ class Member:
         self._committed: list[Entry] = []
         self._position = 0
         # The request ID and the remaining steps of the first queued entry, if it is half applied.
-        self._unfinished: tuple[int, Unfinished] | None = None
+        self._unfinished: tuple[int, Unfinished[Outcome]] | None = None
         self._unapplied_leases = UnappliedLeases(node.raft.log)
         self._backend = backend
         self._election_timeout_s = election_timeout_s

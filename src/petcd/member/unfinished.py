@@ -1,9 +1,12 @@
 """The result of starting to apply a Raft entry that needs more than one step."""
 
 from collections.abc import Generator
+from typing import Generic, TypeVar
+
+_OutcomeT = TypeVar("_OutcomeT")
 
 
-class Unfinished:
+class Unfinished(Generic[_OutcomeT]):
     """A partly applied entry. `steps` applies the rest, and returns the entry's outcome.
 
     Each step takes a few milliseconds. A rejection is returned as the outcome; any exception that
@@ -13,5 +16,5 @@ class Unfinished:
 
     __slots__ = ("steps",)
 
-    def __init__(self, steps: Generator[None, None, object]) -> None:
+    def __init__(self, steps: Generator[None, None, _OutcomeT]) -> None:
         self.steps = steps
