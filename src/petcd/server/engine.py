@@ -222,6 +222,7 @@ class Engine:
             wal_writer=self.wal_writer,
             backend=opened.backend,
             committer=self.committer,
+            memory=self.memory,
             last_cut=opened.snapshot_index,
             entries_between=config.snapshot_count,
             entries_kept=config.snapshot_catchup_entries,

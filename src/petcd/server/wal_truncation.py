@@ -11,7 +11,7 @@ A "cut" is the Raft index at which the WAL is truncated.
 Each truncation also compacts the in-memory Raft log. In a multi-member cluster, up to KEPT_BYTES of
 entries before the cut stay in memory for slow followers. While a follower receives a snapshot and
 catches up, all entries that it needs stay in memory. SPAN_BYTES and KEPT_BYTES bound the log's
-memory use and the replay time at startup.
+memory use and the replay time at startup. Both shrink if the process has little free memory.
 
 The order of the four steps above makes truncation safe. A segment is deleted only once the backend
 on disk contains the segment's entries and records that the WAL starts after the segment. The third
@@ -26,6 +26,7 @@ from typing import Final
 from petcd.buckets import Buckets
 from petcd.member import Member
 from petcd.member.meta import load_conf_state, save_wal_start
+from petcd.memory_budget import MemoryBudget
 from petcd.raft.sizes import payloads_size
 from petcd.raft.storage import MemoryStorage
 from petcd.raft.types import ConfState, Entry, HardState
@@ -39,6 +40,10 @@ SPAN_BYTES: Final = 16 << 20
 # The most bytes of entries before the truncation index that stay in memory for slow followers. A
 # follower that needs older entries gets a snapshot.
 KEPT_BYTES: Final = 64 << 20
+# Each of the two limits above is lowered to one part in this many of the free memory.
+FREE_MEMORY_PARTS: Final = 8
+# Every truncation syncs the backend and the WAL, so truncations stay at least this far apart.
+SPAN_BYTES_MIN: Final = 1 << 20
 
 
 class WalTruncation:
@@ -51,6 +56,7 @@ class WalTruncation:
         wal_writer: WalWriter,
         backend: Buckets,
         committer: Committer,
+        memory: MemoryBudget,
         last_cut: int,
         entries_between: int,
         entries_kept: int,
@@ -70,6 +76,7 @@ class WalTruncation:
         self._wal = wal = wal_writer.wal
         self._backend = backend
         self._committer = committer
+        self._memory = memory
         self._last_cut = last_cut
         self._entries_between = max(1, entries_between)
         self._entries_kept = entries_kept
@@ -97,13 +104,17 @@ class WalTruncation:
         if self._waiting:
             return
         gathered = self._member.applied_index - self._last_cut
+        span_bytes = min(SPAN_BYTES, max(SPAN_BYTES_MIN, self._affordable_bytes()))
         is_due = gathered >= self._entries_between or (
-            gathered > 0 and self._wal.bytes_written - self._bytes_at_cut >= SPAN_BYTES
+            gathered > 0 and self._wal.bytes_written - self._bytes_at_cut >= span_bytes
         )
         if is_due or self._may_etcd_join() or self._has_higher_version():
             self._waiting = True
             self._bytes_at_start = self._wal.bytes_written
             self._committer.when_synced(self._synced)
+
+    def _affordable_bytes(self) -> int:
+        return max(0, self._memory.free_bytes) // FREE_MEMORY_PARTS
 
     def _may_etcd_join(self) -> bool:
         """Whether an etcd member may be joining while the log contains v2 entries.
@@ -202,7 +213,8 @@ class WalTruncation:
         """
         storage = self._member.raft_storage
         cut = self._last_cut
-        kept_bytes = KEPT_BYTES if len(self._member.membership.members()) > 1 else 0
+        has_peers = len(self._member.membership.members()) > 1
+        kept_bytes = min(KEPT_BYTES, self._affordable_bytes()) if has_peers else 0
         keep_from = min(
             max(cut - self._entries_kept, self._v2_until, self._higher_version_until), cut
         )

@@ -65,3 +65,25 @@ def test_some_are_held_for_followers(in_memory_cluster: Callable[..., Any]) -> N
     put(cluster, leader)
     cluster.run(1.0)
     assert 15 <= entries_held(cluster, leader) < 35
+
+
+@pytest.mark.parametrize(("free_values", "held_min", "held_max"), [(40, 5, 13), (-1, 0, 5)])
+def test_members_with_little_free_memory_hold_fewer_entries(
+    in_memory_cluster: Callable[..., Any],
+    monkeypatch: pytest.MonkeyPatch,
+    free_values: int,
+    held_min: int,
+    held_max: int,
+) -> None:
+    monkeypatch.setattr(wal_truncation, "SPAN_BYTES", 1_000 * len(VALUE))
+    monkeypatch.setattr(wal_truncation, "SPAN_BYTES_MIN", 2 * len(VALUE))
+    cluster = in_memory_cluster("a", "b", "c")
+    cluster.run_until(cluster.leader)
+    for name in "abc":
+        cluster[name].engine.memory.free_bytes = free_values * len(VALUE)
+    for _ in range(40):
+        put(cluster, cluster.leader())
+        cluster.run(0.05)
+    cluster.run(1.0)
+    for name in "abc":
+        assert held_min <= entries_held(cluster, name) <= held_max
