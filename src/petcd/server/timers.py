@@ -32,10 +32,10 @@ from petcd.wire.v2request import Request
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
 WATCH_MEMORY_INTERVAL_S = 10.0
-# The most lease revocations proposed in one batch. etcd revokes at most 1,000 leases per second,
-# which is a frequent complaint. petcd has no such rate limit, because its revocations are cheap.
-# The batch size only keeps the event loop responsive.
+# The most lease revocations proposed per `LEASE_INTERVAL_S`, and in one step. etcd revokes at most
+# 1,000 leases per second.
 REVOKES_MAX = 2_000
+REVOKES_PER_STEP = 200
 CHECKPOINTS_MAX = 1_000
 # How long the database must stay below its quota before the member clears its own NOSPACE alarm.
 # The delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find
@@ -94,6 +94,7 @@ class Timers:
         self._progress_interval_s = progress_interval_s
         self._hub = hub
         self._confirming = False
+        self._revokes_left = 0  # in the current `LEASE_INTERVAL_S`
         self._headroom_since_s: float | None = None
         self._handles: dict[str, Handle] = {}
 
@@ -165,6 +166,7 @@ class Timers:
         self.delays_s(delay_s)
 
     def _run_periodic_checks(self) -> None:
+        self._revokes_left = REVOKES_MAX
         self._clear_alarms()
         self._lead()
         self._end_v2_nodes()
@@ -211,7 +213,8 @@ class Timers:
             return
         lessor = self._runtime.member.lessor
         now_s = self._loop.time()
-        expired = lessor.expired(now_s, REVOKES_MAX)
+        expired = lessor.expired(now_s, min(REVOKES_PER_STEP, self._revokes_left))
+        self._revokes_left -= len(expired)
         self.leases_expired += len(expired)
         payloads = [
             self._request(LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id)) for lease_id in expired
@@ -224,7 +227,7 @@ class Timers:
                 payloads.append(self._request(LEASE_CHECKPOINT, request))
         if payloads:
             self._propose_as_leader(payloads)
-        if lessor.unfinished:
+        if lessor.unfinished or len(expired) == REVOKES_PER_STEP:
             self._handles["leases again"] = self._loop.call_later(0, self._lead)
 
     def _request(self, field_number: int, request: Message) -> bytes:

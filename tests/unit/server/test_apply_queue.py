@@ -10,6 +10,7 @@ from petcd.member.unfinished import Unfinished
 from petcd.member.v2.expiry import LEASE_BASE
 from petcd.raft.types import ConfChange, ConfChangeType
 from petcd.scheduling.scheduler import CallerGone
+from petcd.server import timers
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
@@ -158,3 +159,18 @@ def test_a_write_whose_caller_has_gone_is_not_proposed(trio):
     trio.run(0.5)
     assert isinstance(outcome[0], CallerGone) and node.member.store.get(b"gone") is None
     assert node.engine.memory.requests.used_bytes == 0
+
+
+def test_expired_leases_are_revoked_in_steps_within_one_interval(trio, monkeypatch):
+    monkeypatch.setattr(timers, "REVOKES_PER_STEP", 4)
+    leader = trio[trio.leader()]
+    for lease_id in range(1, 11):
+        propose(leader, LEASE_GRANT, LeaseGrantRequest(ID=lease_id, TTL=60))
+    lessor, batches = leader.member.lessor, []
+    trio.run_until(lambda: len(lessor) == 10)
+    expired = lessor.expired
+    lessor.expired = lambda *of: batches.append(expired(*of)) or batches[-1]
+    lessor.skip(61.0)
+    trio.run_until(lambda: batches)
+    trio.run(timers.LEASE_INTERVAL_S / 2)
+    assert [len(batch) for batch in batches] == [4, 4, 2] and not len(lessor)
