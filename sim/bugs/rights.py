@@ -10,6 +10,7 @@ from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.watch_permissions import WatchPermissions
 from petcd.auth import AccessRules, AuthStore, Identity
 from petcd.member.apply import Applier, Outcome
+from petcd.member.unfinished import Unfinished
 from petcd.member.user_requests import AUTHENTICATE, CHANGES, ROLE_DELETE
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Method
@@ -96,7 +97,9 @@ def _watches_outlive_rights() -> list[Patch]:
 def _checked_before_the_log_only() -> list[Patch]:
     """Rights that are taken away while a request is on its way through the log do not matter."""
 
-    def apply(self: Applier, data: bytes, index: int = 0) -> tuple[int, Outcome]:
+    def apply(
+        self: Applier, data: bytes, index: int = 0
+    ) -> tuple[int, Outcome | Unfinished[Outcome]]:
         if not self.users.enabled or parse_signed(data)[1] in (AUTHENTICATE, ROLE_DELETE, *CHANGES):
             return _apply(self, data, index)
         self.users.enabled = False

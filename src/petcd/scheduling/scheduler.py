@@ -69,7 +69,7 @@ fraction of a budget. A lightly loaded member therefore needs no extra callback 
 
 _T = TypeVar("_T")
 Steps = Generator[object, None, Any]
-Done = Callable[[Any, object], None]
+Done = Callable[[Any, Any], None]
 
 
 class Timers(Protocol):

@@ -12,6 +12,7 @@ Source: etcd 3.5's server. etcd's error strings are in `api.errors`.
 
 import json
 from collections.abc import Callable, Sequence
+from typing import cast
 
 from petcd.api.service_host import ContextT, Done, Members
 from petcd.cluster import (
@@ -220,7 +221,7 @@ class MemberChanges:
             if is_open:
                 is_open = False
                 self._proposals.withdraw(asked)
-                finish(context, outcome)
+                finish(context, cast("Members | Exception", outcome))
 
         def propose() -> None:
             is_checked = self._strict and why_not is not None
