@@ -1,5 +1,6 @@
 """An embedded server's clock, compaction and `clear`."""
 
+import statistics
 import time
 
 import pytest
@@ -119,14 +120,15 @@ def test_nothing_is_left_of_what_clients_did(server, connect):
     client.put(b"a")
 
 
-def test_two_hundred_tests_wait_less_than_a_second_for_their_keyspaces(server, connect):
-    client, took_s = connect(server), 0.0
+def test_clear_takes_a_few_milliseconds(server, connect):
+    client, took_s = connect(server), []
     for _ in range(200):
         client.put(b"a")
         began_s = time.process_time()  # Measure CPU time, because the machine may be busy.
         server.clear()
-        took_s += time.process_time() - began_s
-    assert took_s < 1
+        took_s.append(time.process_time() - began_s)
+    # The median ignores full garbage collections, whose cost depends on earlier tests.
+    assert statistics.median(took_s) < 0.005
 
 
 def test_an_in_memory_cluster_ignores_a_file_named_ports(tmp_path, monkeypatch):
