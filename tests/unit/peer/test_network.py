@@ -27,7 +27,7 @@ def resp(index: int, to: int = B) -> Message:
 
 
 def run(
-    directory: Path, scenario: Callable[[Endpoint, Endpoint], Awaitable[None]], **identity: str
+    directory: Path, scenario: Callable[[Endpoint, Endpoint], Awaitable[None]], **identity: object
 ) -> None:
     """The scenario with two members, A and B; A knows B, B knows A unless `identity` says more."""
 
@@ -197,7 +197,7 @@ def test_a_member_of_an_old_version_is_refused(tmp_path: Path) -> None:
         await b.news.until(lambda: A in b.news.unreachables)
         assert not a.news.messages
 
-    run(tmp_path, scenario, version="2.3.8")
+    run(tmp_path, scenario, version=lambda: "2.3.8")
 
 
 def test_a_message_for_another_member_is_not_taken(tmp_path: Path) -> None:
