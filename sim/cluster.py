@@ -30,6 +30,7 @@ from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.watch import WatchService
 from petcd.cluster import MemberInfo
 from petcd.member.meta import load_applied
+from petcd.server.cluster_version import assume_same_version
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.log import Logger
@@ -123,7 +124,7 @@ class Run:
         self.v2: V2Endpoints | None = None
         self.port: Port | None = None
         self.on_end: list[Callable[[], object]] = []
-        self._config = config
+        self.config = config
         self._wires = wires
         slot.disk.stall = self.process.stall
         slot.disk.is_taken = lambda: self.wal_worker.is_busy and not self.process.in_worker
@@ -154,10 +155,11 @@ class Run:
             opened=opened,
             network=self.port,
             environment=environment,
-            config=self._config,
+            config=self.config,
             log=self.log,
             die=self._die,
             calls=self.port,
+            ask_versions=self.port.ask_versions if slot.asks_versions else assume_same_version,
             passwords=SeededHashing(process, slot.random),
         )
         engine.member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
@@ -166,6 +168,7 @@ class Run:
         if slot.fragment_bytes:
             engine.hub.fragment_bytes = slot.fragment_bytes
         self.port.events = engine.mailbox
+        self.port.version = engine.cluster_version.peer_version
         self.port.answer = engine.peer_requests.handle
         for service in (KvService, LeaseService, ClusterService, MaintenanceService):
             service(engine.runtime).register(self.router)
@@ -194,7 +197,7 @@ class Run:
         runtime, member = engine.runtime, engine.member
         for service in (AuthService, LoginService):
             service(runtime).register(self.router)
-        gate = Gate(runtime, self.router, self._config.election_ms / 1000)
+        gate = Gate(runtime, self.router, self.config.election_ms / 1000)
         runtime.after_cycle += [watches.refresh, gate.refresh]
         users, number = member.applier.users, self.slot.number
         record.look(number, self.process.now_s(), users)
@@ -204,7 +207,7 @@ class Run:
 
     def _open(self) -> Opened:
         slot, disk = self.slot, self.slot.disk
-        opening = Opening(self._config, slot.random.randrange)
+        opening = Opening(self.config, slot.random.randrange)
         backend = MemoryBackend(disk.store)
         if not Wal.exists(WAL_DIR, disk):
             identity = slot.identity
@@ -369,6 +372,8 @@ class Slot:
         self.fragment_bytes = 0
         # What is known of users and their rights; None: there are none.
         self.users: UsersRecord | None = None
+        # Whether the member requests the other members' versions, or assumes that all run 3.5.
+        self.asks_versions = False
         self.drift = 0.0
         # Whether it asks the others for their hashes before it serves.
         self.compares_first = False

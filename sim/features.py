@@ -5,6 +5,7 @@
     small-steps     members that apply entries in tiny steps, and requests for many keys
     v2              v2 API clients that use conditional writes, TTLs and watches
     users           clients with changing permissions, and anonymous clients; excludes v2
+    versions        an operator who raises and lowers the cluster version; only on request
 
 Most runs have three members, and some have one or five. Features are chosen with a separate random
 generator, so that adding a feature does not change the runs without it.
@@ -26,6 +27,7 @@ SMALL_STEPS = "small-steps"
 SMALL_STEPS_CHANCE = 0.5
 USERS = "users"
 USERS_CHANCE = 0.35
+VERSIONS = "versions"
 NONE = "none"
 # What a usual load fills in some ten seconds, or in half a minute.
 QUOTA_BYTES = (8_000, 15_000, 30_000)
@@ -42,6 +44,7 @@ class Features(NamedTuple):
     v2: bool
     users: bool
     small_steps: bool = False
+    versions: bool = False
 
     def text(self) -> str:
         """For the story of a world."""
@@ -56,6 +59,8 @@ class Features(NamedTuple):
             parts.append("users with changing permissions")
         if self.small_steps:
             parts.append("entries applied in small steps")
+        if self.versions:
+            parts.append("cluster version changes")
         return ", ".join(parts)
 
 
@@ -71,7 +76,7 @@ def features_of(options: Options) -> Features:
         drawn.add(SMALL_STEPS)
     if options.features:
         drawn = set() if options.features == NONE else set(options.features.split(","))
-    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS})
+    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS, VERSIONS})
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if drawn >= {"v2", USERS}:
@@ -83,4 +88,5 @@ def features_of(options: Options) -> Features:
         "v2" in drawn,
         USERS in drawn,
         SMALL_STEPS in drawn,
+        VERSIONS in drawn,
     )

@@ -14,10 +14,11 @@ simulated, because the protocol, like etcd's, has no checksum and relies on TCP'
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
+from petcd.cluster import MemberInfo
 from petcd.peer.errors import MalformedPeerData
 from petcd.peer.events import PeerEvents
 from petcd.peer.remote_requests import PeerHash
@@ -190,6 +191,7 @@ class Port:
         self.answer: Callable[[str, bytes, Callable[[int, bytes], None]], None] | None = None
         self.peers: dict[int, tuple[str, ...]] = {}
         self.hash_kv: Callable[[int], PeerHash | None] = lambda revision: None
+        self.version: Callable[[], str | None] = lambda: None
         self._remotes: set[int] = set()
         """Who has introduced itself before this member knows of it; see `petcd.peer.network`."""
         self._wires = wires
@@ -292,6 +294,18 @@ class Port:
             self.process.call_soon(end, 0, b"")
         else:
             self._wires.carry(self, receiver, receiver.serve, target, body, respond)
+
+    def ask_versions(
+        self, members: Sequence[MemberInfo], done: Callable[[Mapping[int, str | None]], None]
+    ) -> None:
+        """Implement `AskVersions`. The versions are outdated by a random delay when they arrive."""
+        wires = self._wires
+        found: dict[int, str | None] = {}
+        for member in members:
+            other = wires.ports.get(member.id)
+            is_cut = wires.cut & {(self.id, member.id), (member.id, self.id)}
+            found[member.id] = None if other is None or is_cut else other.version()
+        self.process.call_later(STRAGGLE_S * wires.random.random(), done, found)
 
     def hashes_of_others(self, revision: int) -> dict[int, PeerHash | None]:
         """What the others say that can be asked, at once."""

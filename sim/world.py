@@ -40,6 +40,7 @@ from sim.user_workload import UserClient
 from sim.users import CAST, WATCHING_CAST, Users, Warden
 from sim.v2_watchers import V2Watching
 from sim.v2_workload import V2Client
+from sim.versions import VersionOperator
 from sim.watchers import SlowWatching, Watching
 from sim.witness import Witness
 from sim.workload import Client
@@ -98,6 +99,7 @@ class World:
         self.clients: list[Client] = []
         self.keeper: Keeper | None = None
         self.warden: Warden | None = None
+        self.version_operator: VersionOperator | None = None
         self.watchings: list[Watching] = []
         self.v2_watchings: list[V2Watching] = []
         self.nemesis: Nemesis | None = None
@@ -149,6 +151,7 @@ class World:
             options.segment_bytes, self.invariants,
         )  # fmt: skip
         slot.users = None if self.users is None else self.users.record
+        slot.asks_versions = self.features.versions
         slot.fragment_bytes = FRAGMENT_BYTES if self.features.slow_watchers else 0
         return slot
 
@@ -247,6 +250,8 @@ class World:
     def _start(self) -> None:
         """Members, clients, watchers."""
         options = self.options
+        if self.features.versions:
+            self.version_operator = VersionOperator(self, Random(f"versions {options.seed}"))
         for slot in self.slots:
             slot.start()
         pause_s = max(0.0, options.clients / options.operations_per_s - self.beat_s / 2)
@@ -285,6 +290,8 @@ class World:
     def _settle(self) -> None:
         """Nothing is in the way any more: the cluster must serve at full rate, and then agree."""
         schedule = self.schedule
+        if self.version_operator is not None:
+            self.version_operator.stop()
         for slot in self.slots:
             if slot.run is None:
                 slot.start()
@@ -306,6 +313,9 @@ class World:
         if self.fair_per_s < min(COMMITTED_PER_S_MIN, rate / 4):
             raise Failed(f"void: only {self.fair_per_s:.0f} responses per second without faults")
         self._until(schedule.now_s + LIVENESS_S, "members are not placed", self._is_placed)
+        if self.version_operator is not None:
+            is_settled = self.version_operator.is_settled
+            self._until(schedule.now_s + LIVENESS_S, "the versions do not settle", is_settled)
         for client in self._everybody():
             client.stop()
         self._until(schedule.now_s + LIVENESS_S, "members do not agree in time", self._agree)

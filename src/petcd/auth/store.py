@@ -45,10 +45,10 @@ ENABLED, REVISION = b"authEnabled", b"authRevision"
 # length of etcd's database. petcd rejects longer names. An etcd member accepts a longer name from a
 # client, and every etcd member then crashes when it applies the entry.
 NAME_BYTES_MAX = 32_768
-# When etcd iterates over all users or roles, it stops at this key, and so misses names that start
-# with the byte 0xff. petcd reproduces the effects of that behavior. A user with such a name is not
-# listed, and keeps a role after the role is deleted. The permissions of that user's roles are
-# ignored, unless the user has the root role.
+# etcd lists roles only up to this key, and so misses names that start with the byte 0xff. Early
+# etcd 3.5 releases and petcd before feature level 3 miss such users too: the user is not listed,
+# keeps a role after the role is deleted, and has no permissions except through the root role. See
+# `AuthStore.skips_last_users`.
 NAMES_END = b"\xff"
 ROOT = "root"
 # The role for requests without credentials. Only the v2 API accepts such requests.
@@ -78,6 +78,8 @@ class AuthStore:
         self._guest: Permissions | None = None
         self._hashes: dict[str, bytes] = {}
         self.changed: Callable[[], None] = lambda: None
+        # Returns whether to miss the users after NAMES_END, as another member of the cluster does.
+        self.skips_last_users: Callable[[], bool] = lambda: False
         self.tokens = SimpleTokens()
         self.enabled = False
         self.revision = 0
@@ -152,12 +154,13 @@ class AuthStore:
     def _cached_permissions(self, name: str) -> Permissions | None:
         """Return a user's cached permissions, or None for an unknown user.
 
-        Unknown names are not cached, because clients can send any number of them.
+        Unknown names are not cached, because clients can send any number of them. Neither are names
+        after NAMES_END, whose permissions depend on `skips_last_users`.
         """
         found = self._permissions.get(name)
         if found is None:
             found = self._permissions_of(name)
-            if found is not None:
+            if found is not None and text_bytes(name) < NAMES_END:
                 self._permissions[name] = found
         return found
 
@@ -165,7 +168,7 @@ class AuthStore:
         user = self.user(name)
         if user is None:
             return None
-        names = user.roles if text_bytes(name) < NAMES_END else []
+        names = [] if text_bytes(name) >= NAMES_END and self.skips_last_users() else user.roles
         roles = [role for role in map(self.role, names) if role is not None]
         return Permissions(
             (one for role in roles for one in role.keyPermission), ROOT in user.roles
@@ -179,7 +182,11 @@ class AuthStore:
 
     def names_from(self, bucket: bytes, start: bytes, limit: int) -> list[bytes]:
         """Return up to `limit` names of `user_names` or `role_names`, from `start` on."""
-        return [name for name, _ in self._backend.scan(bucket, start, NAMES_END, limit)]
+        return [name for name, _ in self._backend.scan(bucket, start, self._end(bucket), limit)]
+
+    def _end(self, bucket: bytes) -> bytes | None:
+        """Return the key at which a scan of USERS or ROLES stops."""
+        return NAMES_END if bucket == ROLES or self.skips_last_users() else None
 
     def user(self, name: str) -> User | None:
         """Return the user's record, or None if the user does not exist."""
@@ -217,9 +224,8 @@ class AuthStore:
         return list(self._role(name).keyPermission)
 
     def user_names(self) -> list[str]:
-        """Return the sorted user names. As in etcd, names that start with the byte 0xff are
-        omitted."""
-        return [bytes_text(name) for name, _ in self._backend.scan(USERS, b"", NAMES_END)]
+        """Return the sorted user names."""
+        return [bytes_text(name) for name, _ in self._backend.scan(USERS, b"", self._end(USERS))]
 
     def role_names(self) -> list[str]:
         """Return the sorted role names. As in etcd, names that start with the byte 0xff are
@@ -366,7 +372,7 @@ class AuthStore:
             raise e.InvalidManagement
         self._role(name)
         pace, changed = Pace(), []
-        for user_name, record in self._backend.scan(USERS, b"", NAMES_END):
+        for user_name, record in self._backend.scan(USERS, b"", self._end(USERS)):
             if is_light(User, record):
                 user = User.decode(record)
             else:

@@ -34,8 +34,9 @@ from petcd.cluster.ids import format_id
 #   record for each revision in which the v2 API created directories.
 # * Level 2: in addition, the member checks the requesting user's permissions when it applies an
 #   entry.
-# * Level 3: in addition, the member can act as etcd 3.6 and 3.7, applies downgrade entries, and
-#   publishes its attributes again when another member requests them.
+# * Level 3: in addition, the member can act as etcd 3.6 and 3.7, applies downgrade entries,
+#   publishes its attributes again when another member requests them, and treats user names that
+#   start with the byte 0xff like other names.
 LEVEL = 3
 
 OPEN, WAITING, REFUSED = range(3)

@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 
 from petcd.buckets import Buckets
 from petcd.cluster.ids import format_id
-from petcd.cluster.kinds import KIND_PREFIX, OPEN, kind_key, v2_writes
+from petcd.cluster.kinds import KIND_PREFIX, OPEN, kind_key, level_of, v2_writes
 from petcd.cluster.versions import (
     OLDEST,
     RELEASES,
@@ -155,6 +155,11 @@ class Membership:
         # Whether any member is known to run etcd rather than petcd, judging by the attributes that
         # it published when it started.
         self.has_etcd = False
+        # Whether a member that has started runs etcd. Unlike `has_etcd`, this includes members
+        # whose attributes came with a database from etcd.
+        self.has_started_etcd = False
+        # Whether a member runs a petcd release with a feature level below 3.
+        self.has_older_petcd = False
         self.v2_writes = OPEN  # OPEN, WAITING or REFUSED; see `kinds.v2_writes`
         # Incremented on every change of the member list, so that callers can detect changes.
         self.changes = 0
@@ -221,6 +226,10 @@ class Membership:
         """
         self.is_all_petcd = all(self._kinds.get(i) for i in self._members)
         self.has_etcd = any(self._kinds.get(i) == "" for i in self._members)
+        self.has_started_etcd = self.has_etcd or any(
+            member.client_urls and member.id not in self._kinds for member in self._members.values()
+        )
+        self.has_older_petcd = any(kind and level_of(kind) < 3 for kind in self._kinds.values())
         self.v2_writes = v2_writes(self._members.values(), self._kinds)
 
     def kind_of(self, member_id: int) -> str | None:

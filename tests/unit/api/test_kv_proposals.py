@@ -31,6 +31,7 @@ class FakeHost:
     max_txn_ops = 128
     header_prefix = b""
     enabled = False  # users
+    membership = SimpleNamespace(has_started_etcd=False, etcd_version=(3, 5))
 
     def __init__(self):
         self.member = self.store = self.applier = self.maintenance = self.users = self

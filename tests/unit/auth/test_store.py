@@ -66,13 +66,20 @@ def test_nobody_has_no_rights(store: AuthStore) -> None:
         store.permissions("eve", store.revision)
 
 
-def test_names_behind_the_end_of_lists_have_the_rights_of_root_or_none(store: AuthStore) -> None:
-    """Members of etcd refuse them, too, and all members must end with the same data."""
+@pytest.mark.parametrize("skips", [False, True])
+def test_a_name_that_starts_with_0xff_is_treated_as_the_other_members_treat_it(
+    store: AuthStore, skips: bool
+) -> None:
     grant(store, PermissionType.READ, b"a")
-    for name in ("\udcfe", "\udcff"):
-        store.add_user(AuthUserAddRequest(name=name, hashedPassword=HASHED))
-        store.grant_role(name, "readers")
-        assert store.permissions(name, store.revision).may_read(b"a") == (name == "\udcfe")
+    store.add_user(AuthUserAddRequest(name="\udcff", hashedPassword=HASHED))
+    store.grant_role("\udcff", "readers")
+    assert store.permissions("\udcff", store.revision).may_read(b"a")
+    store.skips_last_users = lambda: skips
+    assert store.permissions("\udcff", store.revision).may_read(b"a") != skips
+    assert ("\udcff" in store.user_names()) != skips
+    list(store.delete_role_steps("readers"))
+    user = store.user("\udcff")
+    assert user is not None and user.roles == ["readers"] * skips
     store.grant_role("\udcff", "root")
     assert store.permissions("\udcff", store.revision).may_read(b"a")
 

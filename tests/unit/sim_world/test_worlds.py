@@ -82,6 +82,13 @@ def test_members_pause_and_crash_in_the_middle_of_entries() -> None:
     assert any(slot.run is not None and slot.run.number > 1 for slot in world.slots)
 
 
+def test_the_cluster_version_rises_and_falls_under_faults() -> None:
+    world = World(SHORT._replace(features="versions", duration_s=40.0))
+    world.run()
+    operator = world.version_operator
+    assert operator is not None and operator.accepted and operator.seen >= {"3.6.0", "3.7.0"}
+
+
 def test_the_seed_draws_members_and_features() -> None:
     drawn = [features_of(Options(seed=seed)) for seed in range(1, 101)]
     assert {each.members for each in drawn} == {1, 3, 5}
@@ -89,7 +96,7 @@ def test_the_seed_draws_members_and_features() -> None:
     for has in shares:
         assert 10 < sum(bool(has(each)) for each in drawn) < 90
     plain = features_of(Options(seed=1, members=4, features="none"))
-    assert plain == (4, 0, False, False, False, False)
+    assert plain == (4, 0, False, False, False, False, False)
     chosen = features_of(Options(seed=1, features="v2,quota"))
     assert (chosen.quota_bytes > 0, chosen.slow_watchers, chosen.v2) == (True, False, True)
     with pytest.raises(ValueError, match="no such feature: v4"):

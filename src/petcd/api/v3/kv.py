@@ -17,7 +17,7 @@ from petcd.api.errors import DATA_LOSS, status_of
 from petcd.api.large_responses import SMALL_BYTES
 from petcd.api.service_host import Finish, Host
 from petcd.api.v3.header import header_message
-from petcd.api.v3.large_txn import LargeTxn, Write
+from petcd.api.v3.large_txn import LargeTxn, Write, needs_revision_check
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.auth import Identity
@@ -339,8 +339,7 @@ class KvService:
         """Handle Txn. A read-only transaction is served as a read; any other is proposed."""
         host = self._host
         if not is_light(TxnRequest, body):
-            steps = LargeTxn(host, call, body).steps()
-            host.scheduler.run(steps, self._txn_prepared, call, name="Txn", caller=call)
+            self._prepare_txn(call, body)
             return
         puts = parse_puts(body)
         if puts is not None and are_valid_puts(puts, host.max_txn_ops):
@@ -355,6 +354,9 @@ class KvService:
         if is_readonly(request):
             self._read_txn(call, request)
             return
+        if needs_revision_check(host, request):
+            self._prepare_txn(call, body)
+            return
         cost = txn_cost(request)
         if cost and cost >= host.headroom_bytes:
             self._reject_for_space(call)
@@ -368,6 +370,10 @@ class KvService:
         if any(end in body for end in EMPTY_RANGE_ENDS):
             body = request.encode()
         propose_body(host, call, TXN, body, self._respond_txn, (call, body), request)
+
+    def _prepare_txn(self, call: UnaryCall, body: bytes) -> None:
+        steps = LargeTxn(self._host, call, body).steps()
+        self._host.scheduler.run(steps, self._txn_prepared, call, name="Txn", caller=call)
 
     def _txn_prepared(self, call: UnaryCall, outcome: object) -> None:
         if isinstance(outcome, Write):

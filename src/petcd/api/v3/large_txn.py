@@ -5,6 +5,8 @@
 The checks and their order are those of `KvService.txn`. A legal nested transaction can have 200,000
 operations, and their objects take many times the size of the request. That memory is charged to the
 memory budget while the objects are being created.
+
+A small transaction also takes this path if `needs_revision_check` is true for it.
 """
 
 from collections.abc import Generator
@@ -15,7 +17,7 @@ from petcd.auth import AuthError
 from petcd.auth.errors import OldRevision
 from petcd.member.errors import NoSpace
 from petcd.member.quota import txn_cost_steps
-from petcd.mvcc.errors import MvccError
+from petcd.mvcc.errors import Compacted, FutureRevision, MvccError
 from petcd.mvcc.validation import check_txn_steps, is_readonly
 from petcd.scheduling.scheduler import Wakeup
 from petcd.transport.http2.call import UnaryCall
@@ -30,6 +32,22 @@ class Write(NamedTuple):
     """A checked transaction to propose. `body` has no padding and no empty `range_end` field."""
 
     body: bytes
+
+
+def needs_revision_check(host: Host, request: TxnRequest) -> bool:
+    """Whether a writing transaction's read revisions must be checked before it is proposed.
+
+    When etcd 3.5 and 3.6 apply a transaction from another member, they skip its top-level ranges.
+    They would apply the writes of a transaction that petcd rejects for an unavailable revision.
+    """
+    membership = host.member.membership
+    is_mixed = membership.has_started_etcd and membership.etcd_version < (3, 7)
+    return is_mixed and bool(_read_revisions(request))
+
+
+def _read_revisions(request: TxnRequest) -> list[int]:
+    ranges = [op.request_range for op in (*request.success, *request.failure)]
+    return [one.revision for one in ranges if one is not None and one.revision]
 
 
 class LargeTxn:
@@ -90,7 +108,29 @@ class LargeTxn:
             self._host.read(lambda context, rejection: wakeup.set(), None)
             yield wakeup
             yield from self._authorize(request)
+        if needs_revision_check(self._host, request):
+            yield from self._check_revisions(request)
         return Write((yield from encode_steps(request)))
+
+    def _check_revisions(self, request: TxnRequest) -> Generator[object, None, None]:
+        """Raise unless the revisions of both branches are available after a linearizable read."""
+        wakeup = Wakeup()
+        rejections: list[object] = []
+
+        def caught_up(context: None, rejection: object) -> None:
+            rejections.append(rejection)
+            wakeup.set()
+
+        self._host.read(caught_up, None)
+        yield wakeup
+        if isinstance(rejections[0], Exception):
+            raise rejections[0]
+        store = self._host.member.store
+        for revision in _read_revisions(request):
+            if revision < store.compact_revision:  # in a transaction, also a negative revision
+                raise Compacted(revision, store.compact_revision)
+            if revision > store.revision:
+                raise FutureRevision(revision, store.revision)
 
     def _authorize(self, request: TxnRequest) -> Generator[None, None, None]:
         callers, rules = self._host.callers, self._host.member.applier.access

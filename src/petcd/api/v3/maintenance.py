@@ -14,7 +14,6 @@ from petcd.member.errors import NoLeader
 from petcd.scheduling.scheduler import created_later
 from petcd.transport.http2.call import Call
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
-from petcd.version import CLUSTER_VERSION, ETCD_VERSION
 from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import (
     AlarmAction,
@@ -54,10 +53,11 @@ def status_message(host: Host) -> StatusResponse:
     member = host.member
     errors = [] if member.leader_id else [status_of(NoLeader())[1]]
     errors += [alarm_text(alarm) for alarm in member.alarms.get()]
-    local = member.membership.local
+    membership = member.membership
+    local, downgrade = membership.local, membership.downgrade
     return StatusResponse(
         header=header_message(host, member.store.revision),
-        version=ETCD_VERSION,
+        version=membership.server_version,
         dbSize=host.maintenance.file_bytes(),
         dbSizeInUse=host.maintenance.in_use_bytes(),
         leader=member.leader_id,
@@ -66,9 +66,9 @@ def status_message(host: Host) -> StatusResponse:
         raftAppliedIndex=member.applied_index,
         errors=errors,
         isLearner=local is not None and local.is_learner,
-        storageVersion=CLUSTER_VERSION,
+        storageVersion=membership.storage_version,
         dbSizeQuota=host.quota_bytes,
-        downgradeInfo=DowngradeInfo(),
+        downgradeInfo=DowngradeInfo(enabled=downgrade.enabled, targetVersion=downgrade.target),
     )
 
 

@@ -4,8 +4,10 @@ from typing import Any
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Finish, Host
+from petcd.auth.errors import InvalidManagement
 from petcd.auth.identity import NOBODY
 from petcd.member.errors import RequestTooLarge
+from petcd.member.user_requests import REQUEST_TYPES
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import TxnRequest
@@ -26,6 +28,9 @@ def propose_body(
     immediately and `finish` is not called. For a transaction, the caller may pass the decoded form
     of `body` as `decoded`, so that this member need not decode the entry again to apply it.
     """
+    if field_number in REQUEST_TYPES and _crashes_etcd(host, field_number, body):
+        call.fail(*status_of(InvalidManagement()))
+        return
     request_id = host.next_request_id()
     data = internal_request(request_id, field_number, body, *(call.identity or NOBODY))
     if len(data) > host.max_request_bytes:
@@ -34,3 +39,21 @@ def propose_body(
     if decoded is not None:
         host.member.applier.remember(request_id, body, decoded)
     host.propose(request_id, data, finish, context, call)
+
+
+def _crashes_etcd(host: Host, field_number: int, body: bytes) -> bool:
+    """Whether a change of users or roles has a name that an etcd member might be unable to decode.
+
+    etcd 3.7 crashes on a log entry with a string that is not UTF-8. Such a member can be part of a
+    cluster of any version.
+    """
+    membership = host.member.membership
+    if not membership.has_started_etcd and membership.etcd_version < (3, 7):
+        return False
+    request = REQUEST_TYPES[field_number].decode(body)
+    try:
+        for field in ("name", "user", "role"):
+            getattr(request, field, "").encode()
+    except UnicodeEncodeError:
+        return True
+    return False

@@ -212,6 +212,7 @@ class Opening:
         alarms.load()
         quota = Quota(config.quota_backend_bytes)
         users = AuthStore(backend, hash_password)
+        users.skips_last_users = lambda: membership.has_older_petcd
         applier = Applier(
             store=store,
             lessor=lessor,
