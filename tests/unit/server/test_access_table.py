@@ -25,7 +25,7 @@ from petcd.transport.grpc_status import status_message
 from petcd.transport.tls.contexts import TlsSettings
 from petcd.wire import auth as a
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
-from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveResponse
+from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveResponse, LeaseRevokeRequest
 from petcd.wire.watch import WatchResponse
 from tests.unit.server.conftest import FREE_PORT, Running
 
@@ -184,6 +184,9 @@ class World:
         leases = self.running.server._engine.member.lessor
         for lease_id in {5, 6}.difference(leases.leases()):
             self.call("Lease/LeaseGrant", LeaseGrantRequest(ID=lease_id, TTL=600), ROOT)
+        # A lock request without a lease creates a 60 s lease, which could expire in a later test.
+        for lease_id in set(leases.leases()) - {5, 6}:
+            self.call("Lease/LeaseRevoke", LeaseRevokeRequest(ID=lease_id), ROOT)
         puts = [
             PutRequest(key=b"a", value=b"1", lease=5),
             PutRequest(key=b"w/1", value=b"1"),
