@@ -134,6 +134,7 @@ class Connection(asyncio.Protocol):
         self.out: list[bytes] = []
         self.calls: dict[int, _Call] = {}
         self.next_id = 1
+        self.metadata = b""  # encoded header fields that `call` adds to each request
         self.decoder = Decoder()
         self.known_blocks: dict[bytes, dict[bytes, bytes]] = {}
         self.received_bytes = 0
@@ -320,7 +321,7 @@ class Connection(asyncio.Protocol):
                 answer.set_exception(GrpcError(status, text))
 
         call = _Call(done, None, self.stream_window)
-        stream_id = self._open(static_block(path), call)
+        stream_id = self._open(static_block(path) + self.metadata, call)
         self.send_data(stream_id, body, END_STREAM)
         self.flush()
         return await answer

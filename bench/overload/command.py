@@ -5,17 +5,19 @@ from collections.abc import Callable
 
 from bench.clusters import running_cluster
 from bench.connection import GrpcError
+from bench.overload import tenants
 from bench.overload.floods import FLOODS
 from bench.overload.scenarios import REQUESTS
 from bench.overload.trial import Skipped, Trial
 from bench.servers import ServerFailed
 
-SCENARIOS = REQUESTS | FLOODS
+SCENARIOS = REQUESTS | FLOODS | {"tenant": tenants.tenant}
 SERVERS = {"petcd": "petcd", "etcd": "etcd-3.7"}
 QUICK_SCALE = 0.05
 STALL_MAX_S = 0.05
 P99_MAX_S = 0.02
 GROWTH_BYTES_MAX = 256_000_000
+RATE_KEPT_MIN = 0.9
 HEADING = (
     f"{'':7}{'took':>8}{'stall':>9}{'get max':>9}{'put p99':>9}{'put max':>9}{'memory':>9}"
     f"{'elections':>11}  lease"
@@ -54,12 +56,15 @@ def misses(name: str, trial: Trial) -> list[str]:
         "stall": seen.stall_s >= STALL_MAX_S,
         "put p99": (name in FLOODS or name == "many-lists") and seen.put_p99_s >= P99_MAX_S,
         "memory": name == "many-lists" and seen.memory_growth_bytes >= GROWTH_BYTES_MAX,
+        "rate": trial.rate_kept is not None and trial.rate_kept < RATE_KEPT_MIN,
         "an error without a reason": "NO MESSAGE" in trial.note or "lost" in trial.note,
     }
     return [target for target, is_missed in checks.items() if is_missed]
 
 
 def row(server: str, trial: Trial) -> str:
+    if trial.rate_kept is not None:
+        return f"  {server:5}  {trial.note}"
     seen = trial.observed
     times_s = (seen.stall_s, seen.get_max_s, seen.put_p99_s, seen.put_max_s)
     failed = f" ({seen.failed_calls} calls of the observer failed)" if seen.failed_calls else ""
@@ -73,8 +78,9 @@ def row(server: str, trial: Trial) -> str:
 
 async def run_one(name: str, server: str, scale: float) -> tuple[str, list[str]]:
     """Run a scenario on a new cluster. Return its row of the table and the missed targets."""
+    flags = tenants.FLAGS if (name, server) == ("tenant", "petcd") else ()
     try:
-        async with running_cluster([SERVERS[server]] * 3) as cluster:
+        async with running_cluster([SERVERS[server]] * 3, *flags) as cluster:
             trial = Trial(cluster, await cluster.leader(), scale)
             await SCENARIOS[name](trial)
             return row(server, trial), misses(name, trial)

@@ -15,7 +15,7 @@ from bench.requests import TXN, prefix_end
 from bench.servers import ROOT, Server, ServerFailed
 from petcd.wire.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
 
-PREFIX = b"/load/"
+PREFIX = b"load/"
 END = prefix_end(PREFIX)
 TXN_OPS_MAX = 128
 TXN_BYTES_MAX = 600_000
@@ -56,6 +56,8 @@ class Trial:
 
     Attributes:
         scale: The factor by which the scenario multiplies its full sizes.
+        rate_kept: The share of its rate that a second client kept. A scenario that measures this
+            share does not run the observer.
         note: What happened to the scenario's own requests.
     """
 
@@ -67,6 +69,7 @@ class Trial:
         self.observed = Observed()
         self.elections = 0
         self.took_s = 0.0
+        self.rate_kept: float | None = None
         self.note = ""
 
     def scaled(self, count: int) -> int:

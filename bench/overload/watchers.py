@@ -23,19 +23,22 @@ _CREATE_FRAME = bytes((0x81, 0x80 | len(_CREATE), 0, 0, 0, 0)) + _CREATE
 
 
 async def watch_all_ways(server: Server, last_key: bytes) -> list[Awaitable[str]]:
-    """Create the watches. Each result says whether its watch received the event of `last_key`."""
+    """Create the watches. Each result says whether its watch received the event of `last_key`.
+
+    etcd gets neither the WebSocket watch nor the Server-Sent Events watch.
+    """
     port, encoded = server.port, b64encode(last_key)
     watches = [
         await _watch_grpc(server, last_key, prev_kv, fragment)
         for prev_kv, fragment in ((False, False), (False, False), (True, False), (False, True))
     ]
     watches.append(await _until(await http_open(port, "POST /v3/watch", _CREATE), encoded))
-    if server.kind == "petcd":  # etcd has no Server-Sent Events, and its WebSocket limits a line
+    if server.kind == "petcd":
         reader, writer = await http_open(port, "GET /v3/watch", headers=_UPGRADE)
         await reader.readuntil(b"\r\n\r\n")
         writer.write(_CREATE_FRAME)
         watches.append(await _until((reader, writer), encoded))
-        events = await http_open(port, f"GET /v3/keys{PREFIX.decode()}?prefix&watch")
+        events = await http_open(port, f"GET /v3/keys/{PREFIX.decode()}?prefix&watch")
         watches.append(await _until(events, last_key))
     return watches
 
