@@ -11,6 +11,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
+from etcd_versions import accepted_flags
 from etcdctl_runs import Run, Seen, Step, is_same
 
 from bench.clusters import Cluster, fresh_members
@@ -37,7 +38,7 @@ class Manager:
     """A cluster of one kind and an etcdctl of another; `seen` grows with each command."""
 
     def __init__(self, ctl: str, kind: str) -> None:
-        self.cluster = Cluster(fresh_members([kind] * 3))
+        self.cluster = Cluster(fresh_members([kind] * 3, *accepted_flags(kind)))
         self.fourth = Server(kind, name="m4")
         asyncio.run(self.cluster.start())
         self.run = Run(ctl, self.cluster.members[0])

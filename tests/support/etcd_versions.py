@@ -1,8 +1,8 @@
 """Which etcd each conformance test compares petcd with, and every known difference by version.
 
 A conformance test that is marked `real_etcd` gets the current 3.5 as kind `etcd`, and runs again
-with 3.7. petcd reports itself as 3.5 and follows 3.5 wherever the versions disagree. This module is
-the only place for exceptions, and each exception has its reason.
+with 3.7. A petcd server that is compared with etcd acts as the same version (`accepted_flags`).
+This module is the only place for exceptions, and each exception has its reason.
 
 Tests are named as `file`, or as `file::test`, which matches every test whose name starts that way.
 """
@@ -55,16 +55,13 @@ NEWER_ETCD_DIFFERS = {
     "test_etcdctl_v3.py::test_etcdctl_through_a_proxy": NO_V2,
     "test_founding.py::test_a_start_that_cannot_be_ends_as_that_of_etcd"
     "[it joins and asks for discovery]": "3.7 removed --discovery",
-    "test_json_gateway.py": "3.6 changed the gateway's JSON parser and the format of its errors",
+    "test_json_gateway.py": "3.6 changed the gateway's JSON parser; petcd keeps that of 3.5",
     "test_key_commands.py::test_keys_go_to_the_real_etcd": NO_V2,
     "test_mixed_cluster.py": NO_JOINING,
     "test_mixed_users.py": NO_JOINING,
     "test_monitoring.py::test_what_etcd_tells_of": "3.6 and 3.7 added metrics that petcd lacks",
     "test_proxy.py": NO_V2,
     "test_proxy_tls.py": NO_V2,
-    "test_python_clients.py::test_the_client_sees_the_same_on_both[etcd3gw]": (
-        "3.6 removed the field `error` from the JSON gateway's errors"
-    ),
     "test_python_clients.py::test_the_tests_of_python_etcd": NO_V2,
     "test_snapshots.py": NO_DATA,
     "test_take_over.py": NO_DATA,
@@ -76,9 +73,8 @@ NEWER_ETCD_DIFFERS = {
 # Command lines (regular expressions) whose output is not compared with etcd 3.6 and 3.7. Their
 # exit codes are still compared.
 NEWER_OUTPUT_DIFFERS = {
-    r"endpoint .*status": "prints the server's version and storage version",
-    r"(get|put) .*--endpoints \{m4\}$": "a learner returns FailedPrecondition, not Unavailable",
-    r"(role get root|user get root --detail)$": "3.7 lists a permission for the root role",
+    r"endpoint .*status": "petcd's etcdctl prints fields that etcdctl 3.5.1 lacks",
+    r"(role get root|user get root --detail)$": "only etcdctl 3.5 adds ` (prefix )`",
     r"member list -w table": "the box that etcdctl 3.7 draws depends on the random member ID",
     r"lease revoke .*-w protobuf": "etcdctl 3.7 prints a memory address",
 }
@@ -86,7 +82,6 @@ NEWER_OUTPUT_DIFFERS = {
 # Command lines whose exit code differs as well.
 NEWER_EXIT_CODE_DIFFERS = {
     r"--ca-file ": "this flag belongs to etcdctl's v2 mode; " + NO_V2,
-    r"auth status$": "3.7 does not require a login for it",
 }
 
 # If a write is invalid in several of these ways, 3.6 and 3.7 may report another error than 3.5
@@ -110,18 +105,18 @@ def is_newer() -> bool:
 
 
 def accepted_flags(kind: str, *flags: str) -> tuple[str, ...]:
-    """Returns `flags` without `--enable-v2` if the server of `kind` would reject that flag."""
+    """Returns `flags` adjusted to the selected version.
+
+    etcd 3.6 and 3.7 reject `--enable-v2`, and petcd needs `--etcd-version` to act as they do.
+    """
+    if kind == "petcd" and is_newer():
+        return (*flags, f"--etcd-version={selected()}")
     lacks_v2 = kind == "etcd" and is_newer()
     return tuple(flag for flag in flags if not (lacks_v2 and flag == "--enable-v2"))
 
 
 def keys_only_omits_leases() -> bool:
     """etcd 3.7 serves a `keys_only` range from its index, which has no lease IDs."""
-    return selected() == "3.7"
-
-
-def auth_status_is_public() -> bool:
-    """etcd 3.7 serves AuthStatus to everyone. petcd and earlier versions require root."""
     return selected() == "3.7"
 
 

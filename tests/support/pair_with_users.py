@@ -8,7 +8,6 @@ import contextlib
 from collections import deque
 from collections.abc import Callable
 
-import etcd_versions
 from peers import CALL_TIMEOUT_S, Answer, Peer
 from random_access import (
     AUTH,
@@ -119,8 +118,6 @@ class PairWithUsers(Pair):
 
     def both(self, step: Step) -> tuple[object, object]:
         self.last: Message | None = None
-        if step.path == f"{AUTH}AuthStatus" and etcd_versions.auth_status_is_public():
-            step = step._replace(who=ROOT)
         if self.enabled and not any(self._tokens_of(step.who)):
             petcd = self.ask(self.petcd, step)
             # What is wrong with a request itself may be said first.

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Generic, NamedTuple, TypeVar
 
 import grpc
+from etcd_versions import accepted_flags
 
 from bench.servers import Server
 from petcd.wire.codec import Message
@@ -111,7 +112,7 @@ class Stream(Generic[M]):
 
 def start(kind: str, *flags: str) -> Peer:
     """A fresh server of this kind; the caller closes it."""
-    server = Server(kind, *flags)
+    server = Server(kind, *accepted_flags(kind, *flags))
     try:
         asyncio.run(server.start())
     except BaseException:

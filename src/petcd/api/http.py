@@ -25,7 +25,7 @@ from petcd.api.v2.endpoints import PREFIX as V2_PREFIX
 from petcd.api.v2.endpoints import ROUTES as V2_ROUTES
 from petcd.go_text.quoting import shorten
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.version import ETCD_VERSION, PETCD_VERSION
+from petcd.version import PETCD_VERSION
 from petcd.wire.maintenance import AlarmType
 
 V3_PREFIXES = ("/v3/", "/v3beta/", "/openapi.json")
@@ -194,8 +194,15 @@ class HttpEndpoints:
     # -- version ------------------------------------------------------------------------------
 
     def _version(self, path: str, query: Query, respond: Responder) -> None:
-        cluster = self._host.member.membership.version or "not_decided"
-        body = {"etcdserver": ETCD_VERSION, "etcdcluster": cluster, "petcd": PETCD_VERSION}
+        membership = self._host.member.membership
+        body = {
+            "etcdserver": membership.server_version,
+            "etcdcluster": membership.version or "not_decided",
+            **(
+                {"storage": membership.storage_version} if membership.etcd_version >= (3, 6) else {}
+            ),
+            "petcd": PETCD_VERSION,
+        }
         respond.send(200, [_JSON], json.dumps(body, separators=(",", ":")).encode())
 
     # -- /health ------------------------------------------------------------------------------

@@ -265,7 +265,8 @@ class JsonCall(UnaryGatewayCall):
             return
         self.count(code)
         self._respond.on_close = None
-        self._respond.send(http_status(code), [*self._more, JSON], error_body(code, message))
+        body = error_body(code, message, self._route.has_short_errors())
+        self._respond.send(http_status(code), [*self._more, JSON], body)
 
     def finish(self, code: int = OK, message: str = "") -> None:
         """Complete the call with a status and no response message."""

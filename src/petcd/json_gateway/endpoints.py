@@ -11,17 +11,17 @@ extensions to etcd's gateway are in the `plain_mode` module, which wraps this mo
 from __future__ import annotations
 
 from asyncio import AbstractEventLoop
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from petcd.json_gateway.call_limit import CallLimit
 from petcd.json_gateway.calls import JsonCall
-from petcd.json_gateway.responses import send_status
-from petcd.json_gateway.routes import BLOCKING_PATHS, OLD_PREFIX, PREFIX, Route, routes_to
+from petcd.json_gateway.responses import JSON, error_body, send_status
+from petcd.json_gateway.routes import BLOCKING_PATHS, OLD_PREFIX, PREFIX, Route, never, routes_to
 from petcd.json_gateway.sockets import open_socket, wants_web_socket
 from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.streams import HttpLines, JsonStream
-from petcd.transport.grpc_status import UNAVAILABLE
+from petcd.transport.grpc_status import NOT_FOUND, UNAVAILABLE, UNIMPLEMENTED
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.limits import UNLIMITED_STREAMS
@@ -41,12 +41,18 @@ class JsonGateway:
         router: Router,
         loop: AbstractEventLoop,
         message_bytes_max: int,
+        *,
         calls_max: int = UNLIMITED_STREAMS,
+        has_short_errors: Callable[[], bool] = never,
     ) -> None:
-        """At most `calls_max` requests are served concurrently. Further requests wait."""
+        """At most `calls_max` requests are served concurrently. Further requests wait.
+
+        `has_short_errors` returns whether errors currently have the format of etcd 3.6 and later.
+        """
+        self._has_short_errors = has_short_errors
         self._limit = CallLimit(loop, calls_max) if calls_max < UNLIMITED_STREAMS else None
-        self._routes = routes_to(router, is_plain=False)
-        self._plain_routes = routes_to(router, is_plain=True)
+        self._routes = routes_to(router, is_plain=False, has_short_errors=has_short_errors)
+        self._plain_routes = routes_to(router, is_plain=True, has_short_errors=has_short_errors)
         self.loop = loop
         self._message_bytes_max = message_bytes_max
         self._streams: set[StreamCall] = set()
@@ -83,7 +89,9 @@ class JsonGateway:
         if path.startswith(OLD_PREFIX):
             path = PREFIX + path[len(OLD_PREFIX) :]
         route = (self._plain_routes if is_plain else self._routes).get(path)
-        if route is None:
+        if route is None and self._has_short_errors():
+            respond.send(404, [*headers, JSON], error_body(NOT_FOUND, "Not Found", True))
+        elif route is None:
             send_status(respond, 404, headers)
         elif request.method != "POST":
             self._switch(request, respond, route, headers)
@@ -93,7 +101,7 @@ class JsonGateway:
             call = JsonCall(request, respond, route, more=headers, loop=self.loop)
             call.serve(request.body, self._message_bytes_max)
         else:
-            lines = HttpLines(respond, headers)
+            lines = HttpLines(respond, headers, has_short_errors=self._has_short_errors())
             stream = JsonStream(request, respond, route, lines=lines, loop=self.loop)
             self.track(stream)
             stream.receive(request.body, True)
@@ -101,9 +109,13 @@ class JsonGateway:
     def _switch(
         self, request: HttpRequest, respond: HttpResponder, route: Route, more: list[Header]
     ) -> None:
-        """Upgrade to a WebSocket if the request asks for one; otherwise respond with 405."""
+        """Upgrade to a WebSocket if the request asks for one; otherwise reject the method."""
         if not (wants_web_socket(request) and isinstance(respond, Http1Responder)):
-            send_status(respond, 405, more)
+            if self._has_short_errors():
+                body = error_body(UNIMPLEMENTED, "Method Not Allowed", True)
+                respond.send(501, [*more, JSON], body)
+            else:
+                send_status(respond, 405, more)
             return
         stream = open_socket(
             request,

@@ -2,6 +2,11 @@
 
 unary error    {"error":"...","code":3,"message":"..."}
 stream error   {"error":{"grpc_code":3,"http_code":400,"message":"...","http_status":"..."}}
+
+A member that acts as etcd 3.6 or later sends short errors, as that version's gateway does:
+
+unary error    {"code":3,"message":"..."}
+stream error   {"error":{"code":3,"message":"..."}}
 """
 
 from __future__ import annotations
@@ -49,14 +54,18 @@ def http_status(code: int) -> int:
     return _HTTP_STATUS.get(code, 500)
 
 
-def error_body(code: int, text: str) -> bytes:
+def error_body(code: int, text: str, is_short: bool = False) -> bytes:
     """Return the JSON body for a failed request."""
     quoted = quote_json(shorten(text).encode("utf-8", "replace"))
+    if is_short:
+        return b'{"code":%d,"message":%b}' % (code, quoted)
     return b'{"error":%b,"code":%d,"message":%b}' % (quoted, code, quoted)
 
 
-def error_line(code: int, text: str) -> bytes:
+def error_line(code: int, text: str, is_short: bool = False) -> bytes:
     """Return the last line of a failed stream."""
+    if is_short:
+        return b'{"error":%b}' % error_body(code, text, True)
     http_code = http_status(code)
     return b'{"error":{"grpc_code":%d,"http_code":%d,"message":%b,"http_status":"%b"}}' % (
         code,

@@ -6,6 +6,7 @@ paths in etcd's rpc.proto, v3lock.proto and v3election.proto.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from petcd.json_gateway.shapes import Shape, shape_of
@@ -130,6 +131,11 @@ TABLE: Final[dict[str, dict[str, Entry]]] = {
 BLOCKING_PATHS: Final = frozenset((PREFIX + "lock/lock", PREFIX + "election/campaign"))
 
 
+def never() -> bool:
+    """The default for `Route.has_short_errors`."""
+    return False
+
+
 class Route(NamedTuple):
     """Describes one gateway URL path: the gRPC method that serves it, and the JSON form of that
     method's request and response."""
@@ -137,9 +143,13 @@ class Route(NamedTuple):
     method: Method
     request: Shape
     response: Shape
+    has_short_errors: Callable[[], bool] = never
+    """Returns whether errors currently have the format of etcd 3.6 and later."""
 
 
-def routes_to(router: Router, is_plain: bool) -> dict[str, Route]:
+def routes_to(
+    router: Router, is_plain: bool, has_short_errors: Callable[[], bool] = never
+) -> dict[str, Route]:
     """Return the routes for a router's methods, by path. If `is_plain` is true, the routes
     represent keys and values as text instead of base64."""
     routes: dict[str, Route] = {}
@@ -148,5 +158,5 @@ def routes_to(router: Router, is_plain: bool) -> dict[str, Route]:
             method = router.find(f"/{service}/{name}".encode())
             if method is not None:
                 shapes = shape_of(request, is_plain), shape_of(response, is_plain)
-                routes[PREFIX + path] = Route(method, *shapes)
+                routes[PREFIX + path] = Route(method, *shapes, has_short_errors)
     return routes

@@ -186,12 +186,12 @@ class _Socket:
 
     def fail(self, code: int, text: str) -> None:
         """Send a stream error and close the WebSocket."""
-        self.write([error_line(code, text)])
+        self.write([error_line(code, text, self._route.has_short_errors())])
         self._close(NORMAL)
 
     def reject(self, code: int, text: str) -> None:
         """Send an error for the client's malformed first request, and close the WebSocket."""
-        self.write([error_body(code, text)])
+        self.write([error_body(code, text, self._route.has_short_errors())])
         self._close(NORMAL)
 
     def resume_reading(self) -> None:

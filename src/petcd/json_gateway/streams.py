@@ -66,10 +66,13 @@ class Lines(Protocol):
 class HttpLines:
     """Sends JSON lines in a streamed HTTP response."""
 
-    __slots__ = ("_has_begun", "_more", "_respond")
+    __slots__ = ("_has_begun", "_has_short_errors", "_more", "_respond")
 
-    def __init__(self, respond: HttpResponder, more: list[Header]) -> None:
+    def __init__(
+        self, respond: HttpResponder, more: list[Header], *, has_short_errors: bool = False
+    ) -> None:
         self._respond = respond
+        self._has_short_errors = has_short_errors
         self._more = more
         self._has_begun = False
 
@@ -96,7 +99,7 @@ class HttpLines:
     def fail(self, code: int, text: str) -> None:
         """End the response with an error line, and an error status if no headers were sent yet."""
         self._begin(http_status(code), [JSON])
-        self._respond.write(error_line(code, text))
+        self._respond.write(error_line(code, text, self._has_short_errors))
         self._respond.end()
 
     def reject(self, code: int, text: str) -> None:
@@ -105,7 +108,8 @@ class HttpLines:
         The error is sent as a complete HTTP response, in the same format as the error of a unary
         call.
         """
-        self._respond.send(http_status(code), [*self._more, JSON], error_body(code, text))
+        body = error_body(code, text, self._has_short_errors)
+        self._respond.send(http_status(code), [*self._more, JSON], body)
 
     def resume_reading(self) -> None:
         """Do nothing: the whole request body has already been read."""

@@ -321,7 +321,11 @@ class Server:
         if config.enable_grpc_gateway:
             loop = asyncio.get_running_loop()
             self._gateway = JsonGateway(
-                router, loop, limits.max_message_bytes, limits.max_concurrent_streams
+                router,
+                loop,
+                limits.max_message_bytes,
+                calls_max=limits.max_concurrent_streams,
+                has_short_errors=lambda: engine.member.membership.etcd_version >= (3, 6),
             )
             if config.console:
                 pages = OriginPolicy(hosts=config.pages.hosts)

@@ -18,7 +18,7 @@ class Site:
         self.calls: list[Any] = []
         router = Router()
         router.add(Method(b"/etcdserverpb.KV/Range", UNARY, lambda c, _: self.calls.append(c)))
-        self.gateway = JsonGateway(router, self.loop, 1 << 20, 2)
+        self.gateway = JsonGateway(router, self.loop, 1 << 20, calls_max=2)
 
     def request(self) -> Http1ServerEngine:
         engine = Http1ServerEngine(

@@ -5,6 +5,7 @@
               checks a write again when it applies the Raft entry
     USER      any authenticated user; if the call touches keys, the checks of BY_KEY also apply
     ROOT      users with the root role
+    OPEN_3_7  any client if the member acts as etcd 3.7, and otherwise users with the root role
     BY_ALARM  any user may list alarms, but only root may change them
     IN_CALL   a streaming method, whose handler checks each request on the stream itself
 
@@ -26,7 +27,7 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
 
 OPEN, BY_KEY, USER, ROOT = "open", "by key", "user", "root"
-BY_ALARM, IN_CALL = "by alarm", "in call"
+OPEN_3_7, BY_ALARM, IN_CALL = "open in 3.7", "by alarm", "in call"
 
 TABLE = {
     "etcdserverpb.KV": {
@@ -52,7 +53,8 @@ TABLE = {
     "etcdserverpb.Auth": {
         "Authenticate": OPEN,
         **dict.fromkeys(("UserGet", "RoleGet"), USER),  # users may read their own record and roles
-        **dict.fromkeys(("AuthEnable", "AuthDisable", "AuthStatus", "UserList", "RoleList"), ROOT),
+        "AuthStatus": OPEN_3_7,
+        **dict.fromkeys(("AuthEnable", "AuthDisable", "UserList", "RoleList"), ROOT),
         **dict.fromkeys(("UserAdd", "UserDelete", "UserChangePassword"), ROOT),
         **dict.fromkeys(("UserGrantRole", "UserRevokeRole", "RoleAdd", "RoleDelete"), ROOT),
         **dict.fromkeys(("RoleGrantPermission", "RoleRevokePermission"), ROOT),
@@ -73,6 +75,7 @@ class AccessGate:
 
     def __init__(self, host: Host) -> None:
         self._callers = host.callers
+        self._membership = host.member.membership
         self._check_root = host.member.applier.access.check_root
 
     @property
@@ -88,6 +91,9 @@ class AccessGate:
         admit = self._callers.admit
 
         def guarded(call: Call, body: bytes) -> None:
+            if need == OPEN_3_7 and self._membership.etcd_version >= (3, 7):
+                handler(call, body)
+                return
             admit(
                 call,
                 self._check_for(need, body),
@@ -100,7 +106,7 @@ class AccessGate:
     def _check_for(self, need: str | None, body: bytes) -> Check:
         if need == USER or (need == BY_ALARM and not changes_alarms(body)):
             return allow_all
-        return self._check_root if need in (ROOT, BY_ALARM) else deny_all
+        return self._check_root if need in (ROOT, OPEN_3_7, BY_ALARM) else deny_all
 
 
 def deny_all(who: object) -> None:

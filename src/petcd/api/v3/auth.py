@@ -17,7 +17,7 @@ from petcd.auth import AuthError, Identity
 from petcd.auth.errors import InvalidManagement, RoleNotFound, UserNotFound
 from petcd.auth.listings import at_one_revision, names_steps, role_steps, user_steps
 from petcd.auth.password_hashes import hash_from_client
-from petcd.auth.store import NAME_BYTES_MAX, ROLES, USERS
+from petcd.auth.store import NAME_BYTES_MAX, ROLES, ROOT, USERS
 from petcd.member import user_requests as log_fields
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
@@ -63,7 +63,9 @@ class AuthService:
         """Add the methods to the router."""
         handlers: dict[bytes, Callable[[Call, bytes], None]] = {
             b"AuthEnable": self.enable,
-            b"AuthStatus": self._reader(a.AuthStatusRequest, self._status, self._is_root),
+            b"AuthStatus": self._reader(
+                a.AuthStatusRequest, self._status, self._is_root, public_since=(3, 7)
+            ),
             b"UserGet": self._reader(a.AuthUserGetRequest, self._user, self._is_user),
             b"UserList": self._reader(a.AuthUserListRequest, self._all_users, self._is_root),
             b"RoleGet": self._reader(a.AuthRoleGetRequest, self._role, self._has_role),
@@ -82,14 +84,18 @@ class AuthService:
         kind: type[Message],
         build: Callable[[Any], Building],
         check: Callable[[Identity, Any], None],
+        public_since: tuple[int, int] | None = None,
     ) -> Callable[[Call, bytes], None]:
         """Return a handler that responds after a linearizable read barrier.
 
-        `check(user, request)` raises if the user lacks permission.
+        `check(user, request)` raises if the user lacks permission. `check` is skipped if the member
+        acts as the etcd version `public_since` or later.
         """
+        membership = self._host.member.membership
 
         def checked(call: Call, request: Message) -> Building:
-            if self._users.enabled:
+            is_public = public_since is not None and membership.etcd_version >= public_since
+            if self._users.enabled and not is_public:
                 check(self._host.callers.who(call), request)
             response: Any = yield from build(request)
             response.header = header_message(self._host, self._host.member.store.revision)
@@ -142,6 +148,9 @@ class AuthService:
         role = yield from role_steps(self._users, request.role)
         if role is None:
             raise RoleNotFound
+        if request.role == ROOT and self._host.member.membership.etcd_version >= (3, 6):
+            every_key = a.Permission(permType=a.PermissionType.READWRITE, range_end=b"\0")
+            return a.AuthRoleGetResponse(perm=[every_key])
         return a.AuthRoleGetResponse(perm=role.keyPermission)
 
     def _all_roles(self, request: a.AuthRoleListRequest) -> Building:

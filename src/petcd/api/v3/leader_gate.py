@@ -17,7 +17,7 @@ Source: etcd 3.5's interceptors.
 from collections.abc import Callable
 from typing import Any
 
-from petcd.api.errors import status_of
+from petcd.api.errors import FAILED_PRECONDITION, status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.access_gate import AccessGate
 from petcd.member.errors import NoLeader, NotServedByLearner
@@ -95,7 +95,7 @@ class Gate:
             if rejection is None:
                 handler(call, body)
             else:
-                call.fail(*status_of(rejection))
+                call.fail(*rejection)
 
         return guarded
 
@@ -103,7 +103,7 @@ class Gate:
         def guarded(call: Call) -> None:
             rejection = self._rejection(call, method.name == _SNAPSHOT)
             if rejection is not None:
-                call.finish(*status_of(rejection))
+                call.finish(*rejection)
                 return
             if needs_leader(call):
                 self._track(call)
@@ -111,12 +111,14 @@ class Gate:
 
         return guarded
 
-    def _rejection(self, call: Call, is_for_learners: bool) -> Exception | None:
+    def _rejection(self, call: Call, is_for_learners: bool) -> tuple[int, str] | None:
+        """Return the gRPC status with which to reject the call, or None to serve the call."""
         member = self._host.member
         if member.node.raft.is_learner and not is_for_learners:
-            return NotServedByLearner()
+            code, text = status_of(NotServedByLearner())
+            return FAILED_PRECONDITION if member.membership.etcd_version >= (3, 6) else code, text
         if not member.leader_id and needs_leader(call) and not self._host.expects_leader:
-            return NoLeader()
+            return status_of(NoLeader())
         return None
 
     @staticmethod

@@ -8,7 +8,6 @@ from petcd.api.errors import INTERNAL, status_of
 from petcd.api.export_reader import ExportReader
 from petcd.api.service_host import Export, Host
 from petcd.transport.http2.call import Call
-from petcd.version import CLUSTER_VERSION
 from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
@@ -74,12 +73,11 @@ class SnapshotSender:
 
     def _send(self, data: bytes, left_bytes: int) -> None:
         left_bytes += len(data)
+        version = self._host.member.membership.storage_version
         for start in range(0, len(data), CHUNK_BYTES):
             chunk = data[start : start + CHUNK_BYTES]
             left_bytes -= len(chunk)
-            response = SnapshotResponse(
-                remaining_bytes=left_bytes, blob=chunk, version=CLUSTER_VERSION
-            )
+            response = SnapshotResponse(remaining_bytes=left_bytes, blob=chunk, version=version)
             self._call.send(response.encode())
 
     def _resume(self) -> None:

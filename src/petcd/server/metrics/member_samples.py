@@ -7,7 +7,6 @@ from petcd.cluster import format_id
 from petcd.prometheus import Family
 from petcd.server.engine import Engine
 from petcd.server.metrics.registry import Sample
-from petcd.version import ETCD_VERSION
 from petcd.wire.maintenance import AlarmType
 
 
@@ -152,7 +151,7 @@ def facts(engine: Engine) -> list[Family]:
             "Which version is running. 1 for 'server_version' label with current version.",
             "gauge",
             ("server_version",),
-            [((ETCD_VERSION,), 1)],
+            [((member.membership.server_version,), 1)],
         ),
         Family(
             "etcd_cluster_version",
