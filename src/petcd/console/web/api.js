@@ -58,6 +58,15 @@ async function reach(path, body, signal) {
   }
 }
 
+/** The gRPC codes that the gateway maps to an HTTP status of 408, or of 500 and above. */
+const SERVER_FAILURES = [1, 2, 4, 12, 13, 14, 15];
+
+/** Convert a stream's error line. From etcd 3.6 on, the line has no HTTP status. */
+function streamError({ message, code, grpc_code = code, http_code }) {
+  const status = grpc_code === 16 ? 401 : SERVER_FAILURES.includes(grpc_code) ? 503 : 400;
+  return new ApiError(explain(message), grpc_code, http_code ?? status);
+}
+
 async function errorFrom(response) {
   const text = await response.text();
   try {
@@ -109,7 +118,7 @@ export async function* lines(path, body, signal) {
       rest = parts.pop();
       for (const part of parts.filter(Boolean)) {
         const { result, error } = JSON.parse(part);
-        if (error) throw new ApiError(explain(error.message), error.grpc_code, error.http_code);
+        if (error) throw streamError(error);
         yield result;
       }
     }
