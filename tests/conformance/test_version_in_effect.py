@@ -86,3 +86,21 @@ def test_gateway_errors_are_equal(pair: list[Server], method: str, path: str, bo
         status, text = ask(server, method, path, body)
         seen.append((status, json.loads(text) if text.startswith("{") else text))
     assert seen[0] == seen[1]
+
+
+def test_status_shows_a_downgrade_until_it_is_cancelled() -> None:
+    """`--etcd-version` keeps the downgrade from completing."""
+    server = Server("petcd", "--etcd-version=3.7")
+
+    def downgrade() -> dict[str, object]:
+        (status,) = json.loads(ctl(server, "endpoint status -w json")[1])
+        return status["Status"]["downgradeInfo"]
+
+    try:
+        asyncio.run(server.start())
+        assert ctl(server, "downgrade enable 3.6")[0] == 0
+        assert downgrade() == {"enabled": True, "targetVersion": "3.6.0"}
+        assert ctl(server, "downgrade cancel")[0] == 0
+        assert downgrade() == {}
+    finally:
+        server.close()
