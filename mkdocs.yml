@@ -82,6 +82,7 @@ nav:
       - Disaster recovery: operating/disaster-recovery.md
       - Troubleshooting: operating/troubleshooting.md
       - Upgrading: operating/upgrading.md
+      - etcd versions and downgrades: operating/versions.md
       - Migration from etcd: operating/migration.md
       - Proxies: operating/proxies.md
       - DNS server: operating/dns.md

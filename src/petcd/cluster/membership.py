@@ -229,7 +229,8 @@ class Membership:
         self.has_started_etcd = self.has_etcd or any(
             member.client_urls and member.id not in self._kinds for member in self._members.values()
         )
-        self.has_older_petcd = any(kind and level_of(kind) < 3 for kind in self._kinds.values())
+        kinds = [self._kinds.get(i) for i in self._members]
+        self.has_older_petcd = any(kind and level_of(kind) < 3 for kind in kinds)
         self.v2_writes = v2_writes(self._members.values(), self._kinds)
 
     def kind_of(self, member_id: int) -> str | None:

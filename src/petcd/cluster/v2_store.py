@@ -68,7 +68,7 @@ class MemberRecords:
             backend.put(MEMBERS_REMOVED, format_id(member_id).encode(), REMOVED_VALUE)
         if self.version:
             backend.put(CLUSTER, CLUSTER_VERSION_KEY, self.version.encode())
-            save_storage_version(backend, self.version)
+        save_storage_version(backend, (backend.get(CLUSTER, CLUSTER_VERSION_KEY) or b"").decode())
 
     def encode(self) -> bytes:
         """Encode the records as the JSON of etcd's v2 store."""

@@ -7,15 +7,16 @@ etcd members ignore the petcd version, because they do not know that field. etcd
 on an unknown request type, so if the cluster has such members, this member publishes its attributes
 as a v2 request, which they understand.
 
-A database from etcd, whether taken over or received in a snapshot, does not record which members
-run petcd. A member with such a database requests that all petcd members publish again. Otherwise
-the member would reject v2 writes even after the last etcd member has left.
+etcd does not record which members run petcd, so these records are missing or stale in a database
+from etcd, whether taken over or received in a snapshot. Unless the records show only current petcd
+members, a member therefore requests that all petcd members publish again. Otherwise the member
+would reject v2 writes even after the last etcd member has left.
 """
 
 from collections.abc import Callable
 
 from petcd.api.service_host import Applied
-from petcd.cluster.kinds import kind_of_petcd
+from petcd.cluster.kinds import LEVEL, kind_of_petcd, level_of
 from petcd.member import Member
 from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET
 from petcd.member.bare_requests import bare_publication
@@ -67,7 +68,7 @@ class Publication:
         if not (is_requested or self._may_lack_kinds) or not self._is_done or self._is_repeating:
             return
         wants_others = self._may_lack_kinds and any(
-            member.is_started and membership.kind_of(member.id) is None
+            member.client_urls and level_of(membership.kind_of(member.id) or "") < LEVEL
             for member in membership.members()
         )
         self._requests_seen, self._may_lack_kinds = membership.publication_requests, False

@@ -48,6 +48,7 @@ class Rig:
         """Make a member look like etcd, or like the petcd release `kind`, to the other members."""
         node = self.cluster[name]
         node.engine.cluster_version.maybe_decide = lambda: None
+        node.engine._publication.maybe_repeat = lambda: None
         self.reported[name] = version
         attributes = Attributes(name=name, client_urls=["http://x:1"])
         request = PublishRequest(
@@ -193,10 +194,15 @@ def test_a_snapshot_without_a_v2_tree_is_installed(in_memory_cluster, monkeypatc
     assert rig.settled() == V37
 
 
-def test_a_member_with_a_database_from_etcd_learns_that_the_others_run_petcd(rig):
+@pytest.mark.parametrize("is_stale", [False, True])
+def test_a_member_with_a_database_from_etcd_learns_that_the_others_run_petcd(rig, is_stale):
+    """etcd keeps the records from a petcd snapshot, but never updates them."""
     node = rig.cluster[rig.first]
     for member in node.member.membership.members():
-        node.engine.opened.backend.delete(CLUSTER, kind_key(member.id))
+        if is_stale:
+            node.engine.opened.backend.put(CLUSTER, kind_key(member.id), b"")
+        else:
+            node.engine.opened.backend.delete(CLUSTER, kind_key(member.id))
     rig.cluster.run(1.0)
     node.engine.committer.commit_now()
     rig.restart(rig.first)

@@ -174,7 +174,8 @@ def _stored_members(path: str) -> MemberRecords | None:
     with BoltFile(path) as file:
         if version := newer_storage_version(file):
             raise _too_new(version)
-        return MemberRecords.read(_Rows(file)) if load_storage_version(file) else None
+        records = MemberRecords.read(_Rows(file)) if load_storage_version(file) else None
+    return records if records is not None and records.members else None
 
 
 class _Rows:

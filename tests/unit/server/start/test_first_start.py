@@ -229,3 +229,10 @@ def test_a_member_that_has_not_started_has_no_name():
     """`member add` prints it so, for the next one that joins."""
     found = parse_initial_cluster("a=http://h:1,=http://h:2,c=http://h:3")
     assert found == {"a": ("http://h:1",), "": ("http://h:2",), "c": ("http://h:3",)}
+
+
+def test_a_rejected_join_names_the_oldest_member_and_a_downgrade_that_etcd_accepts() -> None:
+    with pytest.raises(ConfigError, match=r"it has etcd 3\.4\.9 members"):
+        check_versions({1: Versions("3.10.0", "3.4.0"), 2: Versions("3.4.9", "3.4.0")})
+    with pytest.raises(ConfigError, match=r"downgrade enable 3\.8`.*repeat down to 3\.7"):
+        check_versions({1: Versions("3.9.1", "3.9.0")})

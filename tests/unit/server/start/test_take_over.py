@@ -263,6 +263,20 @@ def test_a_snapshot_that_was_not_installed_yet_is_the_database(
     member.stop()
 
 
+def test_from_3_6_on_the_members_come_from_the_database_and_no_snap_file_is_needed(
+    etcds: tuple[Path, dict[str, Any]],
+) -> None:
+    directory = etcds[0]
+    before = plan(str(directory), "").member
+    changed(directory, b"meta", b"storageVersion", b"3.7.0")
+    changed(directory, b"cluster", b"clusterVersion", b"3.7.0")
+    for path in (directory / "member" / "snap").glob("*.snap"):
+        path.unlink()
+    after = take_over(str(directory), "").member
+    assert (after.position, after.wal_start) == (before.position, before.wal_start)
+    assert after.records.version == "3.7.0"
+
+
 @pytest.mark.parametrize(
     ("row", "why"),
     [
