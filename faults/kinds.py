@@ -6,10 +6,11 @@ The cluster must stay available during a fault that leaves a quorum connected, s
 they need a small file system and root privileges to mount it.
 """
 
+import time
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from bench.servers import Server
+from bench.servers import Server, ServerFailed
 from faults.member import Member
 from faults.proxy import Link
 from faults.stand import Stand
@@ -17,6 +18,9 @@ from faults.stand import Stand
 SLOW_S, SLOW_JITTER_S = 0.025, 0.100  # 75 ms, give or take 50
 BREAK_CHANCE = 0.05
 PIECE_BYTES_MAX = 40
+ENTRY_STEPS_MIN = 10  # the workload's large entry has more steps than this
+APPLY_TIMEOUT_S = 20.0
+DIED_WHILE_APPLYING = "died-while-applying"  # the file that `shim` creates
 
 
 class Fault(NamedTuple):
@@ -67,11 +71,29 @@ async def kill_all(stand: Stand) -> str:
 
 
 async def kill_while_applying(stand: Stand) -> str:
-    """Kill the members one after another, at different points of a large entry."""
+    """Kill all members, each petcd member after a different step of a large entry.
+
+    Once a majority is dead, the remaining members may never learn that the entry is committed.
+    Raises ServerFailed if no petcd member died in the middle of an entry.
+    """
+    ours = [one for one in stand.members if isinstance(one, Member) and one.kind == "petcd"]
+    steps = {member.name: stand.chance.randint(1, ENTRY_STEPS_MIN) for member in ours}
+    for member in ours:
+        (member.folder / DIED_WHILE_APPLYING).unlink(missing_ok=True)
+        member.suffer(die_at_step=steps[member.name])
+
+    def died() -> list[str]:
+        return [one.name for one in ours if (one.folder / DIED_WHILE_APPLYING).exists()]
+
+    until_s = time.monotonic() + APPLY_TIMEOUT_S
+    while ours and not died() and time.monotonic() < until_s:
+        await stand.sleep(0.01, 0.01)
     for member in stand.chance.sample(stand.members, len(stand.members)):
-        await stand.sleep(0.003, 0.012)
+        await stand.sleep(0.003, 0.05)
         stand.kill(member)
-    return "all"
+    if ours and not died():
+        raise ServerFailed(f"no member began to apply a large entry within {APPLY_TIMEOUT_S:.0f} s")
+    return ", ".join(["all", *(f"{name} after step {steps[name]} of an entry" for name in died())])
 
 
 async def vanish(stand: Stand) -> str:

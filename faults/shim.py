@@ -5,6 +5,8 @@ ARGUMENTS`.
     {"sync": "fail"}    each sync and commit fails with EIO
     {"sync_s": 0.5}     each sync and commit is delayed by this many seconds
     {"clock_s": 3600}   the wall clock is offset by this many seconds; the monotonic clock is not
+    {"die_at_step": 3}  the process kills itself after this many steps of an unfinished entry,
+                        and first creates the file `died-while-applying` next to FILE
 
 If the file does not exist, no fault is injected. The shim wraps Python-level calls, so it cannot
 inject faults into I/O that bypasses them, such as LMDB's page reads.
@@ -14,9 +16,10 @@ import errno
 import json
 import os
 import runpy
+import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from pathlib import Path
 from typing import Any
 
@@ -109,7 +112,30 @@ def stand_between(misfortune: Misfortune) -> None:
     lmdb.open = open_environment  # type: ignore[assignment]
 
 
+def die_while_applying(path: Path) -> None:
+    """Make entries of several steps obey `die_at_step` in the file `path`."""
+    from petcd.member.unfinished import Unfinished  # after `stand_between` has patched the clock
+
+    initialize = Unfinished.__init__
+
+    def counted(steps: Generator[None, None, Any], last_step: int) -> Generator[None, None, Any]:
+        try:
+            for _ in range(last_step - 1):  # the applier has already run the first step
+                yield next(steps)
+        except StopIteration as end:
+            return end.value
+        path.with_name("died-while-applying").touch()
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    def begin(self: Any, steps: Generator[None, None, Any]) -> None:
+        last_step = Misfortune(path).get("die_at_step")
+        initialize(self, counted(steps, last_step) if last_step else steps)
+
+    Unfinished.__init__ = begin  # type: ignore[method-assign]
+
+
 if __name__ == "__main__":
     stand_between(Misfortune(Path(sys.argv[1])))
+    die_while_applying(Path(sys.argv[1]))
     del sys.argv[1]
     runpy.run_module("petcd.cli.etcd", run_name="__main__", alter_sys=True)
