@@ -23,6 +23,7 @@ from sim.cluster import WAL_DIR, Slot, leader_of, running
 from sim.damage import misplaced_write, rotten_bits, rotten_row
 from sim.disk import Disk
 from sim.network import FAIR, Weather
+from sim.small_steps import prolong_entry
 
 if TYPE_CHECKING:
     from sim.world import World
@@ -250,6 +251,28 @@ class Nemesis:
         others = [each for each in self._ids() if each != leader.id]
         return self._cut({(leader.id, b) for b in others} | {(a, leader.id) for a in others})
 
+    def isolate_while_applying(self) -> bool:
+        """A member's next entry of several steps takes seconds, and the member is isolated at first.
+
+        The member falls behind meanwhile, so a snapshot arrives in the middle of the entry.
+        """
+        slot, world = self._victim(), self._world
+        if slot is None or not world.features.small_steps:
+            return False
+
+        def isolate() -> None:
+            if self._stopped:
+                return
+            others, schedule = [each for each in self._ids() if each != slot.id], world.schedule
+            links = {(slot.id, b) for b in others} | {(a, slot.id) for a in others}
+            world.wires.cut_links(links, schedule.now_s)
+            self._after(0.9, lambda: world.wires.cut_links(set(), schedule.now_s))
+            until_s = schedule.now_s + 3.0
+            prolong_entry(slot, lambda: schedule.now_s < until_s)
+
+        world.small_steps.when_paused[slot.number] = isolate
+        return True
+
     def deafen(self) -> bool:
         """One direction only: a member that hears nobody, or that nobody hears."""
         slot = self._victim()
@@ -362,7 +385,7 @@ LATER_KINDS = (
 )
 LATER_CHANCE = 0.25
 # Only where the options name them: every other world stays what it was in the campaigns.
-NAMED_KINDS = ("two leave",)
+NAMED_KINDS = ("two leave", "isolated while applying")
 
 FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "kill": Nemesis.kill,
@@ -380,6 +403,7 @@ FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "rotten row": Nemesis.rot_a_row,
     "split": Nemesis.split,
     "leader isolated": Nemesis.isolate_the_leader,
+    "isolated while applying": Nemesis.isolate_while_applying,
     "one-way links": Nemesis.deafen,
     "bridge": Nemesis.leave_a_bridge,
     "links cut": Nemesis.cut_some_links,

@@ -7,11 +7,11 @@ while an entry is partly applied.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from functools import partial
 from random import Random
 
-from petcd.member.apply import Applier
+from petcd.member.apply import Applier, Outcome
 from sim.cluster import Slot
 from sim.loop import Process
 
@@ -25,10 +25,13 @@ class SmallSteps:
 
     `pauses` counts how often a member was seen with a partly written revision. `when_paused` maps a
     member's number to a function that is called once, the next time that happens.
+
+    `pauses_while_sending` and `pauses_while_receiving` count the pauses during which the member was
+    sending a snapshot, or was preparing to install a snapshot.
     """
 
     def __init__(self, random: Random) -> None:
-        self.pauses = 0
+        self.pauses = self.pauses_while_sending = self.pauses_while_receiving = 0
         self.when_paused: dict[int, Callable[[], None]] = {}
         self._random = random
 
@@ -43,6 +46,9 @@ class SmallSteps:
             run.engine.runtime.after_cycle.append(partial(self._take_time, run.process, applier))
         if applier.store.is_writing:
             self.pauses += 1
+            peers = run.engine._sender._peers.values()
+            self.pauses_while_sending += any(peer.is_sending for peer in peers)
+            self.pauses_while_receiving += run.engine._receiver.is_busy
             action = self.when_paused.pop(slot.number, None)
             if action is not None:
                 action()
@@ -50,3 +56,16 @@ class SmallSteps:
     def _take_time(self, process: Process, applier: Applier) -> None:
         if applier.is_unfinished:
             process.stall(self._random.uniform(0.0, STEP_S_MAX))
+
+
+def prolong_entry(slot: Slot, should_wait: Callable[[], bool]) -> None:
+    """Add empty steps to a member's partly applied entry, for as long as `should_wait` is true."""
+    assert slot.engine is not None and slot.engine.member._unfinished is not None
+    _, unfinished = slot.engine.member._unfinished
+
+    def prolonged(steps: Generator[None, None, Outcome]) -> Generator[None, None, Outcome]:
+        while should_wait():
+            yield
+        return (yield from steps)
+
+    unfinished.steps = prolonged(unfinished.steps)

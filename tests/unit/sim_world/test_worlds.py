@@ -89,6 +89,22 @@ def test_the_cluster_version_rises_and_falls_under_faults() -> None:
     assert operator is not None and operator.accepted and operator.seen >= {"3.6.0", "3.7.0"}
 
 
+def test_snapshots_are_sent_and_received_in_the_middle_of_entries() -> None:
+    options = SHORT._replace(
+        members=3,
+        features="small-steps",
+        kinds="isolated-while-applying",
+        interval_s=4.0,
+        snapshot_count=10,
+        catchup_entries=2,
+        duration_s=30.0,
+    )
+    world = World(options)
+    world.run()
+    assert world.small_steps.pauses_while_sending > 0
+    assert world.small_steps.pauses_while_receiving > 0
+
+
 def test_the_seed_draws_members_and_features() -> None:
     drawn = [features_of(Options(seed=seed)) for seed in range(1, 101)]
     assert {each.members for each in drawn} == {1, 3, 5}
