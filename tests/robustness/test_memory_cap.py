@@ -1,0 +1,52 @@
+"""A cluster survives writes while each member may use only 1.5 times its idle memory."""
+
+import asyncio
+import contextlib
+import resource
+import sys
+from pathlib import Path
+
+import pytest
+
+from bench.clusters import fresh_members
+from bench.connection import GrpcError
+from bench.ports import free_ports
+from bench.requests import PUT
+from bench.servers import Server
+from faults.stand import Stand
+from petcd.server.memory_limits import LIMITS_INTERVAL_S
+from petcd.wire.kv import PutRequest
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is set from outside")
+
+# 80 MB in total, which is more than the members have left.
+PUTS, VALUE = 400, bytes(200_000)
+
+
+def cap(member: Server) -> None:
+    assert member.process is not None
+    status = Path(f"/proc/{member.process.pid}/status").read_text()
+    limit_bytes = int(status.split("VmData:")[1].split()[0]) * 1024 * 3 // 2
+    resource.prlimit(member.process.pid, resource.RLIMIT_DATA, (limit_bytes, limit_bytes))
+
+
+def test_the_leader_and_its_followers_survive_and_accept_writes() -> None:
+    async def scenario() -> None:
+        stand = Stand(fresh_members(["petcd"] * 3), free_ports(3))
+        try:
+            await stand.start()
+            for member in stand.members:
+                cap(member)
+            await asyncio.sleep(LIMITS_INTERVAL_S + 1.0)
+            connection, accepted = await (await stand.leader_soon()).connect(), 0
+            for _ in range(PUTS):
+                with contextlib.suppress(GrpcError):
+                    await connection.call(PUT, PutRequest(key=b"key", value=VALUE).encode())
+                    accepted += 1
+            connection.close()
+            await stand.healthy(30.0)
+            assert accepted > 0.9 * PUTS
+        finally:
+            await stand.close()
+
+    asyncio.run(scenario())
