@@ -88,9 +88,9 @@ async def kill_while_applying(stand: Stand) -> str:
     until_s = time.monotonic() + APPLY_TIMEOUT_S
     while ours and not died() and time.monotonic() < until_s:
         await stand.sleep(0.01, 0.01)
-    for member in stand.chance.sample(stand.members, len(stand.members)):
+    for victim in stand.chance.sample(stand.members, len(stand.members)):
         await stand.sleep(0.003, 0.05)
-        stand.kill(member)
+        stand.kill(victim)
     if ours and not died():
         raise ServerFailed(f"no member began to apply a large entry within {APPLY_TIMEOUT_S:.0f} s")
     return ", ".join(["all", *(f"{name} after step {steps[name]} of an entry" for name in died())])
