@@ -252,7 +252,7 @@ class Nemesis:
         return self._cut({(leader.id, b) for b in others} | {(a, leader.id) for a in others})
 
     def isolate_while_applying(self) -> bool:
-        """A member's next entry of several steps takes seconds, and the member is isolated at first.
+        """A member's next entry of several steps takes seconds, and starts with an isolation.
 
         The member falls behind meanwhile, so a snapshot arrives in the middle of the entry.
         """
