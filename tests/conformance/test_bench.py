@@ -22,3 +22,12 @@ def test_the_bench_loads_both_servers_and_reports_both(tmp_path: Path) -> None:
     for name in ("watch-events", "load-keys", "rss-loaded", "restart", "page-500", "stall-compact"):
         assert measures[name]["petcd"] > 0 and measures[name]["etcd"] > 0, name
     assert "events delivered to 1,000 watchers" in ended.stdout
+
+
+def test_the_overload_bench_reports_each_scenario() -> None:
+    """The exit code is not checked, because the targets are times."""
+    command = [sys.executable, "-m", "bench", "overload", "--quick", "--server", "petcd"]
+    command += ["revoke", "flood-pages"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    rows = [line for line in ended.stdout.splitlines() if line.startswith("  petcd")]
+    assert len(rows) == 2 and all(" ms " in row for row in rows), ended.stdout + ended.stderr
