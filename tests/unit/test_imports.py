@@ -319,6 +319,8 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
         for name in imported_names(ast.parse(path.read_text()), f"bench.{path.stem}", False):
             if str(path.relative_to(ROOT)) in public_interface and name == "petcd":
                 continue
+            if path.name == "shim.py" and name == "petcd.member.unfinished.Unfinished":
+                continue  # the shim runs inside a petcd member, which it kills between two steps
             if is_within(name, "petcd") and not is_within(name, "petcd.wire"):
                 found.append(f"{path.relative_to(ROOT)} imports {name}")
     assert not found, "\n" + "\n".join(found)
