@@ -306,11 +306,17 @@ LATER_FLAGS = re.compile(
 )
 
 
+def _is_newer(flag: str, command: str) -> bool:
+    """Returns whether etcdctl 3.5.1 lacks the flag. `test_commands_of_3_7` compares these flags."""
+    is_global = flag.startswith(("--auth-jwt-token", "--max-request-bytes", "--max-recv-bytes"))
+    is_of_member_list = command == "member list" and flag.startswith("--consistency")
+    return is_global or is_of_member_list or LATER_FLAGS.match(flag) is not None
+
+
 def flags_of_help(text: str) -> str:
     """What must be equal in two help texts: the command's name and its flags with defaults."""
     name = re.search(r"NAME:\n\s+(\S[^-\n]*?) - ", text)
     flags = re.findall(r"^\s+(?:(-\w), )?(--[a-z-]+\S*)", text, re.MULTILINE)
-    shown = sorted(
-        f"{short or '  '} {long}" for short, long in flags if not LATER_FLAGS.match(long)
-    )
-    return "\n".join([name.group(1) if name else "(no help)", *shown, ""])
+    command = name.group(1) if name else "(no help)"
+    shown = [f"{short or '  '} {long}" for short, long in flags if not _is_newer(long, command)]
+    return "\n".join([command, *sorted(shown), ""])
