@@ -41,6 +41,7 @@ NEEDS_OLD = {
 }
 
 NO_V2 = "the v2 API, --enable-v2 and --proxy were removed in 3.6"
+MIGRATION = "tests/robustness/test_migration.py covers etcd 3.6 and 3.7"
 # Tests that are skipped with etcd 3.6 and 3.7.
 NEWER_ETCD_DIFFERS = {
     "test_config_render.py::test_documented_files_are_the_same_from_etcd_and_petcd_and_follow_"
@@ -55,10 +56,12 @@ NEWER_ETCD_DIFFERS = {
     "[it joins and asks for discovery]": "3.7 removed --discovery",
     "test_json_gateway.py": "3.6 changed the gateway's JSON parser; petcd keeps that of 3.5",
     "test_key_commands.py::test_keys_go_to_the_real_etcd": NO_V2,
+    "test_mixed_cluster.py": MIGRATION,
     "test_monitoring.py::test_what_etcd_tells_of": "3.6 and 3.7 added metrics that petcd lacks",
     "test_proxy.py": NO_V2,
     "test_proxy_tls.py": NO_V2,
     "test_python_clients.py::test_the_tests_of_python_etcd": NO_V2,
+    "test_snapshots.py": "uses etcdctl's offline commands, which 3.6 removed; " + MIGRATION,
     "test_take_over.py::test_v2_keys": NO_V2,
     "test_v2_auth.py": NO_V2,
     "test_v2_etcdctl.py": NO_V2,
