@@ -42,6 +42,7 @@ NEEDS_OLD = {
 
 NO_V2 = "the v2 API, --enable-v2 and --proxy were removed in 3.6"
 MIGRATION = "tests/robustness/test_migration.py covers etcd 3.6 and 3.7"
+NO_RESTORE = "3.6 removed `etcdctl snapshot restore`; " + MIGRATION
 # Tests that are skipped with etcd 3.6 and 3.7.
 NEWER_ETCD_DIFFERS = {
     "test_config_render.py::test_documented_files_are_the_same_from_etcd_and_petcd_and_follow_"
@@ -60,8 +61,12 @@ NEWER_ETCD_DIFFERS = {
     "test_monitoring.py::test_what_etcd_tells_of": "3.6 and 3.7 added metrics that petcd lacks",
     "test_proxy.py": NO_V2,
     "test_proxy_tls.py": NO_V2,
+    "test_python_clients.py::test_the_client_sees_the_same_on_both[etcd3gw]": (
+        "prints raw error bodies, into which the gateway of 3.6 and later inserts spaces"
+    ),
     "test_python_clients.py::test_the_tests_of_python_etcd": NO_V2,
-    "test_snapshots.py": "uses etcdctl's offline commands, which 3.6 removed; " + MIGRATION,
+    "test_snapshots.py": NO_RESTORE,
+    "test_take_over.py::test_what_the_real_restore": NO_RESTORE,
     "test_take_over.py::test_v2_keys": NO_V2,
     "test_v2_auth.py": NO_V2,
     "test_v2_etcdctl.py": NO_V2,
