@@ -139,7 +139,13 @@ def write_field(out: list[bytes], kind: int, tag: bytes, value: Any) -> None:
     if kind < BYTES:
         out.append(_number(kind, value))
         return
-    if kind in (MESSAGE, STRING):
+    if kind == MESSAGE:
+        # `value.encode()` would add two stack frames per level, too many for MESSAGE_DEPTH_MAX.
+        inner: list[bytes] = []
+        tables: Tables = value._tables or value.tables()
+        write_rows(inner, value, tables.rows)
+        value = b"".join(inner)
+    elif kind == STRING:
         value = value.encode()
     elif kind == RAW_STRING:
         value = text_bytes(value)
