@@ -8,6 +8,8 @@ import sys
 from pathlib import Path
 from typing import Protocol
 
+import pytest
+
 import petcd
 from petcd.cli.compiling.hot_modules import HOT
 
@@ -20,6 +22,7 @@ hot_extensions("petcd")
 """
 
 
+@pytest.mark.timeout(900)  # CPU-bound, so a busy machine takes many times longer
 def test_mypyc_takes_the_hot_modules(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "src" / "petcd", tmp_path / "petcd")
     command = [sys.executable, "-c", TRANSLATE]
