@@ -6,7 +6,7 @@ interfaces use callbacks instead of coroutines because results arrive in batches
 plain call per result is much cheaper than resuming a task.
 """
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol, TypeVar
 
 from petcd.api.large_responses import LargeResponses
@@ -29,8 +29,6 @@ ResultT = TypeVar("ResultT")
 Done = Callable[[ContextT, ResultT | Exception], None]
 # The callback of a proposal. The type of the outcome depends on the request in the Raft entry.
 Applied = Callable[[ContextT, Outcome], None]
-# A callback whose context and outcome are not checked.
-Finish = Callable[[Any, object], None]
 Members = list[MemberInfo]
 # The result of a TTL query: the lease's TTLs, and its keys if the caller requested them.
 LeaseStatus = tuple[TimeToLive, list[bytes]]
@@ -369,12 +367,4 @@ class Host(Protocol):
 
     def raise_nospace(self) -> None:
         """Propose the NOSPACE alarm for this member, unless it is already being proposed."""
-        ...
-
-    def drive(self, steps: Generator[object, None, Any], done: Finish, context: Any) -> None:
-        """Run the generator `steps` on the event loop, letting other work run where it yields.
-
-        When the generator ends, `done(context, outcome)` receives its return value or its
-        exception.
-        """
         ...

@@ -85,7 +85,8 @@ class Lookups:
             # Put the store's current revision, taken before the lookup starts, in the response
             # header. The lookup may miss changes that are made while it runs. The console's web
             # page receives those changes by starting a watch at the revision in the header.
-            self._host.drive(work, self._respond, (call, request, self._store.revision))
+            context = (call, request, self._store.revision)
+            self._host.scheduler.run(work, self._respond, context, name="console", caller=call)
 
         if self._host.callers.are_checked:
             self._host.callers.admit(

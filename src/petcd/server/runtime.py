@@ -4,12 +4,11 @@
 `raft_cycles` drives both.
 """
 
-from collections.abc import Callable, Generator
-from typing import Any
+from collections.abc import Callable
 
 from petcd.api import service_host
 from petcd.api.large_responses import LargeResponses
-from petcd.api.service_host import Applied, ContextT, Done, Finish
+from petcd.api.service_host import Applied, ContextT, Done
 from petcd.api.v3.callers import Callers
 from petcd.api.v3.credentials import Credentials
 from petcd.buckets import Buckets
@@ -149,7 +148,3 @@ class Runtime:
 
     def _alarm_changed(self, context: None, outcome: Outcome) -> None:
         self._is_alarm_proposed = False
-
-    def drive(self, steps: Generator[object, None, Any], done: Finish, context: Any) -> None:
-        """Run the generator `steps` in the scheduler, and pass its outcome to `done`."""
-        self.scheduler.run(steps, done, context, name=getattr(steps, "__qualname__", "request"))

@@ -32,7 +32,11 @@ class Host:
     )
     member = SimpleNamespace(store=store)
 
-    def drive(self, work: Any, done: Any, context: Any) -> None:
+    @property
+    def scheduler(self) -> "Host":
+        return self
+
+    def run(self, work: Any, done: Any, context: Any, **options: Any) -> None:
         self.work, self.done = work, lambda outcome: done(context, outcome)
         next(work)
 

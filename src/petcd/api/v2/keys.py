@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from petcd.api.service_host import Finish, Host
+from petcd.api.service_host import Applied, Host
 from petcd.api.tenants.limits import TenantLimits
 from petcd.api.v2.callers import Check, V2Callers
 from petcd.api.v2.errors import RAFT_INTERNAL, KeysError, keys_error
@@ -42,7 +42,7 @@ from petcd.auth import AuthError, Identity
 from petcd.auth.errors import OldRevision
 from petcd.auth.identity import NOBODY
 from petcd.cluster.kinds import REFUSED
-from petcd.member.apply import V2
+from petcd.member.apply import V2, Outcome
 from petcd.member.errors import NoSpace, V2NotWritable
 from petcd.member.quota import PUT_OVERHEAD_BYTES
 from petcd.member.v2 import nodes, paths
@@ -130,7 +130,7 @@ class KeysHandler:
         self.recheck_permissions = self._watching.recheck_permissions
         self._clock_ns = clock_ns
         # Store the bound method, so that Python does not create a new one for every write.
-        self._finish_write: Finish = self._respond_write
+        self._finish_write: Applied[Context] = self._respond_write
         self._bodies: dict[bytes, bytes] = {}
         self._bodies_revision = 0
 
@@ -361,7 +361,7 @@ class KeysHandler:
             data = internal_request(request_id, V2, body, *signed.who)
         host.propose(request_id, data, self._finish_write, context, context[0])
 
-    def _respond_write(self, context: Context, outcome: object) -> None:
+    def _respond_write(self, context: Context, outcome: Outcome) -> None:
         respond, more, no_value, signed = context
         if signed is not None:
             if type(outcome) is OldRevision:

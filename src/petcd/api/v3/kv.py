@@ -15,13 +15,13 @@ from typing import Final
 
 from petcd.api.errors import DATA_LOSS, status_of
 from petcd.api.large_responses import SMALL_BYTES
-from petcd.api.service_host import Finish, Host
+from petcd.api.service_host import Applied, Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.large_txn import LargeTxn, Write, needs_revision_check
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.auth import Identity
-from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN
+from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN, Outcome
 from petcd.member.errors import NoSpace, RequestTooLarge, ResponseLost
 from petcd.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
 from petcd.memory_budget import Overloaded
@@ -97,7 +97,7 @@ class KvService:
         self._users = host.member.applier.users
         self._rules = host.member.applier.access
         # Store the bound method, so that Python does not create a new one for every put.
-        self._finish_put: Finish = self._respond_put
+        self._finish_put: Applied[tuple[UnaryCall, bytes]] = self._respond_put
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
@@ -284,7 +284,7 @@ class KvService:
     def _may_put(self, call: UnaryCall, body: bytes, *what: object) -> bool:
         return self._authorize(call, lambda: self.put(call, body), self._rules.check_put, *what)
 
-    def _respond_put(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
+    def _respond_put(self, context: tuple[UnaryCall, bytes], outcome: Outcome) -> None:
         call, body = context
         if type(outcome) is int:
             call.reply(self._header_fields.at(outcome, self._member.node.raft.term))
@@ -321,7 +321,7 @@ class KvService:
         entry, context = request.encode(), (call, body)
         propose_body(self._host, call, DELETE_RANGE, entry, self._respond_delete, context)
 
-    def _respond_delete(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
+    def _respond_delete(self, context: tuple[UnaryCall, bytes], outcome: Outcome) -> None:
         call, body = context
         if isinstance(outcome, DeleteOutcome) and outcome.unread is not None:
             self._read_applied(call, self._store.delete_response_steps(outcome))
@@ -443,7 +443,7 @@ class KvService:
         if len(response) > SMALL_BYTES:
             self._large.hold(call)
 
-    def _respond_txn(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
+    def _respond_txn(self, context: tuple[UnaryCall, bytes], outcome: Outcome) -> None:
         call, body = context
         if isinstance(outcome, TxnResult):
             if outcome.unread:
@@ -471,7 +471,7 @@ class KvService:
         propose_body(self._host, call, COMPACTION, body, self._respond_compact, (call, request))
 
     def _respond_compact(
-        self, context: tuple[UnaryCall, CompactionRequest], outcome: object
+        self, context: tuple[UnaryCall, CompactionRequest], outcome: Outcome
     ) -> None:
         call, request = context
 

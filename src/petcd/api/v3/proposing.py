@@ -1,9 +1,7 @@
 """Proposes a client's request to the Raft log."""
 
-from typing import Any
-
 from petcd.api.errors import status_of
-from petcd.api.service_host import Finish, Host
+from petcd.api.service_host import Applied, ContextT, Host
 from petcd.auth.errors import InvalidManagement
 from petcd.auth.identity import NOBODY
 from petcd.member.errors import RequestTooLarge
@@ -18,8 +16,8 @@ def propose_body(
     call: UnaryCall,
     field_number: int,
     body: bytes,
-    finish: Finish,
-    context: Any,
+    finish: Applied[ContextT],
+    context: ContextT,
     decoded: TxnRequest | None = None,
 ) -> None:
     """Propose an encoded request as the field `field_number` of an InternalRaftRequest.
