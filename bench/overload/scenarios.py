@@ -31,7 +31,6 @@ from bench.requests import (
     watch_create,
 )
 from bench.servers import Server
-from petcd.server.memory_limits import LIMITS_INTERVAL_S
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 
@@ -195,7 +194,7 @@ async def memory_limit(trial: Trial) -> None:
         status = Path(f"/proc/{_pid(member)}/status").read_text()
         limit = int(status.split("VmData:")[1].split()[0]) * 1024 * 3 // 2
         resource.prlimit(_pid(member), resource.RLIMIT_DATA, (limit, limit))
-    await asyncio.sleep(LIMITS_INTERVAL_S + 1)
+    await asyncio.sleep(6)  # petcd reads its memory limits every 5 seconds
     put = PutRequest(key=key(0), value=bytes(1_000_000)).encode()
     async with trial.observing():
         puts = asyncio.gather(*(trial.call(PUT, put) for _ in range(trial.scaled(200))))

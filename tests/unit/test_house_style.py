@@ -46,6 +46,7 @@ POSITIONAL_RECORDS = {
     "raft/tracker.py": "GroupConfig Tracker",
     "raft/types.py": "ConfChange ConfChangeSingle ConfState Entry HardState Message "
     "SnapshotMetadata SoftState",
+    "scheduling/scheduler.py": "Task",
     "server/start/etcd_v2_tree.py": "Node",
     "storage/snapshot_store.py": "Export",
     "storage/wal_record.py": "SnapshotRecord",

@@ -77,6 +77,17 @@ REQUEST_PATH = (
     "scheduling/",
     "transport/",
 )
+# The steps of these modules depend on watchers, proposals or leases, and have their own tests.
+TESTED_ELSEWHERE = (
+    "mvcc/watch_",  # mvcc/watch/test_watch_large.py
+    "lease/lessor",  # test_install_steps.py and server/test_step_bounds.py
+    "mvcc/loading",  # test_install_steps.py
+    "server/snapshots/receiver",  # test_install_steps.py
+    "server/applying",  # server/test_apply_queue.py
+    "server/lease_renewal",  # server/test_step_bounds.py
+    "server/pending_requests",  # server/test_pending_requests.py
+    "server/read_serving",  # server/test_linear_reads.py
+)
 # Bytes of a value, and how many are written; every key is written twice.
 LENGTHS = {1_000: 2_400, 100_000: 60, 1_000_000: 12}
 PAST = 10  # a revision at which all or many of the keys have another value than now
@@ -266,22 +277,6 @@ def watching(**options: Any) -> Work:
         return while_true(hub.catch_up_step)
 
     return watch
-
-
-class Driver:
-    """A host that runs what it is given when it is asked to."""
-
-    def __init__(self) -> None:
-        self.given: list[tuple[Iterator[object], Callable[[Any, object], None]]] = []
-
-    def drive(self, steps: Iterator[object], done: Callable[[Any, object], None], _: Any) -> None:
-        self.given.append((steps, done))
-
-    def run(self) -> Iterator[object]:
-        while self.given:
-            steps, done = self.given.pop()
-            yield from steps
-            done(None, None)
 
 
 def watching_for_a_lock(world: World) -> Iterator[object]:
@@ -563,7 +558,7 @@ def test_no_slice_is_long(measured: Callable[[str, int], Meter], work: str, leng
 def pauses() -> Iterator[tuple[str, str, int]]:
     """(file, function, line) of each pause of a function that has steps; line 0: it is one step."""
     for path in SOURCE.rglob("*.py"):
-        if path.relative_to(SOURCE).as_posix().startswith(REQUEST_PATH):
+        if path.relative_to(SOURCE).as_posix().startswith(REQUEST_PATH + TESTED_ELSEWHERE):
             continue
         text = path.read_text()
         if "yield" not in text and "step(" not in text:

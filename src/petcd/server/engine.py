@@ -112,7 +112,7 @@ class Engine:
         self._ask_versions = ask_versions
         self._calls: PeerCalls = NoCalls() if calls is None else calls
         member = self.member
-        self.logins = Logins(environment, self.scheduler, member, config.auth, signed_tokens)
+        self.logins = Logins(environment, self.scheduler, member, config.auth, signed=signed_tokens)
         self.committer: Committer = Committer(
             environment=environment,
             backend=opened.backend,

@@ -67,7 +67,9 @@ class Listener(ConnectionGroup):
         None, the listener creates a scheduler of its own. If `memory` is given, the connections'
         buffers count toward that budget."""
         limits = limits or TransportLimits()
-        super().__init__(router, http_handler, limits, scheduler, priority, memory)
+        super().__init__(
+            router, http_handler, limits, scheduler=scheduler, priority=priority, memory=memory
+        )
         self._unswept: list[ServerConnection] = []
         share = self.scheduler.common_share(priority)
         self._sweeping = Job(share, "connection timeouts", self._sweep_step)

@@ -280,6 +280,7 @@ class ConnectionGroup:
         router: Router,
         http_handler: HttpHandler | None,
         limits: TransportLimits,
+        *,
         scheduler: Scheduler | None = None,
         priority: int = CLIENT,
         memory: MemoryBudget | None = None,

@@ -18,7 +18,8 @@ from contextlib import asynccontextmanager, suppress
 
 from hazards import asyncio_runtime as runtime
 from hazards.asyncio_runtime import Background, sleep
-from hazards.scenarios import LATE_S, SCENARIOS, TIMEOUT_S, WAIT_S, eventually
+from hazards.scenario import LATE_S, TIMEOUT_S, WAIT_S, eventually
+from hazards.scenarios import SCENARIOS
 
 TTL_S = 300
 """So long that no lease expires during a trial: only a complete cleanup removes a key."""

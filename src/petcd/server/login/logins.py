@@ -23,6 +23,7 @@ class Logins:
         scheduler: Scheduler,
         member: Member,
         config: AuthConfig,
+        *,
         signed: Tokens | None = None,
     ) -> None:
         """`signed` is the JWT provider from `signed_tokens`, or None if JWTs are not used."""

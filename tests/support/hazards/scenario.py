@@ -1,0 +1,107 @@
+"""The base class of the scenarios, and their time limits."""
+
+import os
+import time
+from contextlib import suppress
+
+from hazards.asyncio_runtime import sleep
+from petcd import Get, errors
+
+WAIT_S = 30.0
+"""The limit for anything that is expected to happen. Only a failing test waits this long."""
+TIMEOUT_S, LATE_S = 1.0, 8.0
+"""A call with the timeout TIMEOUT_S must return before LATE_S, even on a loaded machine."""
+TRANSIENT = (errors.DeadlineExceeded, errors.Unavailable, errors.OutcomeUnknown)
+
+
+async def eventually(check):
+    """Repeats `check()` until its assertions hold."""
+    until, pause_s = time.monotonic() + WAIT_S, 0.002
+    while True:
+        try:
+            return await check()
+        except AssertionError:
+            if time.monotonic() > until:
+                raise
+        await sleep(pause_s)
+        pause_s = min(2 * pause_s, 0.1)
+
+
+async def gives_up(call, *, may_raise=True):
+    """Checks that `call()` fails, or returns None or False, soon after TIMEOUT_S."""
+    began = time.monotonic()
+    with suppress(*(TRANSIENT if may_raise else ())):
+        result = await call()
+        assert result is None or result is False, f"returned {result!r} without a quorum"
+    assert time.monotonic() - began < LATE_S, f"returned after {time.monotonic() - began:.1f} s"
+
+
+class Scenario:
+    """One use of a recipe. `rival` is a second client, which no hazard interrupts.
+
+    A trial calls `prepare`, enters `use`, starts `follow` concurrently, calls `verify` before and
+    after the hazard, leaves `use`, calls `unblock` until `follow` returns, and then calls `settle`.
+    """
+
+    covers = ()
+    """The methods of the client and of its recipes that this scenario tests."""
+    is_reader = False
+    """Whether a forked child can keep using the inherited object."""
+
+    def __init__(self, name, rival, ttl):
+        self.name, self.rival, self.ttl = name, rival, ttl
+        self.other = f"{name}/other"
+        """A second name, for a `follow` that does not compete with `use`."""
+        self.losses = []
+        self.steps = 0
+        self.has_had_fault = False
+
+    async def prepare(self):
+        pass
+
+    def use(self, client):
+        """Returns a context manager in which `client` holds or reads the recipe."""
+        raise NotImplementedError
+
+    async def verify(self, client):
+        """Checks the invariant inside `use`, and that the recipe still makes progress."""
+        raise NotImplementedError
+
+    async def follow(self, client):
+        """Waits until `use` has been left and `unblock` has been called."""
+        async with client.watch(f"{self.name}/end") as events:
+            await anext(events)
+
+    async def unblock(self, client):
+        await self.put(f"{self.name}/end", "")
+
+    async def inherit(self, client):
+        """Checks the inherited object in a forked child."""
+        if self.is_reader:
+            await self.verify(client)
+
+    async def time_out(self, client, hasty):
+        """Checks calls during an outage. The client `hasty` has the timeout TIMEOUT_S."""
+
+    async def recover(self, client):
+        """Checks the invariant inside `use` after an outage that was longer than the TTL."""
+        await self.verify(client)
+
+    async def settle(self, *, is_exact):
+        """Checks the invariant after `use` and `follow` have finished or were interrupted.
+
+        Without `is_exact`, a signal may have discarded a result after its call returned.
+        """
+
+    async def is_valid(self, guard):
+        """Without the Get, the server would evaluate the guard on possibly stale local data."""
+        return (await self.rival.transaction([guard], [Get(self.name)])).succeeded
+
+    def unique(self):
+        self.steps += 1
+        return f"{os.getpid()}-{self.steps}"
+
+    async def put(self, key, value):
+        while True:
+            with suppress(errors.OutcomeUnknown):
+                return await self.rival.put(key, value)
