@@ -119,5 +119,9 @@ def test_none_passes_the_quota():
     with petcd.Server(quota_backend_bytes=200_000) as server:
         outcomes = [each for _ in range(10) for each in together(server.endpoint, PAIRS)]
         written = [each for each in outcomes if type(each) is int]
-        assert written == list(range(2, 2 + len(written))) and 200 < len(written) < 1500
+        first_rejected = outcomes.index(f"etcdserver: {full}")
+        assert written[:first_rejected] == list(range(2, 2 + first_rejected))
+        # Until the alarm is applied, a put that fits can follow one that exceeded the estimated
+        # headroom. As in etcd, the put that exceeded the headroom has still used a revision.
+        assert written == sorted(set(written)) and first_rejected > 200 and written[-1] < 1500
         assert set(outcomes) - set(written) == {f"etcdserver: {full}"}
