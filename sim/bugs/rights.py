@@ -150,7 +150,7 @@ EXHIBITS = (
         (*_WROTE, *_READ),
         _put_in_transaction_needs_the_key_only,
         options=_FAIR,
-        first_seed=5,
+        first_seed=12,
     ),
     Exhibit(
         "endless watch checked as one key",
