@@ -13,6 +13,8 @@ renewed lease (see `Member.is_lease_current`).
 Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd's wire format.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Generator
 from typing import Any, Generic, NamedTuple, TypeAlias
 

@@ -95,13 +95,13 @@ class PendingRequests:
 
     def track(self, proposal: Proposal) -> None:
         """Wait for the outcome of a proposal, without queueing the proposal."""
-        self._memory.charge(proposal.size_bytes)
+        self._memory.used_bytes += proposal.size_bytes  # cheaper than calling `charge`
         self.by_id[proposal.id] = proposal
 
     def forget(self, proposal: Proposal) -> None:
         """Drop a pending proposal without calling back."""
         del self.by_id[proposal.id]
-        self._memory.release(proposal.size_bytes)
+        self._memory.used_bytes -= proposal.size_bytes
         self.queue.remove(proposal)
 
     def end(self, proposal: Proposal, outcome: Outcome) -> None:

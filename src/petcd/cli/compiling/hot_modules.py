@@ -34,7 +34,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "scheduling": ("scheduler",),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",
-        "scheduled_connection", "buffer_budget",
+        "scheduled_connection", "buffer_budget", "grpc_status",
     ),
     "transport/http1": ("server", "responder", "head", "body"),
     "transport/http2": (
@@ -52,7 +52,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "member": ("apply", "member", "meta", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
     "api": ("http",),
-    "api/v3": ("kv",),
+    "api/v3": ("kv", "proposing"),
     "api/v2": (
         "keys", "responses", "go_json", "keys_request", "form", "endpoints",
         "listing_chunks", "listing", "listings",
@@ -60,7 +60,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "server": (
         "applying", "busy_polling", "change_listeners", "cycle_trigger", "effects", "linear_reads",
         "long_steps", "pending_requests", "proposal_queue", "proposals", "raft_cycles",
-        "read_serving", "request_ids", "runtime", "wal_thread", "wal_writer",
+        "read_serving", "request_gate", "request_ids", "runtime", "wal_thread", "wal_writer",
     ),
 }  # fmt: skip
 
@@ -70,8 +70,10 @@ HOT: dict[str, tuple[str, ...]] = {
 HOTTEST: dict[str, tuple[str, ...]] = {
     "wire": ("varint", "hot", "hot_responses", "hot_puts", "hot_client"),
     "raft": ("sizes",),
-    "mvcc": ("revision", "index", "key_map", "keyspace", "store"),
+    "mvcc": ("revision", "index", "key_map", "keyspace", "store", "txn", "txn_plan"),
     "storage": ("wal_record", "pending_writes"),
+    "scheduling": ("scheduler",),
+    "transport": ("scheduled_connection", "server_connection"),
     "transport/http1": ("responder",),
     "transport/http2": ("server", "responses", "stream", "call"),
     "member": ("apply", "member"),
