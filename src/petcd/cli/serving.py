@@ -73,10 +73,23 @@ def _exception_handler(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[st
                 "out of memory; a task was aborted",
                 what=context.get("message", ""),
             )
-        else:
+        elif not _is_tls_write_after_close(context):
             loop.default_exception_handler(context)
 
     return handle
+
+
+def _is_tls_write_after_close(context: dict[str, Any]) -> bool:
+    """Return whether uvloop failed to flush TLS records because the socket was already closed.
+
+    That is an ordinary lost connection, which the connection's protocol handles.
+    """
+    error = context.get("exception")
+    return (
+        context.get("message") == "Fatal error on SSL protocol"
+        and isinstance(error, RuntimeError)
+        and str(error).endswith("the handler is closed")
+    )
 
 
 def _notify(notifier: Notifier, state: str, log: Log) -> None:
