@@ -15,9 +15,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from external_tools import etcd_kind
 
 from bench.clusters import fresh_members
+from bench.etcd_releases import SERIES
 from bench.servers import Server
+from faults.__main__ import main
 from faults.cycles import FLAGS, Outcome, Run, drawn, harmed, loaded
 from faults.kinds import FAULTS
 from faults.verdict import kept
@@ -43,6 +46,15 @@ def test_no_fault_loses_or_bends_what_clients_were_told() -> None:
         print(f"history: {kept(outcome.history, SEED)}")
     assert not complaints(outcome), complaints(outcome)
     print(f"{outcome.verdict.operations} operations, {outcome.verdict.unknown} of unknown outcome")
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("series", SERIES)
+def test_a_mixed_cluster_survives_faults(series: str) -> None:
+    etcd_kind(series)
+    faults = ("kill the leader", "kill all", "cut the leader")
+    arguments = ["--etcd", series, "--cycles=3", "--go-client=off", f"--seed={SEED}"]
+    assert main([*arguments, *(f"--only={fault}" for fault in faults)]) == 0
 
 
 def test_the_check_notices_a_cluster_that_forgot() -> None:

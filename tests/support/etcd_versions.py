@@ -30,7 +30,6 @@ NEEDS_OLD = {
     "test_article.py": "its expected output was recorded with 3.5.1, and it uses the v2 API",
     "test_bench.py": "./dev bench compares with 3.5.1 by default",
     "test_etcd_joins.py::test_an_old_one": "petcd must remove a member that is too old",
-    "test_mixed_cluster.py::test_odd_names": "like 3.5.1, petcd does not list the name 0xff",
     "test_mixed_cluster.py::test_users_are_not_turned_on": "needs a member that is too old",
     "test_mixed_users.py::test_petcd_neither_stays": "needs a member that is too old",
     "test_proxy.py::test_the_smaller_proxies": "lists the flags that were added after 3.5.1",

@@ -69,6 +69,7 @@ LONG_UNIT_TESTS = (
 LONG_FIRST = (
     "simulation/test_campaign.py",
     "simulation/test_museum.py",
+    "robustness/test_migration.py",
     "conformance/test_article.py",
     "robustness/test_cluster.py",
     "robustness/test_hazards.py",
@@ -76,7 +77,6 @@ LONG_FIRST = (
     "smoke/test_apis.py",  # short, because the worker that runs the simulation is given this next
     "conformance/test_etcdctl_auth.py",
     "conformance/test_v2_etcdctl.py",
-    "conformance/test_mixed_cluster.py",
     "conformance/test_python_clients.py",
     "conformance/test_snapshots.py",
     "conformance/test_proxy.py",
