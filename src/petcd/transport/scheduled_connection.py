@@ -53,43 +53,34 @@ class Decryption(Protocol):
 
 
 class ByteQueue:
-    """Received bytes that wait to be processed. `size` is their number.
+    """Received bytes that wait to be processed. `size` is their number."""
 
-    The queue usually holds a single chunk, `first`, which therefore bypasses the deque.
-    """
-
-    __slots__ = ("_later", "_taken", "first", "size")
+    __slots__ = ("_taken", "chunks", "size")
 
     def __init__(self) -> None:
-        self.first = b""
+        self.chunks: deque[bytes] = deque()
         self.size = 0
-        self._later: deque[bytes] = deque()
         self._taken = 0  # bytes of the first chunk
 
     def add(self, data: bytes) -> None:
         """Append bytes."""
-        if not self.size:
-            self.first = data
-        elif data:
-            self._later.append(data)
+        self.chunks.append(data)
         self.size += len(data)
 
     def take(self, bytes_max: int) -> bytes:
         """Remove and return at most `bytes_max` bytes of the first chunk, which must exist."""
-        first, start = self.first, self._taken
-        is_whole = not start and len(first) <= bytes_max
-        piece = first if is_whole else first[start : start + bytes_max]
+        first, start = self.chunks[0], self._taken
+        piece = first[start : start + bytes_max]
         self.size -= len(piece)
         self._taken += len(piece)
         if self._taken == len(first):
-            self.first = self._later.popleft() if self.size else b""
+            self.chunks.popleft()
             self._taken = 0
         return piece
 
     def clear(self) -> None:
         """Discard all bytes."""
-        self._later.clear()
-        self.first = b""
+        self.chunks.clear()
         self.size = self._taken = 0
 
 
@@ -140,7 +131,7 @@ class ScheduledConnection(asyncio.Protocol):
     def has_input(self) -> bool:
         """Whether received bytes wait for the engine, or the engine has stopped in the middle."""
         engine = self.engine
-        if self._input.size or self._records.size:
+        if self._input.chunks or self._records.chunks:
             return True
         return isinstance(engine, Http2ServerEngine) and engine.has_backlog
 
@@ -181,11 +172,11 @@ class ScheduledConnection(asyncio.Protocol):
         """Whether the only queued input is short, and has a lease renewal or a health check."""
         if self._input.size + self._records.size > URGENT_INPUT_BYTES_MAX:
             return False
-        if self._records.size:
+        if self._records.chunks:
             self._decrypt()
-        if not self._input.size:
+        if not self._input.chunks:
             return False
-        engine, data = self.engine, self._input.first
+        engine, data = self.engine, self._input.chunks[0]
         if isinstance(engine, Http2ServerEngine):
             return engine.is_urgent(data)
         return data.startswith(URGENT_REQUEST_LINES)
@@ -203,7 +194,7 @@ class ScheduledConnection(asyncio.Protocol):
             is_http2 = isinstance(engine, Http2ServerEngine)
             if isinstance(engine, Http2ServerEngine) and engine.has_backlog:
                 self.consume(b"")
-            elif not self._input.size:
+            elif not self._input.chunks:
                 self._decrypt()
             elif is_http2 or self._is_peer:
                 self.consume(self._input.take(INPUT_PIECE_BYTES))
