@@ -53,35 +53,48 @@ class Decryption(Protocol):
 
 
 class ByteQueue:
-    """Received bytes that wait to be processed. `size` is their number."""
+    """Received bytes that wait to be processed. `size` is their number.
 
-    __slots__ = ("_taken", "chunks", "size")
+    The queue usually holds a single chunk, `first`, which therefore bypasses the deque. `chunks` is
+    the number of chunks. An empty chunk counts too: it makes the connection decrypt the records
+    that arrived together with the end of the TLS handshake.
+    """
+
+    __slots__ = ("_later", "_taken", "chunks", "first", "size")
 
     def __init__(self) -> None:
-        self.chunks: deque[bytes] = deque()
-        self.size = 0
+        self.first = b""
+        self.chunks = self.size = 0
+        self._later: deque[bytes] = deque()
         self._taken = 0  # bytes of the first chunk
 
     def add(self, data: bytes) -> None:
         """Append bytes."""
-        self.chunks.append(data)
+        if self.chunks:
+            self._later.append(data)
+        else:
+            self.first = data
+        self.chunks += 1
         self.size += len(data)
 
     def take(self, bytes_max: int) -> bytes:
         """Remove and return at most `bytes_max` bytes of the first chunk, which must exist."""
-        first, start = self.chunks[0], self._taken
-        piece = first[start : start + bytes_max]
+        first, start = self.first, self._taken
+        is_whole = not start and len(first) <= bytes_max
+        piece = first if is_whole else first[start : start + bytes_max]
         self.size -= len(piece)
         self._taken += len(piece)
         if self._taken == len(first):
-            self.chunks.popleft()
+            self.chunks -= 1
+            self.first = self._later.popleft() if self.chunks else b""
             self._taken = 0
         return piece
 
     def clear(self) -> None:
         """Discard all bytes."""
-        self.chunks.clear()
-        self.size = self._taken = 0
+        self._later.clear()
+        self.first = b""
+        self.chunks = self.size = self._taken = 0
 
 
 class ScheduledConnection(asyncio.Protocol):
@@ -176,7 +189,7 @@ class ScheduledConnection(asyncio.Protocol):
             self._decrypt()
         if not self._input.chunks:
             return False
-        engine, data = self.engine, self._input.chunks[0]
+        engine, data = self.engine, self._input.first
         if isinstance(engine, Http2ServerEngine):
             return engine.is_urgent(data)
         return data.startswith(URGENT_REQUEST_LINES)

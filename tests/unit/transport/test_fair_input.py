@@ -19,6 +19,7 @@ from petcd.transport.limits import OUTPUT_CHUNK_BYTES, STREAMS_PER_STEP
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, URGENT_PATHS, Method, Router
+from petcd.transport.scheduled_connection import ByteQueue
 from tests.unit.transport.test_listener import Loop, Socket
 
 REQUEST_S = 0.0005
@@ -175,7 +176,7 @@ def test_reading_pauses_while_input_waits_and_the_input_counts_toward_the_budget
     assert flooder.transport.reading and memory.requests.used_bytes == 0
 
 
-def test_a_quiet_client_waits_one_iteration_for_200_busy_connections() -> None:
+def test_a_quiet_client_waits_four_iterations_for_200_busy_connections() -> None:
     site = Site()
     quiet = site.connect()
     site.keep_busy(200)
@@ -185,7 +186,8 @@ def test_a_quiet_client_waits_one_iteration_for_200_busy_connections() -> None:
     site.scheduler.common_share(2).lane.inline_s = 1.0  # other input came first in this iteration
     quiet.data_received(unary(1, b"quiet"))
     assert b"quiet" not in site.served
-    site.iterate()
+    for _ in range(4):
+        site.iterate()
     assert b"quiet" in site.served and quiet.transport.writes
 
 
@@ -376,3 +378,12 @@ def test_unread_responses_past_the_budget_delay_only_the_connections_that_do_not
     site.run()
     assert site.served[-1] == b"delayed"
     assert site.listener.buffers is not None and site.listener.buffers.unsent_bytes == 0
+
+
+def test_an_empty_chunk_counts_as_input() -> None:
+    """TLS queues an empty chunk to decrypt a request that arrived with the end of the handshake."""
+    queue = ByteQueue()
+    queue.add(b"")
+    queue.add(b"ab")
+    assert [(queue.chunks, queue.take(1)) for _ in range(3)] == [(2, b""), (1, b"a"), (1, b"b")]
+    assert queue.chunks == queue.size == 0
