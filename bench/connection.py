@@ -134,6 +134,7 @@ class Connection(asyncio.Protocol):
         self.out: list[bytes] = []
         self.calls: dict[int, _Call] = {}
         self.next_id = 1
+        self.keeps_responses = True  # False discards all messages, which saves time and memory
         self.metadata = b""  # encoded header fields that `call` adds to each request
         self.decoder = Decoder()
         self.known_blocks: dict[bytes, dict[bytes, bytes]] = {}
@@ -197,7 +198,8 @@ class Connection(asyncio.Protocol):
         elif kind == DATA:
             self.received_bytes += len(payload)
             if call is not None:
-                call.receive(payload)
+                if self.keeps_responses:
+                    call.receive(payload)
                 if flags & END_STREAM:
                     self._end(stream_id, call)
         elif kind == WINDOW_UPDATE:

@@ -95,6 +95,7 @@ class Trial:
     async def call(self, path: str, body: bytes) -> str:
         """Make one call to the leader on a new connection, and return its `outcome`."""
         with contextlib.closing(await self.leader.connect()) as connection:
+            connection.keeps_responses = False
             return await outcome(connection, path, body)
 
     async def settle(self, idle_cpu_s: float = IDLE_CPU_S) -> None:
