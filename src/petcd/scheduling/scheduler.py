@@ -14,7 +14,7 @@ virtual time, as in fair queueing (Demers, Keshav and Shenker, 1989): the `Share
 least time runs next, and a share that was idle has a bounded credit. With hundreds of busy shares,
 one round of fair turns is long. Up to half of the time therefore goes to the express queue, which
 holds the shares that have just got work, ordered by the typical cost of their input. A client
-that sends one small request at a time thus waits for one iteration instead of one round.
+that sends one small request at a time thus waits for a few steps instead of one round.
 
 Invariants:
 
@@ -38,7 +38,7 @@ URGENT: Final = 1
 CLIENT: Final = 2
 BACKGROUND: Final = 3
 
-BUDGETS_S: Final = [0.004, 0.001, 0.002, 0.0005]  # mypyc cannot load a Final tuple of floats
+BUDGETS_S: Final = [0.004, 0.001, 0.0008, 0.0005]  # mypyc cannot load a Final tuple of floats
 """For each priority, the time per loop iteration after which no further queued step starts. Work
 that starts inline has a second budget of the same size."""
 STEP_S: Final = 0.001

@@ -29,7 +29,8 @@ READY: Final = 1
 PROPOSED: Final = 2
 DONE: Final = 3
 
-WINDOW_MAX: Final = 2_048
+# A put waits behind the active proposals of a flood, so a larger window would add to its latency.
+WINDOW_MAX: Final = 384
 # The window of an idle member. It limits the first burst, whose cost per entry is not known yet.
 WINDOW_IDLE: Final = 128
 WINDOW_BYTES: Final = 4 << 20

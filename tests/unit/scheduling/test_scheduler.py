@@ -115,7 +115,7 @@ def test_priorities_run_in_order(bench: Bench) -> None:
 def test_no_priority_starves_and_background_work_yields_to_clients(bench: Bench) -> None:
     for name, priority in (("b", BACKGROUND), ("c", CLIENT), ("r", RAFT)):
         bench.run(name, priority=priority)
-    bench.iterate(200)
+    bench.iterate(400)
     assert bench.ran.count("c") >= 400
     assert 0.15 < bench.ran.count("b") / bench.ran.count("c") < 0.25
 
@@ -138,7 +138,7 @@ def test_a_quiet_connection_goes_before_200_busy_connections(bench: Bench) -> No
         for _ in range(3):
             bench.run("new", 1, caller=bench.connection())  # these use the inline budget
         bench.run(str(number), 1, 0.00005, caller=quiet)
-        bench.iterate()
+        bench.iterate(4)  # an iteration has time for only one step of a busy connection
         assert str(number) in bench.outcomes
         bench.iterate(10)
 
@@ -159,7 +159,7 @@ def test_small_requests_overtake_busy_connections_even_beyond_their_fair_share(
         client.share.input_arrived(100)
         is_hit = number % 100 == 99
         bench.run(str(number), 1 + is_hit, 0.02 if is_hit else 0.00005, caller=client)
-        bench.iterate(4 if is_hit else 1)
+        bench.iterate(8 if is_hit else 2)
         assert str(number) in bench.outcomes
     assert bench.ran.count("busy") >= 3000
 
@@ -167,7 +167,7 @@ def test_small_requests_overtake_busy_connections_even_beyond_their_fair_share(
 def test_a_series_of_new_connections_does_not_starve_an_old_connection(bench: Bench) -> None:
     bench.run("old", caller=bench.connection())
     lane = bench.scheduler.common_share(CLIENT).lane
-    for _ in range(600):
+    for _ in range(1200):
         while lane.queued < 50:
             bench.run("new", 1, caller=bench.connection())
         bench.iterate()
