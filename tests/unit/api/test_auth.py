@@ -30,7 +30,7 @@ def host(refusal: Exception | None = None) -> Any:
     member = SimpleNamespace(
         id=7,
         term=3,
-        membership=SimpleNamespace(cluster_id=9),
+        membership=SimpleNamespace(cluster_id=9, etcd_version=(3, 5)),
         store=SimpleNamespace(revision=42),
         applier=SimpleNamespace(users=SimpleNamespace(revision=5, enabled=False)),
     )

@@ -16,7 +16,8 @@ class FakeRaft:
 class FakeMember:
     def __init__(self):
         self.leader_id = 1
-        self.node = self.applier = self.access = self
+        self.node = self.applier = self.access = self.membership = self
+        self.etcd_version = (3, 5)
         self.check_root = None
         self.raft = FakeRaft()
 

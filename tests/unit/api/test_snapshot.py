@@ -25,10 +25,11 @@ class Host:
 
     size_bytes = 4 * QUEUE_BYTES
     digest = b""
+    storage_version = "3.5.0"
     are_checked = False  # callers
 
     def __init__(self):
-        self.maintenance = self.callers = self
+        self.maintenance = self.callers = self.member = self.membership = self
         self.ended = 0
 
     def export(self, finish, context):

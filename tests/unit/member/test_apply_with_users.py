@@ -140,15 +140,15 @@ def test_a_restart_finds_users_on(secured, committed):
 
 @pytest.mark.parametrize("name", ["n" * 600, "\udcfe\udc80", "\udcff"], ids=["long", "odd", "last"])
 def test_names_that_members_of_etcd_let_in_are_kept(rig, name: str):
-    """As etcd does, lists and the deletion of a role leave out names from the byte 255 on."""
+    """As in current etcd, only the list of roles omits names that start with the byte 0xff."""
     rig.request(USER_ADD, a.AuthUserAddRequest(name=name, hashedPassword="aGFzaA=="))
     rig.request(ROLE_ADD, a.AuthRoleAddRequest(name=name))
     rig.request(USER_GRANT_ROLE, a.AuthUserGrantRoleRequest(user=name, role=name))
     rig.restart(committed=True)
     users = rig.member.applier.users
     assert users.user_roles(name) == [name]
-    is_listed = name != "\udcff"
-    assert users.user_names() == users.role_names() == [name] * is_listed
+    assert users.user_names() == [name]
+    assert users.role_names() == ([] if name == "\udcff" else [name])
     rig.request(ROLE_DELETE, a.AuthRoleDeleteRequest(role=name))
-    assert users.user_roles(name) == [name] * (not is_listed)
+    assert users.user_roles(name) == []
     assert rig.request(PUT, PutRequest(key=b"x"), user=name) == 2
