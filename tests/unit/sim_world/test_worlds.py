@@ -99,10 +99,15 @@ def test_snapshots_are_sent_and_received_in_the_middle_of_entries() -> None:
         catchup_entries=2,
         duration_s=30.0,
     )
-    world = World(options)
-    world.run()
-    assert world.small_steps.pauses_while_sending > 0
-    assert world.small_steps.pauses_while_receiving > 0
+    sending = receiving = 0
+    for seed in range(1, 11):  # not every seed reaches both cases
+        world = World(options._replace(seed=seed))
+        world.run()
+        sending += world.small_steps.pauses_while_sending
+        receiving += world.small_steps.pauses_while_receiving
+        if sending and receiving:
+            break
+    assert sending and receiving
 
 
 def test_the_seed_draws_members_and_features() -> None:
