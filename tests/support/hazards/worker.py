@@ -34,6 +34,7 @@ if __name__ == "__main__":
     mode, hazard, endpoints, *names = sys.argv[1:]
     faulthandler.dump_traceback_later(LIMIT_S, exit=True)
     if mode == "blocking":
+        import_as_blocking("scenario")
         import_as_blocking("scenarios")
         import_as_blocking("trials")
     importlib.import_module("hazards.trials").main(mode, hazard, endpoints.split(","), names)
