@@ -306,12 +306,7 @@ class World:
             self._until(schedule.now_s + LIVENESS_S, "there is no room again", self._has_room)
         # Whoever asked before has either been answered or given up by now.
         schedule.run(schedule.now_s + CALM_S)
-        answered = self.answered
-        schedule.run(schedule.now_s + FAIR_S)
-        self.fair_per_s = (self.answered - answered) / FAIR_S
-        rate = self.options.operations_per_s
-        if self.fair_per_s < min(COMMITTED_PER_S_MIN, rate / 4):
-            raise Failed(f"void: only {self.fair_per_s:.0f} responses per second without faults")
+        self._check_rate()
         self._until(schedule.now_s + LIVENESS_S, "members are not placed", self._is_placed)
         if self.version_operator is not None:
             is_settled = self.version_operator.is_settled
@@ -334,6 +329,20 @@ class World:
             engine is not None and engine.member.leader_id == leader.id
             for engine in (slot.engine for slot in self.slots)
         )
+
+    def _check_rate(self) -> None:
+        """Fail unless the healed cluster serves its clients.
+
+        A small quota can fill up again during the measurement, so such a world gets more attempts.
+        """
+        schedule = self.schedule
+        for _ in range(1 if self.keeper is None else 4):
+            answered = self.answered
+            schedule.run(schedule.now_s + FAIR_S)
+            self.fair_per_s = (self.answered - answered) / FAIR_S
+            if self.fair_per_s >= min(COMMITTED_PER_S_MIN, self.options.operations_per_s / 4):
+                return
+        raise Failed(f"void: only {self.fair_per_s:.0f} responses per second without faults")
 
     def _has_room(self) -> bool:
         """The operator has made room, and no alarm is left."""
