@@ -488,7 +488,7 @@ WORK: dict[str, Work] = {
     "watch in fragments": watching(fragment=True),
     "watch of a lock": watching_for_a_lock,
     "watch by API 2": watching_by_v2,
-    "watch of directories by API 2": watching_directories_by_v2,
+    "v2 watch of directories": watching_directories_by_v2,
     "sorting leases": sorting_leases,
     "listing by API 2": listing(recursive=False),
     "recursive listing by API 2": listing(recursive=True),

@@ -108,7 +108,7 @@ class Channel:
 
     `endpoints` must not be empty. `dial_timeout_s` is the time limit for logging in on behalf of a
     request that has no deadline, and may be `math.inf`. For any other request, the request's own
-    deadline limits the login. `monitor` is told about connections, failovers and retries.
+    deadline limits the login. `monitor` logs connections, failovers and retries.
     """
 
     def __init__(
