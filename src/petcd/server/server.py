@@ -52,7 +52,6 @@ from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
 from petcd.server.audit.http_requests import AuditedHandler
 from petcd.server.audit.log import AuditFile
-from petcd.server.busy_polling import BusyPolling, has_spare_cpu
 from petcd.server.certificates import check_own_certificates, peer_tls_for, tls_for
 from petcd.server.compaction_check import CompactionCheck
 from petcd.server.config.flag_values import is_secure
@@ -412,24 +411,7 @@ class Server:
         Each Raft cycle flushes the listener's responses.
         """
         engine.runtime.after_cycle.append(listener.flush)
-        may_poll = has_spare_cpu(self._process.processors)
-        polling = BusyPolling(
-            listener.loop, time.perf_counter, lambda: may_poll and engine.member.is_sole_voter
-        )
-
-        def answer() -> None:
-            listener.flush()
-            polling.answered()
-
-        def receive() -> None:
-            polling.received()
-            # Responses are normally flushed by a Raft cycle. A single read may have been served
-            # without one, so flush its response now.
-            if listener.has_unbatched_response():
-                answer()
-
-        engine.applying.after_unbatched.append(answer)
-        listener.after_receive = receive
+        engine.applying.after_unbatched.append(listener.flush)
 
     def _v2_endpoints(self, engine: Engine) -> V2Endpoints:
         change_listeners, port = engine.change_listeners, self._peer_port

@@ -44,8 +44,6 @@ class Listener(ConnectionGroup):
     Create it inside a running event loop. The owner may set these callbacks:
 
     * `on_failure(what, error)` receives exceptions from handlers.
-    * `after_receive()` runs after the input of one socket read is handled and before responses are
-      written, so that the owner can process all requests from that read as one batch.
     * `on_refused(count)` reports, once a second, the connections dropped at the connection limit.
     * `on_rejected(why, peer, count)` reports, once a second for each reason, the connections
       rejected before their first request. `peer` is the first such client's address.

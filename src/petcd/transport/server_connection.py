@@ -127,14 +127,8 @@ class ServerConnection(ScheduledConnection):
                 self.drain(listener.stop_reason)
 
     def data_received(self, data: bytes) -> None:
-        if not self.take_input(data):
-            return
-        listener = self.listener
-        if listener.after_receive is not None:
-            listener.receiving = self
-            listener.after_receive()
-            listener.receiving = None
-        self.flush()
+        if self.take_input(data):
+            self.flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.listener.forget(self)
@@ -293,7 +287,6 @@ class ConnectionGroup:
         self.priority = priority
         self.buffers = None if memory is None else BufferBudget(memory)
         self.on_failure: Callable[[str, Exception], None] = self._log
-        self.after_receive: Callable[[], None] | None = None
         self.open_sink: SinkOpener | None = None
         self.on_refused: Callable[[int], None] | None = None
         self.refused = 0
@@ -304,10 +297,6 @@ class ConnectionGroup:
         self.sources = SourceAddresses()
         """Resolves the DNS names in client certificates, to check that a TLS client connects from
         an address that its certificate names."""
-        self.receiving: ServerConnection | None = None
-        """While the `after_receive` callback runs, this is the connection whose input triggered the
-        callback. Otherwise it is None. That connection flushes its own output after the callback
-        returns."""
         self._dirty: list[ServerConnection] = []
         self._timed: set[ServerConnection] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -332,17 +321,8 @@ class ConnectionGroup:
             self.loop.call_soon(self.flush)
         self._dirty.append(connection)
 
-    def has_unbatched_response(self) -> bool:
-        """Return whether the input just read was a single call whose response is already queued.
-        Valid only inside the `after_receive` callback."""
-        engine = None if self.receiving is None else self.receiving.engine
-        return isinstance(engine, Http2ServerEngine) and engine.has_unbatched_response()
-
     def flush(self) -> None:
         """Write the pending output of all connections, as far as this iteration's budget allows."""
-        if self.receiving is not None:
-            receiving, self.receiving = self.receiving, None
-            receiving.flush()
         dirty, self._dirty = self._dirty, []
         for connection in dirty:
             connection.flush()

@@ -9,11 +9,10 @@ import pytest
 
 from petcd.member.apply import LEASE_GRANT
 from petcd.member.errors import TimedOut
-from petcd.server.busy_polling import BusyPolling
 from petcd.server.raft_cycles import GATHERED_PROPOSALS
 from petcd.server.slow_requests import SlowRequests
 from petcd.wire.hot import internal_request
-from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
+from petcd.wire.kv import PutRequest, PutResponse
 from petcd.wire.lease import LeaseGrantRequest
 from tests.support.in_memory_cluster import PUT
 
@@ -227,12 +226,3 @@ def test_a_lone_answer_does_not_wait_for_the_end_of_its_turn(start, by):
                 assert connection.getresponse().read()
         answered.set()
         assert seen.get(timeout=20)
-
-
-def test_the_answer_to_a_lone_read_may_be_followed_by_a_poll(start, monkeypatch):
-    member, told = start(), threading.Event()
-    member.call(b"/etcdserverpb.KV/Range", RangeRequest(key=b"k"), RangeResponse)
-    monkeypatch.setattr(BusyPolling, "answered", lambda self: told.set())
-    for _ in range(20):  # some may share their packet with a frame that is answered, too
-        member.call(b"/etcdserverpb.KV/Range", RangeRequest(key=b"k"), RangeResponse)
-    assert told.wait(5)

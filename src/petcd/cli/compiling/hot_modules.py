@@ -31,6 +31,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "storage": (
         "wal", "wal_reader", "wal_record", "overlay", "pending_writes", "lmdb_backend", "memory",
     ),
+    "lease": ("lessor",),
     "scheduling": ("scheduler",),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",
@@ -52,14 +53,14 @@ HOT: dict[str, tuple[str, ...]] = {
     "member": ("apply", "member", "meta", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
     "api": ("http",),
-    "api/v3": ("kv", "proposing"),
+    "api/v3": ("kv", "proposing", "lease", "keep_alive"),
     "api/v2": (
         "keys", "responses", "go_json", "keys_request", "form", "endpoints",
         "listing_chunks", "listing", "listings",
     ),
     "server": (
-        "applying", "busy_polling", "change_listeners", "cycle_trigger", "effects", "linear_reads",
-        "long_steps", "pending_requests", "proposal_queue", "proposals", "raft_cycles",
+        "applying", "change_listeners", "cycle_trigger", "effects", "linear_reads", "long_steps",
+        "mailbox", "pending_requests", "proposal_queue", "proposals", "raft_cycles",
         "read_serving", "request_gate", "request_ids", "runtime", "wal_thread", "wal_writer",
     ),
 }  # fmt: skip
@@ -68,9 +69,9 @@ HOT: dict[str, tuple[str, ...]] = {
 # modules. The other modules in `HOT` are built with minimal optimization, which halves their
 # compile time and makes them run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
-    "wire": ("varint", "hot", "hot_responses", "hot_puts", "hot_client"),
+    "wire": ("varint", "walking", "hot", "hot_responses", "hot_puts", "hot_client"),
     "raft": ("sizes",),
-    "mvcc": ("revision", "index", "key_map", "keyspace", "store", "txn", "txn_plan"),
+    "mvcc": ("revision", "index", "key_map", "keyspace", "range", "store", "txn", "txn_plan"),
     "storage": ("wal_record", "pending_writes"),
     "scheduling": ("scheduler",),
     "transport": ("scheduled_connection", "server_connection"),

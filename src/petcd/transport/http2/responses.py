@@ -119,11 +119,6 @@ class Http2Responses(Http2Connection):
         if self.idle:
             self.wake()
 
-    def has_unbatched_response(self) -> bool:
-        """Whether the output buffer holds only one item, and that item is a successful unary
-        response written by the fast path of `reply`."""
-        return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
-
     def begin(self, call: ResponseStream, metadata: list[Field]) -> None:
         """Send the response headers, unless they have already been sent."""
         if not call.headers_sent:
