@@ -16,6 +16,7 @@ import uvloop
 from bench.connection import GrpcError
 from bench.disk import fsync_times
 from bench.disturbance import Disturbance
+from bench.failover import command as failover
 from bench.groups import GROUPS, QUICK, Group, Sizes
 from bench.h2load import LoadFailed
 from bench.measures import BY_NAME
@@ -26,6 +27,11 @@ from bench.servers import ROOT, SCRATCH, ServerFailed, real_version
 
 SERVERS = ("petcd", "etcd")
 FAILURES = (LoadFailed, ServerFailed, GrpcError, OSError, TimeoutError)
+# The benchmarks that consist of scenarios with targets, and have their own options.
+SUITES = {
+    "overload": (overload.options, overload.run),
+    "failover": (failover.options, failover.run),
+}
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
@@ -34,7 +40,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
         prog="./dev bench",
         description=(
             "Runs the same workloads against petcd and etcd, one after the other, and "
-            "compares the results. `./dev bench overload --help` describes the overload benchmark."
+            f"compares the results. The benchmarks {', '.join(SUITES)} have their own options: "
+            "see `./dev bench NAME --help`."
         ),
         epilog="groups: " + "; ".join(f"{group.name}: {group.meaning}" for group in GROUPS),
     )
@@ -162,10 +169,11 @@ async def bench(chosen: argparse.Namespace, screen: Screen, command: str) -> Rep
 
 
 def main(arguments: list[str]) -> int:
-    if arguments[:1] == ["overload"]:
-        scenarios = overload.options(arguments[1:])
+    if arguments and arguments[0] in SUITES:
+        parse, run = SUITES[arguments[0]]
+        scenarios = parse(arguments[1:])
         with alone(Screen()):
-            return uvloop.run(overload.run(scenarios, partial(print, flush=True)))
+            return uvloop.run(run(scenarios, partial(print, flush=True)))
     chosen = options(arguments)
     screen = Screen()
     try:

@@ -8,14 +8,12 @@ from bench.closed_loop import Drive, drive, fill_mixed_keys, go_blocks, go_puts,
 from bench.cluster_load import cluster_figures
 from bench.ctl_start import ctl_get
 from bench.embedded_server import embedded_server
-from bench.failover import fail_over
 from bench.gateway_load import gateway_put, gateway_range
 from bench.h2load import (
     Figures,
     LoadFailed,
     Shape,
     available,
-    percentile,
     put_load,
     range_load,
 )
@@ -48,16 +46,13 @@ class Sizes(NamedTuple):
     v2_requests: int = 50_000
     v2_listed: int = 10_000
     v2_listings: int = 200
-    leader_kills: int = 30
     long_bytes: int = 400_000_000
     login_seconds: float = 20.0
     client_calls: int = 1_000
     pods: int = 10_000
 
 
-QUICK = Sizes(
-    20_000, 1_000, 100, 100_000, ("s",), 10_000, 10_000, 30, 3, 80_000_000, 6.0, 400, 2_000
-)
+QUICK = Sizes(20_000, 1_000, 100, 100_000, ("s",), 10_000, 10_000, 30, 80_000_000, 6.0, 400, 2_000)
 
 
 class Group(NamedTuple):
@@ -214,14 +209,6 @@ async def cluster(kind: str, sizes: Sizes, say: Say) -> Values:
     return values
 
 
-async def failover(kind: str, sizes: Sizes, say: Say) -> Values:
-    waits_s = await fail_over(kind, sizes.leader_kills, say)
-    return {
-        "failover-p50": percentile(waits_s, 50),
-        "failover-p99": percentile(waits_s, 99),
-    }
-
-
 async def login(kind: str, sizes: Sizes, say: Say) -> Values:
     async with running(kind) as server:
         say("1,000 clients log in each second")
@@ -268,12 +255,6 @@ GROUPS = (
     Group("ctl", "etcdctl get, from start to exit", ctl),
     Group("gateway", "the JSON gateway, 50 connections: put and range of one key", gateway),
     Group("cluster", "three members: put and range at the leader and at a follower", cluster),
-    Group(
-        "failover",
-        "three members: failover time after killing the leader under load",
-        failover,
-        True,
-    ),
     Group("login", "one client's put latency while 1,000 clients log in each second", login),
     Group("perf", "etcd's `etcdctl check perf`: loads s, m, l and xl, one minute each", perf, True),
 )

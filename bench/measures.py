@@ -201,16 +201,6 @@ MEASURES = (
     rate("leader-range", "3 members: get at the leader, 10 x 20"),
     rate("follower-range", "3 members: get at a follower, 10 x 20"),
     rate("follower-stale-range", "3 members: serializable get at a follower"),
-    wait("failover-p50", "leader killed until writes succeed, median"),
-    Measure(
-        "failover-p99",
-        "leader killed until writes succeed, p99",
-        Unit.SECONDS,
-        Better.LESS,
-        3.0,
-        2.0,
-        Bound.OWN,
-    ),
     wait("login-idle-p99", "put without logins, p99"),
     wait("login-busy-p99", "put during 1,000 logins per second, p99"),
     Measure(

@@ -10,11 +10,11 @@ timers have their defaults: a 100 ms heartbeat interval and a 1 s election timeo
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable
 
 from bench.clusters import UNREACHABLE, Cluster, call, running_cluster
 from bench.connection import Connection, static_block
-from bench.h2load import LoadFailed
+from bench.failover.scenario import Result, Setup
+from bench.h2load import LoadFailed, percentile
 from bench.requests import PUT, RANGE, one_put, one_range
 from bench.servers import Server
 
@@ -23,21 +23,31 @@ IN_FLIGHT = 4
 WRITER_PAUSE_S = 0.002
 PULSE_S = 0.01
 GIVE_UP_S = 30.0
-LOAD_S = 0.5  # alone between two kills
+LOAD_S = 0.5  # load without failures between two kills
 ANSWER_TIMEOUT_S = 1.0
+KILLS, QUICK_KILLS = 20, 3
+MEDIAN_MAX_S = 0.2
+P99_MAX_S = 0.5
 
-Say = Callable[[str], None]
+
+async def kill(setup: Setup) -> Result:
+    """time until writes resume after kill -9 of the leader, under load"""
+    waits_s = await fail_over(setup.kind, QUICK_KILLS if setup.is_quick else KILLS)
+    median_s, p99_s = percentile(waits_s, 50), percentile(waits_s, 99)
+    return Result(
+        f"median {median_s * 1e3:.0f} ms, p99 {p99_s * 1e3:.0f} ms, {len(waits_s)} kills",
+        {"median under 200 ms": median_s < MEDIAN_MAX_S, "p99 under 500 ms": p99_s < P99_MAX_S},
+    )
 
 
-async def fail_over(kind: str, kills: int, say: Say) -> list[float]:
-    """Seconds without writes for each kill, in ascending order."""
+async def fail_over(kind: str, kills: int) -> list[float]:
+    """Return the seconds without writes after each kill, in ascending order."""
     waits_s = []
     async with running_cluster([kind] * MEMBERS) as cluster:
         writers = [asyncio.ensure_future(write(member)) for member in cluster.members * IN_FLIGHT]
         try:
-            for number in range(kills):
+            for _ in range(kills):
                 await asyncio.sleep(LOAD_S)
-                say(f"leader killed {number + 1} of {kills}")
                 waits_s.append(await one_kill(cluster))
         finally:
             for writer in writers:
