@@ -16,6 +16,8 @@ LISTENING = (
 )
 SAMPLING_RATE_MAX = 1_000_000
 COMPACTION_MODES = ("periodic", "revision")
+# The lower limit of --remove-dead-members-after, in election timeouts.
+REMOVAL_TIMEOUTS_MIN = 5
 
 
 def reject_unsupported(settings: Settings) -> list[str]:
@@ -73,6 +75,8 @@ def check(settings: Settings) -> None:
         raise ConfigError("--audit-log cannot be used with --proxy: only members write audit logs")
     check_tls(settings)
     _check_bootstrap(settings)
+    _check_join(settings)
+    _check_removal(settings)
     given = settings.given
     missing = "listen-client-urls" in given and "advertise-client-urls" not in given
     if missing and not _may_be_proxy(settings):
@@ -135,6 +139,43 @@ def _check_bootstrap(settings: Settings) -> None:
             "multiple discovery or bootstrap flags are set. Choose one of "
             '"initial-cluster", "discovery", "discovery-endpoints" or "discovery-srv"'
         )
+
+
+def _check_join(settings: Settings) -> None:
+    """Raise ConfigError if the --join flags are incomplete or conflict with other flags."""
+    text = settings.text
+    if not settings.value("join"):
+        return
+    for name in ("discovery", "discovery-endpoints", "discovery-srv"):
+        if text(name):
+            raise ConfigError(f"--join cannot be used with --{name}, which bootstraps a cluster")
+    if text("proxy") != "off":
+        raise ConfigError("--join cannot be used with --proxy: a proxy is not a member")
+    if not text("name"):
+        raise ConfigError("--join requires a --name that is not empty")
+    if bool(text("join-cert-file")) != bool(text("join-key-file")):
+        raise ConfigError("--join-cert-file and --join-key-file must be set together")
+    if text("join-password") and text("join-password-file"):
+        raise ConfigError("set only one of --join-password and --join-password-file")
+    if ":" in text("join-user") and not (text("join-password") or text("join-password-file")):
+        raise ConfigError("--join-user takes only a name; put the password in --join-password-file")
+    if bool(text("join-user")) != bool(text("join-password") or text("join-password-file")):
+        raise ConfigError(
+            "--join-user and a password (--join-password-file or ETCD_JOIN_PASSWORD) must be set "
+            "together"
+        )
+
+
+def _check_removal(settings: Settings) -> None:
+    after_s = settings.value("remove-dead-members-after")
+    least_s = REMOVAL_TIMEOUTS_MIN * settings.value("election-timeout") / 1000
+    if after_s and after_s < least_s:
+        raise ConfigError(
+            f"--remove-dead-members-after must be 0, or at least {REMOVAL_TIMEOUTS_MIN} election "
+            f"timeouts ({least_s:g}s) (set to {settings.text('remove-dead-members-after')})"
+        )
+    if not settings.value("min-cluster-size"):
+        raise ConfigError("--min-cluster-size must be >0 (set to 0)")
 
 
 def _may_be_proxy(settings: Settings) -> bool:

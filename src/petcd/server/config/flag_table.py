@@ -16,6 +16,7 @@ manifests work unchanged. If a default differs intentionally, the note says so.
 
 from petcd.server.config.discovery_flags import DISCOVERY
 from petcd.server.config.flag import Flag, Kind, Support
+from petcd.server.config.join_flags import JOINING
 from petcd.server.config.monitoring_flags import MONITORING
 from petcd.server.config.overload_flags import OVERLOAD
 from petcd.server.config.security_flags import AUTH, SECURITY
@@ -474,6 +475,7 @@ OTHER = (
 SECTIONS: tuple[tuple[str, tuple[Flag, ...]], ...] = (
     ("Member", MEMBER),
     ("Clustering", CLUSTERING),
+    ("Automatic membership", JOINING),
     ("Security", SECURITY),
     ("Auth", AUTH),
     ("Profiling, monitoring and logging", MONITORING),

@@ -89,6 +89,17 @@ class DiscoveryConfig:
 
 
 @dataclass(frozen=True, slots=True)
+class JoinConfig:
+    """The client URLs of the cluster to join (empty without --join), and the credentials."""
+
+    urls: tuple[str, ...]
+    user: str
+    password: str = field(repr=False)
+    password_file: str
+    tls: TlsSettings
+
+
+@dataclass(frozen=True, slots=True)
 class TracingConfig:
     """The tracing settings: the collector, the names that identify this member, and sampling."""
 
@@ -126,6 +137,10 @@ class ServerConfig:
     initial_cluster: str
     initial_cluster_state: str
     initial_cluster_token: str
+    join: JoinConfig
+    bootstrap_only: bool
+    remove_dead_members_after_s: float
+    min_cluster_size: int
     max_wals: int
     quota_backend_bytes: int
     backend_batch_interval_s: float
@@ -318,7 +333,27 @@ def _bootstrap(settings: Settings) -> dict[str, Any]:
         "initial_cluster": _initial_cluster(settings),
         "initial_cluster_state": settings.text("initial-cluster-state"),
         "initial_cluster_token": settings.text("initial-cluster-token"),
+        "join": _join_config(settings),
+        "bootstrap_only": settings.value("bootstrap-only"),
+        "remove_dead_members_after_s": settings.value("remove-dead-members-after"),
+        "min_cluster_size": settings.value("min-cluster-size"),
     }
+
+
+def _join_config(settings: Settings) -> JoinConfig:
+    """Return the --join settings. The TLS files default to the files that a v2 proxy would use."""
+    tls = _proxy_tls(settings)
+    if cert_file := settings.text("join-cert-file"):
+        tls = replace(tls, cert_file=cert_file, key_file=settings.text("join-key-file"))
+    if ca_file := settings.text("join-trusted-ca-file"):
+        tls = replace(tls, trusted_ca_file=ca_file)
+    return JoinConfig(
+        urls=settings.value("join"),
+        user=settings.text("join-user"),
+        password=settings.text("join-password"),
+        password_file=settings.text("join-password-file"),
+        tls=tls,
+    )
 
 
 def _initial_cluster(settings: Settings) -> str:

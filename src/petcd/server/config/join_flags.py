@@ -1,0 +1,66 @@
+"""The flags for automatic membership changes: joining a cluster and removing dead members.
+
+The `flag_table` module includes these flags and explains the fields of each declaration.
+"""
+
+from petcd.server.config.flag import Flag, Kind
+
+_PETCD = "petcd only"
+
+JOINING = (
+    Flag(
+        "join",
+        Kind.URLS,
+        "",
+        "Comma-separated client URLs of a running cluster. A member without data adds itself to "
+        "that cluster, and never bootstraps a new cluster. A member with data ignores the flag.",
+        note=_PETCD,
+    ),
+    *(
+        Flag(f"join-{name}", Kind.TEXT, "", text, note=_PETCD)
+        for name, text in (
+            ("user", "User with the root role, for --join if authentication is enabled."),
+            ("password-file", "Path to a file that contains the password of --join-user."),
+            (
+                "password",
+                "Password of --join-user. Other local users can read command lines, so prefer "
+                "ETCD_JOIN_PASSWORD or --join-password-file.",
+            ),
+            (
+                "cert-file",
+                "Path to the client certificate for --join (default: --client-cert-file, "
+                "--cert-file or the peer certificate).",
+            ),
+            ("key-file", "Path to the private key for --join-cert-file."),
+            (
+                "trusted-ca-file",
+                "Path to the CA certificates for verifying the --join URLs (default: "
+                "--trusted-ca-file or --peer-trusted-ca-file).",
+            ),
+        )
+    ),
+    Flag(
+        "bootstrap-only",
+        Kind.BOOL,
+        "false",
+        "Create the data directory of an initial member, and exit. The member can then always run "
+        "with --join. Fails if a cluster responds at a --join URL.",
+        note=_PETCD,
+    ),
+    Flag(
+        "remove-dead-members-after",
+        Kind.DURATION,
+        "0s",
+        "While this member is the leader, remove members that have not responded for this long. "
+        "0 disables the removal.",
+        note=_PETCD,
+    ),
+    Flag(
+        "min-cluster-size",
+        Kind.UINT,
+        "3",
+        "Number of voting members below which --remove-dead-members-after never shrinks the "
+        "cluster.",
+        note=_PETCD,
+    ),
+)
