@@ -37,7 +37,10 @@ from petcd.cluster.ids import format_id
 # * Level 3: in addition, the member can act as etcd 3.6 and 3.7, applies downgrade entries,
 #   publishes its attributes again when another member requests them, and treats user names that
 #   start with the byte 0xff like other names.
-LEVEL = 3
+# * Level 4: in addition, the member serves the peer requests of automatic cluster operations (see
+#   `petcd.server.autopilot`). It applies log entries exactly as level 3 does.
+LEVEL = 4
+AUTOPILOT_LEVEL = 4
 
 OPEN, WAITING, REFUSED = range(3)
 

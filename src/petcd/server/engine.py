@@ -26,6 +26,8 @@ from petcd.mvcc.watch_hub import WatchHub
 from petcd.scheduling.scheduler import CLIENT, Scheduler
 from petcd.server.applying import Applying
 from petcd.server.auto_compaction import auto_compaction
+from petcd.server.autopilot.actions import Actions
+from petcd.server.autopilot.gate import Gate
 from petcd.server.change_listeners import ChangeListeners
 from petcd.server.cluster_events import ClusterEvents
 from petcd.server.cluster_version import AskVersions, ClusterVersion, assume_same_version
@@ -129,6 +131,8 @@ class Engine:
             call_s=config.warning_unary_request_s,
             heartbeat_s=config.heartbeat_ms / 1000,
         )
+        self.actions = Actions(log)
+        self.gate = Gate(member.membership, log)
         self._assemble_jobs()
         self._assemble_watches()
         self._assemble_storage(network)
@@ -403,13 +407,18 @@ class Engine:
         self.change_listeners.skip_to(self.member.store.revision)
         self._publication.snapshot_installed()
 
+    def _tick(self) -> None:
+        """Run once per heartbeat interval."""
+        self.cycles.tick()
+        self.gate.log_change()
+
     def _assemble_timers(self) -> Timers:
         config = self._config
         randrange = self._environment.randrange
         return Timers(
             environment=self._environment,
             runtime=self.runtime,
-            tick=self.cycles.tick,
+            tick=self._tick,
             propose_as_leader=self.proposals.propose_as_leader,
             cluster_version=self.cluster_version,
             quota=self.quota,

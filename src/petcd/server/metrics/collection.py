@@ -49,6 +49,8 @@ def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:
     maintenance.compaction_pauses_ms = metrics.compaction_pause_ms.observe
     maintenance.compaction_durations_ms = metrics.compaction_ms.observe
     metrics.add(peers.samples)
+    metrics.add(engine.actions.families)
+    metrics.add(lambda: _gate(engine))
     metrics.add(lambda: [*facts(engine), *lease_times(engine), *v2_families(engine)])
     return metrics
 
@@ -68,6 +70,12 @@ def observe_clients(
     if detail == EXTENSIVE:
         times = CallTimes(router)
         metrics.add(lambda: times.families(router))
+
+
+def _gate(engine: Engine) -> list[Family]:
+    text = "1 if automatic cluster operations are on, 0 if a member runs etcd or an older petcd."
+    is_on = int(engine.gate.is_open)
+    return [Family("petcd_automatic_operations_enabled", text, "gauge", (), [((), is_on)])]
 
 
 def _traffic(listener: Listener) -> list[Family]:

@@ -1,0 +1,52 @@
+"""Logs and counts automatic actions, so that an operator can tell what a member did and why."""
+
+from petcd.prometheus import Family
+from petcd.server.log import LogLines
+
+
+class Action:
+    """One type of automatic action.
+
+    Attributes:
+        total: How often this member has taken the action.
+    """
+
+    def __init__(self, log: LogLines, name: str, message: str) -> None:
+        self.total = 0
+        self._log = log
+        self._name = name
+        self._message = message
+
+    def record(self, reason: str, **fields: object) -> None:
+        """Count the action, and write one log line with `reason` and `fields`."""
+        self.total += 1
+        self._log.info(self._message, action=self._name, reason=reason, **fields)
+
+
+class Actions:
+    """All types of automatic action of one member."""
+
+    def __init__(self, log: LogLines) -> None:
+        self._log = log
+        self._by_name: dict[str, Action] = {}
+
+    def declare(self, name: str, message: str) -> Action:
+        """Add a type of action. Call this at startup, so that its metric starts at 0.
+
+        `name` is the metric's `action` label, and `message` is the text of the log line.
+        """
+        assert name not in self._by_name, name
+        self._by_name[name] = action = Action(self._log, name, message)
+        return action
+
+    def families(self) -> list[Family]:
+        """Return the counter of automatic actions."""
+        return [
+            Family(
+                "petcd_automatic_actions_total",
+                "The total number of automatic cluster operations that this member started.",
+                "counter",
+                ("action",),
+                [((name,), action.total) for name, action in sorted(self._by_name.items())],
+            )
+        ]
