@@ -121,6 +121,21 @@ def test_when_all_are_dead_the_deadline_tells_why(open_channel, dead_endpoint) -
     ]
 
 
+def test_a_deadline_during_a_resend_keeps_the_reason_for_the_resend(serve, open_channel) -> None:
+    calls = []
+
+    def reject_then_hang(call, body: bytes) -> None:
+        calls.append(call)
+        if len(calls) == 1:
+            call.fail(*NO_LEADER)
+
+    channel = open_channel(serve().unary(PUT, reject_then_hang).start())
+    with pytest.raises(e.DeadlineExceeded) as caught:
+        channel.unary(PUT, b"", 2.0, [methods.REQUIRE_LEADER[0]])
+    assert caught.value.explain() == "timed out: etcdserver: no leader"
+    assert caught.value.unprocessed == (len(calls) == 1)
+
+
 def test_a_member_that_hangs_is_passed_over(serve, open_channel) -> None:
     """The member's kernel still accepts connections."""
     with socket.create_server(("127.0.0.1", 0)) as hanging:

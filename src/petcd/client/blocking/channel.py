@@ -218,15 +218,18 @@ class Channel:
         If a member is unavailable and certainly did not process the request, resend the request on
         another connection. Raise any other error.
         """
+        rejected_by: Endpoint | None = None
         while True:
             connection = self._connected(until)
             left = None if until is None else until - self.io.now()
             if left is not None and left <= 0:
                 self._pool.give(connection)
-                raise e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
+                raise self._deadline_error(tells_why=rejected_by is not None)
             try:
                 response = connection.unary(path, request, left, metadata)
             except e.ClientError as error:
+                if rejected_by == connection.endpoint and isinstance(error, e.DeadlineExceeded):
+                    error.message = self._deadline_error().message
                 failure = _Failure(connection, error, left)
             except BaseException:
                 self._pool.interrupted(connection)
@@ -235,6 +238,7 @@ class Channel:
                 self._pool.give(connection)
                 return response
             self._failed(path, failure, metadata, until)
+            rejected_by = connection.endpoint
 
     def _failed(
         self, path: bytes, failure: _Failure, metadata: Metadata, until: float | None
@@ -458,9 +462,9 @@ class Channel:
             raise self._deadline_error()
         self.io.sleep(pause)
 
-    def _deadline_error(self) -> e.DeadlineExceeded:
+    def _deadline_error(self, *, tells_why: bool = True) -> e.DeadlineExceeded:
         """Build the timeout error for a request that no member has processed."""
-        if not self._last_connection_error:
+        if not (tells_why and self._last_connection_error):
             return e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
         text = f'last connection error: connection error: desc = "{self._last_connection_error}"'
         return e.out_of_time(f"latest balancer error: {text}", unprocessed=True)
