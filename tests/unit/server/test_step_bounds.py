@@ -166,6 +166,7 @@ class Metered:
             self.running = Running(data_dir, max_request_bytes=LARGE_BYTES, enable_v2=True)
         self.server: Any = self.running.server
         self.faults: list[str] = []
+        self.metadata: list[tuple[bytes, bytes]] = []
         self.running.on_loop(self._fill(), 120)
         self.running.call(b"/etcdserverpb.KV/Put", kv.PutRequest(key=b"k"), kv.PutResponse)
 
@@ -215,9 +216,9 @@ class Metered:
         with self.measuring(f"{method.name}, {name}"):
             try:
                 if method.kind == UNARY:
-                    connection.unary(method.path, body, 0.5 if may_wait else 60)
+                    connection.unary(method.path, body, 0.5 if may_wait else 60, self.metadata)
                     return
-                stream = connection.stream(method.path)
+                stream = connection.stream(method.path, self.metadata)
                 stream.send(body, last=True)
                 while stream.ready(idle_s) and stream.receive() is not None:
                     pass
@@ -324,6 +325,39 @@ def test_no_grpc_request_makes_a_long_step(member: Metered) -> None:
             for number, request in enumerate(ON_THE_STORE.get(method.name, list)()):
                 member.grpc(method, f"on the store ({number})", request.encode(), 2.0)
     watch.cancel()
+    assert_no_faults(member)
+
+
+@pytest.mark.parametrize("user", ["root", "app"])
+def test_no_permission_check_makes_a_long_step(member: Metered, user: str) -> None:
+    def call(name: str, request: Message) -> bytes:
+        path = b"/etcdserverpb.Auth/" + name.encode()
+        return member.running.connection.unary(path, request.encode(), 60, member.metadata)
+
+    def log_in(name: str) -> None:
+        response = call("Authenticate", a.AuthenticateRequest(name=name, password="p"))
+        member.metadata = [(b"token", a.AuthenticateResponse.decode(response).token.encode())]
+
+    for name in ("root", "app"):
+        with suppress(ClientError):  # the first case has created them
+            call("RoleAdd", a.AuthRoleAddRequest(name=name))
+            call("UserAdd", a.AuthUserAddRequest(name=name, password="p"))
+        call("UserGrantRole", a.AuthUserGrantRoleRequest(user=name, role=name))
+    everything = a.Permission(permType=a.PermissionType.READWRITE, key=b"\0", range_end=b"\0")
+    call("RoleGrantPermission", a.AuthRoleGrantPermissionRequest(name="app", perm=everything))
+    call("AuthEnable", a.AuthEnableRequest())
+    try:
+        log_in(user)
+        member.meter.reset()
+        for method in member.methods():
+            if method.name in ON_THE_STORE and method.name not in ("Compact", "RoleDelete"):
+                for number, request in enumerate(ON_THE_STORE[method.name]()):
+                    member.grpc(method, f"as {user} ({number})", request.encode())
+        member.grpc(next(one for one in member.methods() if one.name == "LeaseLeases"), user, b"")
+    finally:
+        log_in("root")
+        call("AuthDisable", a.AuthDisableRequest())
+        member.metadata = []
     assert_no_faults(member)
 
 
