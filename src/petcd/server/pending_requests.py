@@ -57,7 +57,7 @@ class PendingRequests:
         `gave_up(current time, context)` is called for each such request.
         """
         self.by_id: dict[int, Proposal] = {}
-        self.queue = ProposalQueue()
+        self.queue = ProposalQueue(now_s)
         self.failed_total = 0
         self._scheduler = scheduler
         self._memory = memory

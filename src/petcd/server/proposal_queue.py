@@ -11,6 +11,10 @@ the dynamic threshold of Choudhury and Hahne (1998). It applies to bytes too.
 The window adapts to the cost of the entries. It doubles while it holds proposals back, and shrinks
 to the work of two steps whenever a step cannot apply all committed entries.
 
+One connection is also limited to the number of active proposals that sustains a fixed write rate,
+given the commit latency under light load. More would only queue ahead of other connections' writes.
+The rate is lower while several connections write.
+
 Invariants: the proposals of one connection enter the log in order of arrival. A lane with waiting
 proposals has an active proposal, whose end admits the next ones. Proposals that belong to no
 connection, such as the member's own, never wait.
@@ -29,11 +33,19 @@ READY: Final = 1
 PROPOSED: Final = 2
 DONE: Final = 3
 
-# A put waits behind the active proposals of a flood, so a larger window would add to its latency.
-WINDOW_MAX: Final = 384
+WINDOW_MAX: Final = 2_048
 # The window of an idle member. It limits the first burst, whose cost per entry is not known yet.
 WINDOW_IDLE: Final = 128
 WINDOW_BYTES: Final = 4 << 20
+# The writes per second that one connection can sustain, if it writes alone and if others write too.
+ALONE_RATE: Final = 96_000
+SHARED_RATE: Final = 24_000
+# The shortest commit latency that the limit per connection assumes.
+LATENCY_S_MIN: Final = 0.002
+# The commit latency is measured while fewer proposals than this are active.
+LIGHT_LOAD: Final = 32
+# The log counts as shared for this many Raft ticks after two different connections have written.
+SHARED_TICKS: Final = 10
 # Limits on the number and total size of the proposals in one batch. They keep each Raft cycle
 # short. They also keep a batch that is forwarded to the leader from being so large that it delays
 # other messages.
@@ -101,11 +113,18 @@ class ProposalQueue:
     Attributes:
         ready: The READY proposals in order. It may also hold proposals that are already DONE.
         window: The limit on active proposals.
+        lane_window: The limit on the active proposals of one connection.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, now_s: Callable[[], float]) -> None:
         self.ready: list[Proposal] = []
         self.window = WINDOW_IDLE
+        self._now_s = now_s
+        self._latency_s = LATENCY_S_MIN  # the moving average of the commit latency under light load
+        self._timed: Proposal | None = None  # the proposal whose latency is being measured
+        self._last_share: object = None  # the connection that wrote last
+        self._shared_ticks = 0
+        self.lane_window = self._lane_window()
         self._lanes: dict[object, Lane] = {}
         self._active = 0
         self._active_bytes = 0
@@ -121,6 +140,10 @@ class ProposalQueue:
         """Queue a new proposal."""
         if not lane.count:
             self._lanes[lane.share] = lane
+        if lane.share is not None:
+            self._note_writer(lane.share)
+        if self._timed is None and self._active < LIGHT_LOAD:
+            self._timed = proposal
         proposal.lane = lane
         lane.count += 1
         lane.size_bytes += proposal.size_bytes
@@ -131,6 +154,26 @@ class ProposalQueue:
         else:
             lane.waiting = deque((proposal,))
 
+    def _note_writer(self, share: object) -> None:
+        last = self._last_share
+        if len(self._lanes) > 1 or (last is not None and last is not share):
+            was_shared, self._shared_ticks = self._shared_ticks > 0, SHARED_TICKS
+            if not was_shared:
+                self.lane_window = self._lane_window()
+        self._last_share = share
+
+    def _lane_window(self) -> int:
+        rate = SHARED_RATE if self._shared_ticks else ALONE_RATE
+        return round(rate * max(self._latency_s, LATENCY_S_MIN))
+
+    def _note_latency(self, proposal: Proposal) -> None:
+        """Update the average. One large entry or one election changes the average only slightly."""
+        self._timed = None
+        if self._active < LIGHT_LOAD:
+            took_s_max = 4 * max(self._latency_s, LATENCY_S_MIN)
+            took_s = min(self._now_s() - proposal.arrived_s, took_s_max)
+            self._latency_s += (took_s - self._latency_s) / 8
+
     def remove(self, proposal: Proposal) -> None:
         """Mark a proposal of any stage as DONE, and admit the next proposals of its lane."""
         stage, lane = proposal.stage, proposal.lane
@@ -138,6 +181,8 @@ class ProposalQueue:
         proposal.stage = DONE
         if lane is None:
             return
+        if proposal is self._timed:
+            self._note_latency(proposal)
         lane.count -= 1
         lane.size_bytes -= proposal.size_bytes
         if stage != WAITING:
@@ -163,6 +208,8 @@ class ProposalQueue:
     def _admits(self, lane: Lane) -> bool:
         if not lane.active or lane.share is None:
             return True
+        if lane.active >= self.lane_window:
+            return False
         if lane.active >= self.window - self._active:
             self._is_limiting = True
             return False
@@ -209,7 +256,9 @@ class ProposalQueue:
         self._is_limiting = False
 
     def tick(self) -> None:
-        """Move a window that is hardly used toward `WINDOW_IDLE`."""
+        """Update `lane_window`, and move a window that is hardly used toward `WINDOW_IDLE`."""
+        self._shared_ticks = max(self._shared_ticks - 1, 0)
+        self.lane_window = self._lane_window()
         if not self._active_peak or 4 * self._active_peak < self.window:
             self.window = max(self.window // 2, WINDOW_IDLE)
         self._active_peak = self._active

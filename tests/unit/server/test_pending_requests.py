@@ -12,9 +12,9 @@ from petcd.scheduling.scheduler import Scheduler
 from petcd.server.pending_requests import FAILED_PER_STEP, PendingRequests
 from petcd.server.proposal_queue import (
     PROPOSED,
+    SHARED_TICKS,
     WINDOW_BYTES,
     WINDOW_IDLE,
-    WINDOW_MAX,
     Proposal,
 )
 from petcd.wire.hot import internal_request
@@ -118,13 +118,58 @@ def test_a_flood_keeps_its_order_and_does_not_queue_ahead_of_another_connection(
     applied = []
     while len(applied) < len(flood):
         other = rig.ask("other")
-        assert rig.queue.ready.index(other) <= WINDOW_MAX // 2
+        assert rig.queue.ready.index(other) <= (48 if applied else WINDOW_IDLE // 2)
         while other.id not in rig.outcomes:
             applied += [each for each in rig.apply_batch() if each is not other]
-    assert applied == flood and rig.queue.window == WINDOW_MAX
+    assert applied == flood
     for _ in range(10):
         rig.queue.tick()
     assert rig.queue.window == WINDOW_IDLE
+
+
+def batch_of_a_flood(rig):
+    """The size of a batch once the window has adapted to a flood."""
+    for _ in range(5_000):
+        rig.ask("flooder")
+    return [len(rig.apply_batch()) for _ in range(6)][-1]
+
+
+def test_a_connection_that_writes_alone_again_gets_larger_batches(rig):
+    rig.ask("other")
+    assert batch_of_a_flood(rig) == 48
+    for _ in range(SHARED_TICKS):
+        rig.queue.tick()
+    assert batch_of_a_flood(rig) == 192
+
+
+def test_a_high_commit_latency_does_not_limit_the_rate_of_a_connection(rig):
+    for _ in range(60):
+        rig.ask("other")
+        rig.loop.now_s += 0.02
+        rig.apply_batch()
+    rig.queue.tick()
+    assert batch_of_a_flood(rig) == 480
+
+
+def test_the_latency_of_a_flood_does_not_raise_its_limit(rig):
+    for _ in range(5_000):
+        rig.ask("flooder")
+    for _ in range(60):
+        rig.ask("other")
+        rig.loop.now_s += 0.02
+        rig.queue.tick()
+        last = rig.apply_batch()
+    assert len(last) == 49
+
+
+def test_many_connections_share_one_large_batch(rig):
+    for _ in range(6):
+        for number in range(1_000):
+            rig.ask(f"connection {number % 100}")
+        last = rig.apply_batch()
+        while rig.pending.by_id:
+            rig.apply_batch()
+    assert len(last) == 1_000
 
 
 def test_large_proposals_of_one_connection_fill_only_half_of_the_window(rig):
