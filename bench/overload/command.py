@@ -57,6 +57,7 @@ def misses(name: str, trial: Trial) -> list[str]:
         "put p99": (name in FLOODS or name == "many-lists") and seen.put_p99_s >= P99_MAX_S,
         "memory": name == "many-lists" and seen.memory_growth_bytes >= GROWTH_BYTES_MAX,
         "rate": trial.rate_kept is not None and trial.rate_kept < RATE_KEPT_MIN,
+        "probe": "no response" in trial.note,
         "an error without a reason": "NO MESSAGE" in trial.note or "lost" in trial.note,
     }
     return [target for target, is_missed in checks.items() if is_missed]

@@ -160,11 +160,13 @@ async def hung_disk(trial: Trial) -> None:
             await asyncio.sleep(HANG_S)
             if tracer.returncode is not None:
                 raise Skipped("strace cannot attach to the member")
-            async with asyncio.timeout(HANG_S):
-                trial.note = "/livez: " + await http_outcome(follower.port, "GET /livez")
+            trial.note = "/livez: no response"
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(HANG_S):
+                    trial.note = "/livez: " + await http_outcome(follower.port, "GET /livez")
         finally:
             if tracer.returncode is None:
-                tracer.terminate()
+                tracer.kill()  # after SIGTERM, strace can wait forever for a delayed thread
             await tracer.wait()
 
 

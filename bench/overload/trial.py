@@ -15,7 +15,7 @@ from bench.requests import TXN, prefix_end
 from bench.servers import ROOT, Server, ServerFailed
 from petcd.wire.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
 
-PREFIX = b"load/"
+PREFIX = b"/load/"
 END = prefix_end(PREFIX)
 TXN_OPS_MAX = 128
 TXN_BYTES_MAX = 600_000

@@ -5,6 +5,7 @@ import contextlib
 import json
 from base64 import b64encode
 from collections.abc import Awaitable
+from urllib.parse import quote
 
 from bench.overload.trial import END, PREFIX, http_open
 from bench.requests import WATCH
@@ -25,7 +26,7 @@ _CREATE_FRAME = bytes((0x81, 0x80 | len(_CREATE), 0, 0, 0, 0)) + _CREATE
 async def watch_all_ways(server: Server, last_key: bytes) -> list[Awaitable[str]]:
     """Create the watches. Each result says whether its watch received the event of `last_key`.
 
-    etcd gets neither the WebSocket watch nor the Server-Sent Events watch.
+    Only petcd gets the WebSocket watch, the Server-Sent Events watch and the v2 watch.
     """
     port, encoded = server.port, b64encode(last_key)
     watches = [
@@ -38,8 +39,10 @@ async def watch_all_ways(server: Server, last_key: bytes) -> list[Awaitable[str]
         await reader.readuntil(b"\r\n\r\n")
         writer.write(_CREATE_FRAME)
         watches.append(await _until((reader, writer), encoded))
-        events = await http_open(port, f"GET /v3/keys/{PREFIX.decode()}?prefix&watch")
+        events = await http_open(port, f"GET /v3/keys/{quote(PREFIX, safe='')}?prefix&watch")
         watches.append(await _until(events, last_key))
+        v2_query = f"{PREFIX.decode()}?wait=true&recursive=true&stream=true"
+        watches.append(await _until(await http_open(port, f"GET /v2/keys{v2_query}"), last_key))
     return watches
 
 
