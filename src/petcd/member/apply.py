@@ -46,6 +46,7 @@ from petcd.member.quota import (
     puts_cost,
     txn_cost_steps,
 )
+from petcd.member.timeline import PENDING, Timeline
 from petcd.member.unfinished import Unfinished
 from petcd.member.user_requests import AUTHENTICATE, CHANGES, REQUEST_TYPES, ROLE_DELETE
 from petcd.member.v2 import V2View
@@ -147,6 +148,7 @@ class Applier:
         self.store = store
         self.lessor = lessor
         self.membership = membership
+        self.timeline = Timeline(backend, membership)
         self.alarms = alarms
         self.quota = quota
         self.users = users
@@ -167,7 +169,6 @@ class Applier:
             ALARM: self._alarm,
             LEASE_CHECKPOINT: self._lease_checkpoint,
             CLUSTER_VERSION_SET: self._cluster_version_set,
-            CLUSTER_MEMBER_ATTR_SET: self._cluster_member_attr_set,
             DOWNGRADE_INFO_SET: self._downgrade_info_set,
         }
         self._stepwise_handlers: dict[int, Callable[[bytes], Steps]] = {
@@ -226,6 +227,8 @@ class Applier:
                 outcome = self._put(body)
             elif field_number == AUTHENTICATE:
                 outcome = self._authenticate(body, index)
+            elif field_number == CLUSTER_MEMBER_ATTR_SET:
+                outcome = self._cluster_member_attr_set(request_id, body)
             else:
                 outcome = self._handler(field_number)(body)
         except REJECTIONS as rejection:
@@ -280,6 +283,8 @@ class Applier:
 
     def _bare(self, request: Request) -> tuple[int, Outcome]:
         """Apply a v2 request that was written to the log without an InternalRaftRequest wrapper."""
+        if self.timeline.id == PENDING:
+            self.timeline.start(request.ID, "")
         known = apply_bare_request(request, self.membership)
         return request.ID, None if known else NotSupported(0)
 
@@ -475,8 +480,11 @@ class Applier:
         set_downgrade(self.membership, body)
         return None
 
-    def _cluster_member_attr_set(self, body: bytes) -> Outcome:
-        publish_member(self.membership, body)
+    def _cluster_member_attr_set(self, request_id: int, body: bytes) -> Outcome:
+        is_pending = self.timeline.id == PENDING
+        kind = publish_member(self.membership, body)
+        if is_pending:
+            self.timeline.start(request_id, kind)
         return None
 
 

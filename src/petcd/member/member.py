@@ -122,6 +122,11 @@ class Member:
         return self.node.raft.term
 
     @property
+    def timeline_id(self) -> int:
+        """The ID of the history that the data belongs to, or 0 until the cluster has chosen one."""
+        return self.applier.timeline.id
+
+    @property
     def leader_id(self) -> int:
         """The ID of the known leader, or 0 if there is none."""
         return self.node.raft.lead
@@ -368,6 +373,7 @@ class Member:
         except ChangeRejected as rejection:
             self.node.apply_conf_change(ConfChange(change.type, 0, b"", change.id))
             return change.id, rejection
+        self.applier.timeline.follow(change)
         state = self.node.apply_conf_change(change)
         self._update_sole_voter()
         save_conf_state(self._backend, state)

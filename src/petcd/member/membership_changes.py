@@ -29,10 +29,10 @@ def change_membership(membership: Membership, change: ConfChange) -> None:
         membership.add(member)
 
 
-def publish_member(membership: Membership, body: bytes) -> None:
+def publish_member(membership: Membership, body: bytes) -> str:
     """Apply a member's attributes from an encoded ClusterMemberAttrSetRequest.
 
-    Raises DecodeError.
+    Returns the member's petcd version and feature level, or "" for etcd. Raises DecodeError.
     """
     request = PublishRequest.decode(body)
     attributes = request.member_attributes
@@ -42,6 +42,7 @@ def publish_member(membership: Membership, body: bytes) -> None:
         )
     if request.wants_others and request.member_ID != membership.local_id:
         membership.publication_requests += 1
+    return request.petcd_version
 
 
 def set_cluster_version(membership: Membership, body: bytes) -> None:
