@@ -19,6 +19,7 @@ from bench.disturbance import Disturbance
 from bench.failover import command as failover
 from bench.groups import GROUPS, QUICK, Group, Sizes
 from bench.h2load import LoadFailed
+from bench.loads import command as loads
 from bench.measures import BY_NAME
 from bench.overload import command as overload
 from bench.report import Report, Runs, machine, text, write_json, write_pages
@@ -27,8 +28,9 @@ from bench.servers import ROOT, SCRATCH, ServerFailed, real_version
 
 SERVERS = ("petcd", "etcd")
 FAILURES = (LoadFailed, ServerFailed, GrpcError, OSError, TimeoutError)
-# The benchmarks that consist of scenarios with targets, and have their own options.
+# The benchmarks that have their own options and tables.
 SUITES = {
+    "loads": (loads.options, loads.run),
     "overload": (overload.options, overload.run),
     "failover": (failover.options, failover.run),
 }

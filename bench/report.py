@@ -11,16 +11,6 @@ from bench.disturbance import TOLERABLE
 from bench.h2load import median
 from bench.measures import BY_NAME, MEASURES, Better, Bound, Measure, Unit, judged, verdict
 
-BEGIN, END = "<!-- bench:begin -->", "<!-- bench:end -->"
-# The rows of the README, with titles that need no legend.
-HEADLINES = {
-    "put-1x1-p50": "Write latency, one request at a time (median)",
-    "put-10x20": "Writes, 200 in flight",
-    "range-10x20": "Reads, 200 in flight",
-    "leader-put": "Writes to three members, 200 in flight",
-    "watch-events": "Events delivered to 1,000 watchers",
-    "restart": "Restart with a million keys",
-}
 # The headings of performance.md, by the name of the first measure under each heading.
 SECTIONS = {
     "put-1x1": "Single member",
@@ -194,17 +184,16 @@ def markdown(report: Report) -> str:
 
 
 def write_pages(root: Path, report: Report) -> None:
-    """Write the full table to performance.md, and the README rows if all were measured."""
-    write_between_marks(root / "docs" / "reference" / "performance.md", markdown(report))
-    if all(name in report.runs for name in HEADLINES):
-        write_between_marks(root / "README.md", page_table(report, HEADLINES))
+    """Write the results to performance.md."""
+    write_between_marks(root / "docs" / "reference" / "performance.md", markdown(report), "bench")
 
 
-def write_between_marks(path: Path, table: str) -> None:
-    """Replaces what stands between the two marks of a page."""
-    before, rest = path.read_text().split(BEGIN)
-    _, after = rest.split(END)
-    path.write_text(f"{before}{BEGIN}\n\n{table}\n\n{END}{after}")
+def write_between_marks(path: Path, table: str, name: str) -> None:
+    """Replace the text between the comments `NAME:begin` and `NAME:end` of a page."""
+    begin, end = f"<!-- {name}:begin -->", f"<!-- {name}:end -->"
+    before, rest = path.read_text().split(begin)
+    _, after = rest.split(end)
+    path.write_text(f"{before}{begin}\n\n{table}\n\n{end}{after}")
 
 
 def write_json(path: Path, report: Report) -> None:

@@ -13,11 +13,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import itertools
 import os
 import random
-import shutil
 import subprocess
 import time
 from collections.abc import AsyncIterator
@@ -25,9 +23,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.connection import connect
+from bench.go_programs import build_go_program
 from bench.ports import free_ports
 from bench.servers import (
-    ROOT,
     START_TIMEOUT_S,
     Server,
     ServerFailed,
@@ -51,10 +49,6 @@ PROXY_ENDPOINTS = 3
 """How often the proxy's address is listed: with one endpoint, the client backs off for 25 ms."""
 
 
-class GoUnavailable(Exception):
-    """The Go program cannot be built; the message says why."""
-
-
 class GoClient(NamedTuple):
     """The built Go program, and whether it connects through petcd's gRPC proxy."""
 
@@ -64,17 +58,7 @@ class GoClient(NamedTuple):
 
 def build() -> Path:
     """Build the Go program and return its path. Raises GoUnavailable."""
-    if shutil.which("go") is None:
-        raise GoUnavailable("Go is not installed")
-    binary = ROOT / ".cache" / "clients" / "go_writer"
-    binary.parent.mkdir(parents=True, exist_ok=True)
-    with open(f"{binary}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        command = ["go", "build", "-buildvcs=false", "-o", str(binary)]
-        built = subprocess.run(command, cwd=SOURCE, capture_output=True, text=True, check=False)
-    if built.returncode:
-        raise GoUnavailable(f"go build failed in {SOURCE}: {built.stderr.strip()[-500:]}")
-    return binary
+    return build_go_program(SOURCE)
 
 
 class GoWrites:

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from external_tools import etcd_release, require_tool
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -31,3 +32,14 @@ def test_the_overload_bench_reports_each_scenario() -> None:
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     rows = [line for line in ended.stdout.splitlines() if line.startswith("  petcd")]
     assert len(rows) == 2 and all(" ms " in row for row in rows), ended.stdout + ended.stderr
+
+
+@pytest.mark.timeout(600)  # the first run builds the Go programs
+def test_the_go_client_completes_its_loads_with_tls_and_authentication() -> None:
+    etcd_release("3.7")
+    require_tool("go")
+    command = [sys.executable, "-m", "bench", "loads", "--quick", "--setup", "production"]
+    command += ["one-put", "swaps", "leases", "locks", "lists"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    assert ended.stdout.count("/s |") == 10, ended.stdout

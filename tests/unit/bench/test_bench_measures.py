@@ -6,9 +6,10 @@ import pytest
 
 from bench.__main__ import options
 from bench.h2load import percentile
+from bench.loads import command as loads
+from bench.loads.setups import Figures
 from bench.measures import BY_NAME, MEASURES, Better, Verdict, verdict
 from bench.report import (
-    HEADLINES,
     SECTIONS,
     Report,
     advantage,
@@ -150,7 +151,8 @@ def test_durations_are_shown_in_a_unit_that_suits_them() -> None:
 def pages(tmp_path: Path) -> Path:
     (tmp_path / "docs" / "reference").mkdir(parents=True)
     for name in ("README.md", "docs/reference/performance.md"):
-        text = "above\n<!-- bench:begin -->\nold\n<!-- bench:end -->\nbelow\n"
+        loads = "<!-- loads:begin -->\nstale\n<!-- loads:end -->\n"
+        text = f"above\n{loads}<!-- bench:begin -->\nold\n<!-- bench:end -->\nbelow\n"
         (tmp_path / name).write_text(text)
     return tmp_path
 
@@ -163,15 +165,14 @@ def test_a_page_keeps_what_stands_around_the_table(pages: Path) -> None:
     assert "old" not in content and content.count("| put, 10 x 20 |") == 1
 
 
-def test_the_readme_gets_its_rows_from_a_run_that_has_them_all(pages: Path) -> None:
-    write_pages(pages, REPORT)
-    assert "old" in (pages / "README.md").read_text()
-    runs = {name: {"petcd": [3.0], "etcd": [1.5]} for name in HEADLINES}
-    write_pages(pages, REPORT._replace(runs=runs))
+def test_the_readme_gets_the_production_loads(pages: Path) -> None:
+    ours, theirs = Figures(3.0, 0.01, 1e-5), Figures(2.0, 0.02, 4e-5)
+    results = {"production": {"gets": (ours, theirs)}, "single": {"puts": (ours, theirs)}}
+    loads.write_pages(pages, "etcd 3.7.4", results, 3)
     content = (pages / "README.md").read_text()
-    assert "old" not in content and content.endswith("below\n")
-    assert "| Measurement | petcd | etcd 3.7.4 | petcd advantage |" in content
-    assert "| Writes, 200 in flight | 3/s | 2/s | 2.0x |" in content
+    assert "stale" not in content and "old" in content and "Puts" not in content
+    assert "| Gets, 100 connections | 3/s | 2/s | 1.50x | 0.50x | 0.25x |" in content
+    assert "Puts" in (pages / "docs" / "reference" / "performance.md").read_text()
 
 
 @pytest.mark.parametrize(
