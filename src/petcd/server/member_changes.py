@@ -87,6 +87,11 @@ class MemberChanges:
     ) -> None:
         self.promotions_total = 0
         self.promotions_failed: dict[str, int] = {}
+        self.is_leaving = False  # whether this member is shutting down
+        # Called with the target of a MoveLeader request.
+        self.moving: Callable[[int], None] = lambda to: None
+        # Narrows the choice of the next leader.
+        self.preferred: Callable[[list[int]], list[int]] = list
         self._proposals = proposals
         self._trigger = trigger
         self._member = member
@@ -328,6 +333,7 @@ class MemberChanges:
         if target is None or target.is_learner:
             finish(context, BadLeaderTransferee())
             return
+        self.moving(to)
         self.transfer_leadership(to, self._timeout_s, lambda outcome: finish(context, outcome))
 
     def transfer_leadership(
@@ -374,7 +380,7 @@ class MemberChanges:
             return self._member.id
         others = [voter for voter in voters if voter != self._member.leader_id]
         fresh = [voter for voter in others if voter != failed]
-        return self._connections.longest_connected(fresh or others)
+        return self._connections.longest_connected(self.preferred(fresh or others))
 
     def leave(self, done: Callable[[], None]) -> None:
         """Transfer leadership before a graceful shutdown, if another voter is connected.
@@ -384,6 +390,7 @@ class MemberChanges:
         in total. Trying for longer would only delay the shutdown of the last member when the whole
         cluster is being stopped.
         """
+        self.is_leaving = True
         timeout_s = min(self._timeout_s, 2 * self._election_timeout_s)
         self._leave(self._successor(), self._loop.time() + timeout_s, done)
 
