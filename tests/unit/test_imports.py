@@ -129,7 +129,8 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
     "petcd.cli.console": ("console.standalone", "server.log"),
     "petcd.cli.keys.file": ("storage.files",),
     "petcd.cli.keys.diff": ("storage.bbolt_page",),
-    "petcd.cli.keys.snapshots": (*("storage.bbolt_reader", "mvcc.revision", "member.v2.notes"),),
+    "petcd.cli.keys.history": ("mvcc.revision", "member.v2.notes"),
+    "petcd.cli.keys.snapshots": ("storage", "mvcc", "lease.lessor", "member.v2.notes"),
     "petcd.cli.keys.sources": ("storage.bbolt_page", "storage.bbolt_reader"),
     "petcd.cli.etcd_help": ("server.config",),
 }

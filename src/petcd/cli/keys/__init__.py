@@ -7,7 +7,8 @@ lines                       encodes and decodes the lines of a dump, without I/O
 file                        writes a dump atomically; reads and validates a dump
 etcdctl_json                converts the output of `etcdctl get -w json` to a dump
 sources                     the inputs of `diff`, in key order
-snapshots  sorting          reads the keys of a snapshot; external merge sort
+snapshots  history          reads the keys of a snapshot; reduces a history to its current keys
+sorting                     external merge sort
 cluster                     the requests that these commands send
 names  bar                  formats keys and progress for display
 ```

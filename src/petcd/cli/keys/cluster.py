@@ -28,6 +28,7 @@ from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.results import Children, KeyValue, Page, TransactionResult
 from petcd.client.transactions import Get, Txn
+from petcd.wire.cluster import MemberListResponse
 from petcd.wire.hot_client import read_range
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from petcd.wire.varint import read_varint
@@ -72,9 +73,18 @@ class Cluster:
             listing.received(self._send(listing.call))
         return listing.children
 
-    def count(self, prefix: bytes) -> Page[bytes]:
-        """Count the keys with `prefix`. The result has their `count` and the current `revision`."""
-        return self._send(kv.page(self._view, Get(prefix=prefix, count_only=True)))
+    def count(self, prefix: bytes, revision: int = 0) -> Page[bytes]:
+        """Count the keys with `prefix` at `revision`, or at the current revision if it is 0.
+
+        The result has their `count` and the current `revision`.
+        """
+        wanted = Get(prefix=prefix, count_only=True, revision=revision)
+        return self._send(kv.page(self._view, wanted))
+
+    def member_ids(self) -> list[int]:
+        """Return the IDs of the cluster's members. Raises ClientError."""
+        call = Call(methods.MEMBER_LIST, b"", MemberListResponse.decode, True, "list of members")
+        return [member.ID for member in self._send(call).members]
 
     def has_between(self, first: bytes, last: bytes) -> bool:
         """Return whether any key exists from `first` to `last`, inclusive."""
@@ -110,7 +120,11 @@ class Cluster:
         return found
 
     def pairs(self, prefix: bytes, revision: int) -> Iterator[Pair]:
-        """Yield all key-value pairs with `prefix` at `revision`, in key order.
+        """Yield all key-value pairs with `prefix` at `revision`, in key order."""
+        return (pair for pair, _ in self.versions(prefix, revision))
+
+    def versions(self, prefix: bytes, revision: int) -> Iterator[tuple[Pair, int]]:
+        """Yield each key-value pair with `prefix` at `revision`, with its modification revision.
 
         Uses the RangeStream RPC, which returns the whole range in chunks from one pass over the
         keys. If the server does not implement that RPC or the stream fails, the remaining keys are
@@ -119,9 +133,8 @@ class Cluster:
         last = b""
         try:
             for chunk in self._streamed(prefix, revision):
-                for pair in chunk:
-                    yield pair
-                    last = pair.key
+                yield from chunk
+                last = chunk[-1][0].key if chunk else last
         except ClientError:
             pass
         else:
@@ -134,9 +147,9 @@ class Cluster:
             page = self._send(scan.call)
             scan.received(page)
             for found in page:
-                yield Pair(found.raw_key, found.raw_value, found.lease)
+                yield Pair(found.raw_key, found.raw_value, found.lease), found.revision
 
-    def _streamed(self, prefix: bytes, revision: int) -> Iterator[list[Pair]]:
+    def _streamed(self, prefix: bytes, revision: int) -> Iterator[list[tuple[Pair, int]]]:
         message = kv.range_message(self._view, Get(prefix=prefix, revision=revision))
         stream = self._channel.stream(methods.RANGE_STREAM, until=time.monotonic() + self.timeout_s)
         try:
@@ -145,13 +158,21 @@ class Cluster:
                 if response:
                     start = read_varint(response, 1)[1]  # skip the tag and length of the only field
                     pairs = read_range(response[start:])[1]
-                    yield [Pair(pair[0], pair[4], pair[5]) for pair in pairs]
+                    yield [(Pair(pair[0], pair[4], pair[5]), pair[2]) for pair in pairs]
         finally:
             stream.cancel()
 
     def transact(self, transaction: Txn) -> TransactionResult[bytes]:
         """Run a transaction. Raises ClientError."""
         return self._send(txn.transaction(self._view, transaction))
+
+    def transact_with_retries(self, transaction: Txn) -> TransactionResult[bytes]:
+        """Run an idempotent transaction, and retry it after transient errors until the timeout.
+
+        Raises ClientError.
+        """
+        call = txn.transaction(self._view, transaction)
+        return self._calls.retry(call, self._calls.deadline(None))
 
     # -- leases ------------------------------------------------------------------------------------
 

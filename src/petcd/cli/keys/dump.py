@@ -7,14 +7,16 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl.exits import BAD_ARGUMENTS, IO_ERROR, CommandError
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, IO_ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, UINT, Flag
+from petcd.cli.flags import BOOL, INT, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
 from petcd.cli.keys.file import NewFile
 from petcd.cli.keys.lines import End, Head, Line, Node, Pair, written
 from petcd.cli.special_files import is_stdout
+from petcd.client.errors import Compacted, OutOfRange
+from petcd.client.results import Page
 
 API = Flag("api", UINT, 3, "API version of the keys to export: 3 or 2")
 
@@ -47,13 +49,19 @@ def run(session: Session) -> None:
 
 def _lines(session: Session) -> Iterator[Line]:
     prefix, api = os.fsencode(session.flags.string("prefix")), session.flags.integer("api")
+    revision = session.flags.integer("rev")
+    if not 0 <= revision < 1 << 63:
+        raise CommandError(BAD_ARGUMENTS, f"invalid --rev {revision}: expected a revision")
+    if api == 2 and revision:
+        text = "--rev cannot be used with --api 2, because the v2 API cannot read past revisions"
+        raise CommandError(BAD_ARGUMENTS, text)
     if api == 2:
         from petcd.cli.keys.nodes import dumped_nodes
 
         return dumped_nodes(session, os.fsdecode(prefix), now())
     if api != 3:
         raise CommandError(BAD_ARGUMENTS, f"invalid --api {api}: expected 2 or 3")
-    return dumped_pairs(session, prefix)
+    return dumped_pairs(session, prefix, revision)
 
 
 def now() -> str:
@@ -61,21 +69,42 @@ def now() -> str:
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def dumped_pairs(session: Session, prefix: bytes) -> Iterator[Line]:
-    """Yield the lines of a v3 dump. Each lease precedes the first key that is attached to it."""
+def dumped_pairs(session: Session, prefix: bytes, revision: int = 0) -> Iterator[Line]:
+    """Yield the lines of a v3 dump at `revision`, or at the current revision if it is 0.
+
+    Each lease precedes the first key that is attached to it.
+    """
     cluster = Cluster(session)
-    counted = cluster.count(prefix)
+    counted = _count(cluster, prefix, revision)
+    revision = revision or counted.revision
     bar = Bar(session.console, counted.count)
-    yield Head(3, counted.revision, now())
-    leases: set[int] = set()
-    for pair in cluster.pairs(prefix, counted.revision):
-        if pair.lease and pair.lease not in leases:
-            leases.add(pair.lease)
-            yield cluster.lease(pair.lease)
+    yield Head(3, revision, now())
+    is_expired, expired_keys = {0: False}, 0
+    for pair in cluster.pairs(prefix, revision):
+        if pair.lease not in is_expired:
+            lease = cluster.lease(pair.lease)
+            is_expired[lease.id] = lease.remaining < 0
+            yield lease
+        expired_keys += is_expired[pair.lease]
         yield pair
         bar.step()
     yield End()
     bar.finish()
+    if expired_keys:
+        session.warn(
+            f"the lease of {expired_keys} key(s) has expired; `petcd load` skips such keys"
+        )
+
+
+def _count(cluster: Cluster, prefix: bytes, revision: int) -> Page[bytes]:
+    """Count the keys to export. Raises CommandError if the cluster does not have `revision`."""
+    try:
+        return cluster.count(prefix, revision)
+    except Compacted:
+        text = "it has been compacted; use a later revision, or `petcd backup restore`"
+    except OutOfRange:
+        text = f"the cluster is at revision {cluster.count(prefix).revision}"
+    raise CommandError(ERROR, f"cannot read revision {revision}: {text}")
 
 
 DUMP = Command(
@@ -86,14 +115,18 @@ Exports keys, values and leases as JSON Lines, for `petcd load`, `petcd diff` an
 keys are read at the same revision. Without a file, the dump goes to standard output. A file is
 created atomically, and an existing file is replaced only with --overwrite.
 
+With --rev, exports the keys as they were at a past revision, if it has not been compacted.
+
 With --api 2, exports the v2 keys and directories with their remaining TTLs.""",
     (
         ("% dump monday.jsonl", "export all keys to a file"),
         ("% dump --prefix /app/ | gzip > app.jsonl.gz", "export a prefix to standard output"),
+        ("% dump --rev 4711 before.jsonl", "export the keys as they were at revision 4711"),
     ),
     (
         API,
         Flag("prefix", STRING, "", "export only the keys with this prefix (--api 2: directory)"),
+        Flag("rev", INT, 0, "export the keys at this revision instead of the current revision"),
         Flag("overwrite", BOOL, False, "replace the output file if it exists"),
     ),
 )

@@ -205,6 +205,7 @@ def _lease_id(fields: dict[str, Any]) -> int:
         found = int(text, 16)
     except ValueError:
         found = 0
-    if not 0 < found < 1 << 63:
+    # A client that chooses its own lease ID may choose a negative one.
+    if not found or not -(1 << 63) <= found < 1 << 63:
         raise InvalidLine(f"lease {text!r:.40} is not a hexadecimal lease ID")
     return found

@@ -1,4 +1,4 @@
-"""`petcd load`: writes the keys of a dump to a cluster.
+"""`petcd load`: writes the keys of a dump or a snapshot to a cluster.
 
 The whole dump is validated first. The keys are then written in batches, one transaction each:
 
@@ -14,10 +14,11 @@ be run again after any interruption.
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
-from typing import Final
+from typing import BinaryIO, Final
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, IO_ERROR, CommandError
@@ -26,10 +27,11 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.etcdctl_json import LeasedKeys, open_dump
-from petcd.cli.keys.file import Dump, InvalidDump
+from petcd.cli.keys.etcdctl_json import LeasedKeys, Opened, open_dump
+from petcd.cli.keys.file import Dump, InvalidDump, seekable
 from petcd.cli.keys.lines import Pair
 from petcd.cli.keys.names import shown
+from petcd.cli.keys.snapshots import is_snapshot, snapshot_as_dump
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Key, Put, Txn
@@ -182,11 +184,12 @@ class Loader:
 
 
 class Batches:
-    """Splits a dump into batches of keys. `next_line` is the number of the first line of the dump
-    that has not been loaded yet."""
+    """Splits a dump's keys with `prefix` into batches. `next_line` is the number of the first line
+    of the dump that has not been loaded yet."""
 
-    def __init__(self, dump: Dump, *, ops_max: int, first_line: int) -> None:
+    def __init__(self, dump: Dump, *, ops_max: int, first_line: int, prefix: bytes = b"") -> None:
         self._dump = dump
+        self._prefix = prefix
         self._ops_max = max(ops_max, 1)
         self.next_line = first_line
         self.expired = 0
@@ -197,7 +200,7 @@ class Batches:
         size, leases = 0, self._dump.leases
         for number, pair in self._dump.entries():
             assert isinstance(pair, Pair), pair
-            if number < self.next_line:
+            if number < self.next_line or not pair.key.startswith(self._prefix):
                 continue
             if pair.lease and leases[pair.lease].remaining < 0:
                 self.expired += 1
@@ -229,12 +232,8 @@ def run(session: Session) -> None:
             file = session.console.stdin
             if path != "-":
                 file = files.enter_context(open(path, "rb"))
-            dump, warnings = open_dump(
-                file,
-                "standard input" if path == "-" else path,
-                leased_keys=leased_keys,
-                allow_empty_values=session.flags.boolean("allow-empty-values"),
-            )
+            name = "standard input" if path == "-" else path
+            dump, warnings = _open(session, files.enter_context(seekable(file)), name, leased_keys)
             files.callback(dump.close)
         except InvalidDump as error:
             raise CommandError(ERROR, f"{error}\nnothing was written") from None
@@ -245,9 +244,19 @@ def run(session: Session) -> None:
         if dump.head.api == 2:
             from petcd.cli.keys.nodes import load_nodes
 
+            if session.flags.string("prefix"):
+                raise CommandError(BAD_ARGUMENTS, "--prefix cannot be used with a v2 dump")
             load_nodes(session, dump, existing)
             return
         _load(session, dump, existing)
+
+
+def _open(session: Session, file: BinaryIO, name: str, leased_keys: LeasedKeys) -> Opened:
+    """Open a dump, etcdctl's JSON output or a snapshot. Raises InvalidDump or OSError."""
+    if is_snapshot(file):
+        return Opened(snapshot_as_dump(file, name, os.fsencode(session.flags.string("prefix"))), [])
+    allow_empty_values = session.flags.boolean("allow-empty-values")
+    return open_dump(file, name, leased_keys=leased_keys, allow_empty_values=allow_empty_values)
 
 
 def _leased_keys(text: str) -> LeasedKeys:
@@ -298,7 +307,10 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
     """Load all batches. Raises Conflict, or a CommandError that explains how to resume."""
     flags = session.flags
     batches = Batches(
-        dump, ops_max=flags.integer("max-txn-ops"), first_line=flags.integer("from-line")
+        dump,
+        ops_max=flags.integer("max-txn-ops"),
+        first_line=flags.integer("from-line"),
+        prefix=os.fsencode(flags.string("prefix")),
     )
     bar = Bar(session.console, dump.size, BYTES)
     try:
@@ -325,24 +337,27 @@ LOAD = Command(
     run,
     """
 Writes the keys in <file> to a petcd or etcd cluster. <file> is the output of `petcd dump` or of
-`etcdctl get -w json`; "-" is standard input. The whole file is validated before the first write.
+`etcdctl get -w json`, or a snapshot from `etcdctl snapshot save`; "-" is standard input. The whole
+file is validated before the first write.
 
 Keys that already exist with the same value and lease are left unchanged. If a key exists with a
 different value or lease, --existing decides: "fail" aborts before writing anything, "keep" keeps
 the cluster's value, and "replace" overwrites it.
 
-Leases in a dump are recreated with their original IDs and full TTLs. etcdctl does not export
-TTLs, so its output needs --leased-keys if any key has a lease.
+Leases in a dump or snapshot are recreated with their original IDs and full TTLs. etcdctl does not
+export TTLs, so its output needs --leased-keys if any key has a lease.
 
 If a load is interrupted, run the same command again to resume it.""",
     (
         ("% load --dry-run monday.jsonl", "preview the changes"),
         ("% load --existing=keep monday.jsonl", "load only the missing keys"),
+        ("% load --prefix /app/ backup.db", "load one prefix from a snapshot"),
         ("zcat app.jsonl.gz | % load -", "read from standard input"),
         ("etcdctl get --prefix /app/ -w json | % load --leased-keys=skip -", "load etcdctl output"),
     ),
     (
         Flag("existing", STRING, "fail", "action for conflicting keys: fail, keep or replace"),
+        Flag("prefix", STRING, "", "load only the keys with this prefix"),
         Flag("dry-run", BOOL, False, "print the key counts without writing anything"),
         Flag("from-line", UINT, 0, "resume at this line number, as printed by an interrupted load"),
         Flag("max-txn-ops", UINT, 128, "maximum number of keys per transaction"),

@@ -70,7 +70,9 @@ def _below(top: Found) -> Iterator[Node]:
     while rest:
         node = rest.pop()
         if node.key not in ("", "/"):
-            yield Node(node.key, None if node.is_dir else node.value, node.ttl_s)
+            # The server reports no TTL for a node that has expired but is not yet deleted.
+            ttl_s = max(node.ttl_s, 1) if node.expiration else 0
+            yield Node(node.key, None if node.is_dir else node.value, ttl_s)
         rest += reversed(node.nodes or [])
 
 
@@ -88,6 +90,7 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
     counts = dict.fromkeys(("new", "replaced", "unchanged", "kept"), 0)
     bar = Bar(session.console, dump.size, BYTES)
     number = 0
+    expiring: list[tuple[Node, float]] = []
     try:
         current = _read_tree(keys, "/", session.timeout_s)
         _check_conflicts(dump, current, existing)
@@ -97,6 +100,8 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
                 continue
             what = _outcome(node, current, existing)
             if what in ("new", "replaced") and not flags.boolean("dry-run"):
+                if node.value is None and node.ttl:
+                    expiring.append((node, time.monotonic() + node.ttl))
                 what = _write(keys, node, current, existing, session.timeout_s)
                 if what == "kept" and existing != "keep":
                     bar.finish()
@@ -104,6 +109,7 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
                     raise CommandError(ERROR, f"{text}; run the command again to resume")
             counts[what] += 1
             bar.show(dump.position)
+        _restore_ttls(keys, expiring, session.timeout_s)
     except (V2Failure, KeyboardInterrupt) as error:
         bar.finish()
         text = f"{str(error) or 'interrupted'}\nRun the command again to resume; "
@@ -112,6 +118,21 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
     bar.finish()
     summary = ", ".join(f"{count} {what}" for what, count in counts.items())
     session.console.line(f"{'would load' if flags.boolean('dry-run') else 'loaded'}: {summary}")
+
+
+def _restore_ttls(keys: Keys, directories: list[tuple[Node, float]], timeout_s: float) -> None:
+    """Set the TTL again on each directory that may have expired during the load.
+
+    Writing a file recreates its expired directory, but without a TTL. `directories` holds each
+    directory with the earliest time at which it can expire.
+    """
+    for node, expires_at in directories:
+        if time.monotonic() >= expires_at:
+            try:
+                keys.set(node.key, None, time.monotonic() + timeout_s, node.ttl, True)
+            except KeysError as error:
+                if error.code != NOT_FOUND:
+                    raise
 
 
 def _read_tree(keys: Keys, top: str, timeout_s: float) -> dict[str, str | None]:

@@ -1,76 +1,100 @@
-"""Reads the current keys of a snapshot file in key order, without restoring the snapshot.
-
-A snapshot contains the whole key history, one row per change, in revision order. The last row of a
-key holds its current value, or is a tombstone if the key is deleted.
-
-petcd stores each v2 directory as a key that ends in "/". The server hides these directory keys from
-v3 clients, and this module omits them too. To tell them from ordinary keys, it uses the `Note`
-records that the v2 API stores for its writes. A `Note` describes the v2 write of one revision. The
-records are also stored in revision order, so they are read alongside the rows.
-"""
+"""Reads the current keys and leases of a snapshot file, without restoring the snapshot."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import chain, islice
-from typing import Final
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from itertools import chain
+from typing import BinaryIO, Final
 
-from petcd.cli.keys.lines import Pair
-from petcd.cli.keys.sorting import Row, sorted_rows
-from petcd.member.v2.notes import BUCKET, Note
-from petcd.mvcc.revision import KEY_BUCKET, parse_row_key
+from petcd.buckets import Row
+from petcd.cli.keys.file import Dump, InvalidDump
+from petcd.cli.keys.history import StoredKey, current_keys
+from petcd.cli.keys.lines import End, Head, Lease, Line, Pair, written
+from petcd.lease.lessor import BUCKET as LEASE_BUCKET
+from petcd.member.v2.notes import BUCKET as V2_BUCKET
+from petcd.mvcc.loading import SCHEDULED_COMPACT
+from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET
+from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.bbolt_reader import BoltFile
-from petcd.wire.hot import decode_kv
+from petcd.storage.snapshot_file import DigestWrong, check_digest, has_digest, is_bare_database
+from petcd.wire.codec import DecodeError
+from petcd.wire.internal import StoredLease
 
-_DELETED: Final = b""
-_LEASE_BYTES: Final = 8
+_MAGIC: Final = b"\xed\xda\x0c\xed"
+"""The number that identifies a bbolt file. It follows the header of the first page."""
+_MAGIC_AT: Final = 16
 
 
-def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[Pair]]:
-    """Return the revision of the snapshot's last change, and an iterator over the current key-value
-    pairs whose keys start with `prefix`.
+def is_snapshot(file: BinaryIO) -> bool:
+    """Return whether the seekable `file` starts like a snapshot."""
+    file.seek(_MAGIC_AT)
+    return file.read(len(_MAGIC)) == _MAGIC
 
-    Raises BoltCorrupt, DecodeError or OSError.
+
+def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[StoredKey]]:
+    """Verify the snapshot's checksum, and return its revision and its current keys with `prefix`.
+
+    A copy of a database file has no checksum, and is accepted. Raises BoltCorrupt, DecodeError or
+    OSError.
     """
-    last = [0]
-    rows = sorted_rows(_rows(file, prefix, last))
-    # Fetching the first sorted row makes `_rows` read the whole file, which sets `last[0]`.
-    first = list(islice(rows, 1))
-    return last[0], _pairs(chain(first, rows))
+    size = os.path.getsize(file.path)
+    if has_digest(size):
+        try:
+            check_digest(file.path)
+        except DigestWrong:
+            raise BoltCorrupt(file.path, "its SHA-256 checksum does not match") from None
+    elif not is_bare_database(size):
+        raise BoltCorrupt(file.path, "it is truncated, or has data after its checksum")
+    last, keys = current_keys(_rows(file, KEY_BUCKET), _rows(file, V2_BUCKET), prefix)
+    # A compaction removes the row of the latest revision if that revision only deleted keys.
+    compacted = int.from_bytes((file.get(META_BUCKET, SCHEDULED_COMPACT) or b"")[:8], "big")
+    return max(last, compacted, 1), keys
 
 
-def _pairs(rows: Iterable[Row]) -> Iterator[Pair]:
-    for key, value in rows:
-        if value != _DELETED:
-            yield Pair(key, value[_LEASE_BYTES:], int.from_bytes(value[:_LEASE_BYTES], "big"))
+def snapshot_as_dump(file: BinaryIO, name: str, prefix: bytes) -> Dump:
+    """Convert the current keys with `prefix` of the snapshot in `file` to a temporary dump.
 
-
-def _rows(file: BoltFile, prefix: bytes, last: list[int]) -> Iterator[Row]:
-    """Yield the history of the keys with `prefix`. Stores the latest revision in `last[0]`."""
-    notes = _notes(file)
-    noted, hidden = next(notes)
-    for rows in file.scan_chunks(KEY_BUCKET):
-        for row, data in rows:
-            main, _, is_tombstone = parse_row_key(row)
-            last[0] = main
-            key, _, _, _, value, lease = decode_kv(data)
-            if not key.startswith(prefix):
-                continue
-            while noted < main:
-                noted, hidden = next(notes)
-            is_hidden = noted == main and key.endswith(b"/") and key in hidden
-            if is_tombstone or is_hidden:
-                yield key, _DELETED
-            else:
-                yield key, lease.to_bytes(_LEASE_BYTES, "big", signed=True) + value
-
-
-def _notes(file: BoltFile) -> Iterator[tuple[int, list[bytes]]]:
-    """Yield the revision of each v2 write, with the keys that the write may have put.
-
-    The last item is a sentinel with a revision higher than any real revision.
+    Errors refer to the file as `name`. Raises InvalidDump or OSError.
     """
-    for rows in file.scan_chunks(BUCKET):
-        for row, data in rows:
-            yield int.from_bytes(row, "big"), Note.decode(data).keys_put()
-    yield 1 << 64, []
+    if isinstance(path := getattr(file, "name", None), str) and os.path.isfile(path):
+        return _converted(path, name, prefix)
+    with tempfile.NamedTemporaryFile() as copy:
+        file.seek(0)
+        shutil.copyfileobj(file, copy)
+        copy.flush()
+        return _converted(copy.name, name, prefix)
+
+
+def _converted(path: str, name: str, prefix: bytes) -> Dump:
+    converted = tempfile.TemporaryFile()  # noqa: SIM115
+    try:
+        with BoltFile(path) as file:
+            converted.writelines(map(written, _dump_lines(file, prefix)))
+    except (BoltCorrupt, DecodeError) as error:
+        converted.close()
+        why = error.why if isinstance(error, BoltCorrupt) else error
+        raise InvalidDump(f"{name} is a corrupt snapshot: {why}; use another copy") from None
+    return Dump(converted, name)
+
+
+def _dump_lines(file: BoltFile, prefix: bytes) -> Iterator[Line]:
+    revision, keys = read_snapshot(file, prefix)
+    stored = (StoredLease.decode(data) for _, data in _rows(file, LEASE_BUCKET))
+    ttls = {lease.ID: lease.TTL for lease in stored}
+    yield Head(3, revision, "")
+    listed = {0}
+    for pair, directory_lease in keys:
+        # A key in a v2 directory with a TTL must not become permanent.
+        lease = pair.lease or directory_lease
+        if lease not in listed:
+            listed.add(lease)
+            yield Lease(lease, ttls.get(lease, 0), ttls.get(lease, -1))
+        yield Pair(pair.key, pair.value, lease)
+    yield End()
+
+
+def _rows(file: BoltFile, bucket: bytes) -> Iterator[Row]:
+    return chain.from_iterable(file.scan_chunks(bucket))

@@ -64,10 +64,13 @@ def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> S
 def _snapshot(path: str, prefix: bytes, files: ExitStack) -> Side:
     try:
         file = files.enter_context(BoltFile(path))
-        revision, pairs = read_snapshot(file, prefix)
-        return Side(path, revision, 3, pairs)
     except BoltCorrupt as error:
         raise InvalidDump(f"{path} is neither a dump nor a snapshot: {error.why}") from None
+    try:
+        revision, keys = read_snapshot(file, prefix)
+    except BoltCorrupt as error:
+        raise InvalidDump(f"{path} is a corrupt snapshot: {error.why}") from None
+    return Side(path, revision, 3, (key.pair for key in keys))
 
 
 def _dumped(dump: Dump, prefix: bytes) -> Iterator[Pair]:
