@@ -34,6 +34,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "auth": ("wire", "buckets"),
     "cluster": ("wire", "buckets", "version"),
     "storage": ("wire", "raft.types", "buckets", "slices", "version"),
+    "backup": ("wire", "mvcc", "storage", "buckets", "saved_text"),
     "member": (
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "buckets", "slices", "version"),
     ),
@@ -56,7 +57,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
         "scheduling",
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "storage", "member"),
         *("transport", "api", "json_gateway", "console", "peer", "client", "proxy", "version"),
-        *("memory_budget", "buckets", "go_text", "prometheus", "saved_text"),
+        *("memory_budget", "buckets", "go_text", "prometheus", "saved_text", "backup"),
     ),
     "client": ("wire", "transport", "version", "go_text"),
     "errors": ("client", "embedded.errors"),
@@ -74,7 +75,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "cluster_files": ("pki", "server.config", "storage.datadir", "storage.files"),
     "cli": (
         *("wire", "client", "version", "go_text", "go_template", "saved_text", "buckets"),
-        *("dns_server", "config_render", "cluster_files"),
+        *("dns_server", "config_render", "cluster_files", "backup"),
     ),
 }
 # folders of a package -> what they may import of that package besides themselves
@@ -157,7 +158,7 @@ OUTSIDE_OF_PURE_PACKAGES: dict[str, set[str]] = {
 }
 OUTSIDE = {
     *("uvloop", "lmdb", "google_crc32c", "sortedcontainers", "yaml", "dns"),
-    *("bcrypt", "cryptography", "OpenSSL", "jwt"),
+    *("bcrypt", "cryptography", "OpenSSL", "jwt", "nacl"),
 }
 # Runs where there are these: in builds, in tests, and where somebody wants traces.
 OUTSIDE_OF_SERVERS = {

@@ -8,6 +8,7 @@ from __future__ import annotations
 from petcd.cli.commands import Entry, Group
 from petcd.cli.ctl.table import GLOBAL_FLAGS
 
+_BACKUP = "petcd.cli.backup."
 _KEYS = "petcd.cli.keys."
 _QUEUE = "petcd.cli.recipes.queue:"
 _TOPIC = "petcd.cli.recipes.topic:"
@@ -51,6 +52,14 @@ ROOT = Group(
         Entry("dump", "Export keys as JSON Lines", _KEYS + "dump:DUMP"),
         Entry("load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"),
         Entry("diff", "Compare two clusters, dumps or snapshots", _KEYS + "diff:DIFF"),
+        Group(
+            "backup",
+            "Back up continuously, and restore to a point in time",
+            (
+                _local("list", "List the restorable revisions and times", _BACKUP + "listing:LIST"),
+                _local("keygen", "Create a key for encrypted backups", _BACKUP + "keygen:KEYGEN"),
+            ),
+        ),
         Group(
             "migrate",
             "Migrate an etcd cluster to petcd",

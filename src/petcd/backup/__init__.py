@@ -1,0 +1,12 @@
+"""The files of a continuous backup, and point-in-time recovery from these files.
+
+A backup stores the effects of Raft entries (database rows), not the entries themselves. A backup
+therefore restores to the same state even if a later release applies entries differently.
+
+    records, framing, encryption, names     the format: docs/reference/backup-format.md
+    writing, reading                        one snapshot or segment
+    catalog, retention                      a backup directory, from its file names
+    planning, replay, verification          the state at a revision or time
+
+All functions in this package block, so a member calls them on a worker thread.
+"""

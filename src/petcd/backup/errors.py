@@ -1,0 +1,24 @@
+"""The exceptions of the backup package. Their messages are written for users."""
+
+from __future__ import annotations
+
+
+class BackupError(Exception):
+    """A backup cannot be read or restored."""
+
+
+class CorruptFile(BackupError):
+    """The backup file at `path` has a wrong checksum, is truncated, or is otherwise unreadable."""
+
+    def __init__(self, path: str, why: str) -> None:
+        super().__init__(f"{path} is corrupt: {why}")
+        self.path = path
+        self.why = why
+
+
+class KeyRejected(BackupError):
+    """The encryption key is missing, malformed, or not the key that encrypted a file."""
+
+
+class NotRestorable(BackupError):
+    """The backup does not contain the requested revision or time."""

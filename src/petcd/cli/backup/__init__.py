@@ -1,0 +1,1 @@
+"""The `petcd backup` commands."""

@@ -1,0 +1,43 @@
+"""The arguments, flags and error handling that the `petcd backup` commands share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from petcd.backup.encryption import Keys, load_keys
+from petcd.backup.errors import BackupError
+from petcd.cli.commands import UsageError
+from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import STRING, Flag
+
+KEY_FILE = Flag("key-file", STRING, "", "encryption key file, from `petcd backup keygen`")
+SCRATCH_DIR = Flag("scratch-dir", STRING, "", "directory for temporary files")
+
+
+def directory_of(session: Session) -> str:
+    """Return the backup directory, which is the only argument. Raises UsageError."""
+    if len(session.args) != 1 or not session.args[0]:
+        raise UsageError("expected one argument, the backup directory")
+    return session.args[0]
+
+
+def keys_of(session: Session) -> Keys | None:
+    """Return the keys from `--key-file`, or None without that flag. Raises KeyRejected."""
+    path = session.flags.string("key-file")
+    return load_keys(path) if path else None
+
+
+@contextmanager
+def reported_errors() -> Iterator[None]:
+    """Convert BackupError and OSError to CommandError."""
+    try:
+        yield
+    except BackupError as error:
+        raise CommandError(ERROR, str(error)) from None
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        raise CommandError(ERROR, f"{where}{error.strerror or error}") from None

@@ -1,0 +1,84 @@
+"""`petcd backup list`: shows the restorable ranges of a backup directory."""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+
+from petcd.backup.catalog import Timeline, require_catalog
+from petcd.backup.names import format_time
+from petcd.backup.records import Mark
+from petcd.cli import text_table
+from petcd.cli.backup.arguments import directory_of, reported_errors
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import STRING, Flag
+
+_HEADER = ("timeline", "first revision", "last revision", "first time", "last time")
+
+
+def run(session: Session) -> None:
+    directory, output = directory_of(session), session.flags.string("write-out")
+    if output not in ("table", "simple", "json"):
+        raise UsageError(f"--write-out must be table or json, not {output!r}")
+    with reported_errors():
+        timelines = require_catalog(directory)
+        if output == "json":
+            session.console.line(json.dumps({"timelines": [_described(one) for one in timelines]}))
+        else:
+            rows = [row for timeline in timelines for row in _table_rows(timeline)]
+            session.console.write(text_table.render(_HEADER, rows).encode())
+    for timeline in timelines:
+        ranges, end = timeline.ranges(), timeline.end
+        if end is not None and (not ranges or ranges[-1].last.index < end.index):
+            session.console.error_line(
+                f"Warning: timeline {timeline.name} has changes up to revision {end.revision} that "
+                "are not restorable, because an earlier file is missing or still being written; "
+                "run `petcd backup verify`"
+            )
+
+
+def _table_rows(timeline: Timeline) -> list[tuple[str, ...]]:
+    return [
+        (
+            *(timeline.name, str(first.revision), str(last.revision)),
+            *(format_time(first.time_ms), format_time(last.time_ms)),
+        )
+        for first, last in timeline.ranges()
+    ]
+
+
+def _described(timeline: Timeline) -> dict[str, object]:
+    size = 0
+    for file in timeline.files:
+        with suppress(FileNotFoundError):  # Retention may be running.
+            size += os.path.getsize(timeline.path(file))
+    return {
+        "name": timeline.name,
+        "ranges": [
+            {"first": _point(first), "last": _point(last)} for first, last in timeline.ranges()
+        ],
+        "snapshots": len(timeline.snapshots),
+        "segments": len(timeline.segments),
+        "bytes": size,
+        "writers": sorted({file.writer for file in timeline.files}),
+    }
+
+
+def _point(mark: Mark) -> dict[str, object]:
+    return {"revision": mark.revision, "time": format_time(mark.time_ms)}
+
+
+LIST = Command(
+    "list <directory>",
+    run,
+    """
+Shows the ranges of revisions and times that can be restored, oldest timeline first. This command
+reads only file names, so it needs no key. `petcd backup verify` checks the contents.""",
+    (
+        ("% backup list /var/backups/etcd", "show what can be restored"),
+        ("% backup list /var/backups/etcd -w json", "also show file counts and sizes, as JSON"),
+    ),
+    (Flag("write-out", STRING, "table", "output format: table, json", "w"),),
+)
