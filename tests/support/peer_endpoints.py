@@ -41,6 +41,7 @@ class News:
     def __init__(self) -> None:
         self.messages: list[Message] = []
         self.unreachables: list[int] = []
+        self.refusals: list[int] = []
         self.snapshots_sent: list[tuple[int, bool]] = []
         self.snapshots: list[tuple[Message, Any]] = []
         self.removed: set[int] = set()
@@ -52,6 +53,10 @@ class News:
 
     def unreachable(self, member_id: int) -> None:
         self.unreachables.append(member_id)
+        self._changed.set()
+
+    def refused(self, member_id: int) -> None:
+        self.refusals.append(member_id)
         self._changed.set()
 
     def snapshot_sent(self, member_id: int, ok: bool) -> None:

@@ -317,7 +317,7 @@ class Host(Protocol):
 
     @property
     def expects_leader(self) -> bool:
-        """Whether a leadership transfer is completing, so that a new leader is imminent."""
+        """Whether a leadership transfer or a fast failover is about to produce a new leader."""
         ...
 
     def next_request_id(self) -> int:

@@ -17,6 +17,14 @@ class PeerEvents(Protocol):
         """A message to this peer could not be sent."""
         ...
 
+    def refused(self, member_id: int) -> None:
+        """No stream to or from this peer is open, and all of its URLs refuse connections.
+
+        The peer's process has probably exited, but a firewall has the same effect. The network
+        repeats this call for each refused connection attempt.
+        """
+        ...
+
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
         """A snapshot transfer to this peer finished. `ok` is true if it succeeded."""
         ...

@@ -67,6 +67,7 @@ class Peer:
                 kind=kind,
                 picker=self.picker,
                 status=self.status,
+                refused=self._report_if_gone,
             )
             for kind in (APPEND, MESSAGE)
         ]
@@ -135,6 +136,13 @@ class Peer:
         self._messages.tick(now)
         for reader in self._readers:
             reader.tick(now)
+
+    def _report_if_gone(self) -> None:
+        """After a refused connection, tell the member if nothing shows that the peer is running."""
+        is_reading = any(reader.reading for reader in self._readers)
+        is_writing = self._appends.working or self._messages.working
+        if self.picker.is_refused and not is_reading and not is_writing:
+            self._context.events.refused(self.member_id)
 
     def _drop(self, message: Message) -> None:
         self.counters.sent_failures += 1

@@ -6,9 +6,15 @@
 ```
 
 As in etcd's rafthttp, the receiver dials and the sender writes messages into the response body.
+
+After an established stream is lost, the first few dials follow each other more quickly. An exiting
+process may close its listening socket after its connections, so the first dial does not always show
+that the peer's port refuses connections.
 """
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 from petcd.cluster import format_id
 from petcd.peer.context import Context, PeerStatus, Timer
@@ -20,8 +26,10 @@ from petcd.transport.http1.client import Stream, Unreachable
 from petcd.transport.http1.response import ResponseHeaders
 
 DIAL_EVERY_S = 0.1
-"""The minimum interval, in seconds, between two attempts to open a stream to the peer. etcd uses
-the same value."""
+"""The interval, in seconds, between two attempts to open a stream to the peer. etcd uses the same
+value."""
+REDIAL_FIRST_S = 0.005
+"""The interval after an established stream is lost. It doubles until it reaches `DIAL_EVERY_S`."""
 ERROR_BODY_BYTES_MAX = 1024
 """The maximum number of bytes retained from the body of an error response."""
 
@@ -40,7 +48,11 @@ class StreamReader:
         kind: StreamKind,
         picker: UrlPicker,
         status: PeerStatus,
+        refused: Callable[[], None],
     ) -> None:
+        """`refused` is called each time the peer's port refuses a connection."""
+        self._refused = refused
+        self._dial_every_s = DIAL_EVERY_S
         self._context = context
         self._peer_id = peer_id
         self._kind = kind
@@ -96,6 +108,7 @@ class StreamReader:
         self._received_at = self._context.clock.time()
         self._head = head
         self._is_open = head.status == 200
+        self._picker.dialed(self.url, is_refused=False)
         if self._is_open:
             self._status.activate()
             self._log("established TCP streaming connection with remote peer")
@@ -136,16 +149,19 @@ class StreamReader:
 
     def failed(self, error: Exception) -> None:
         """Handle a failed dial or read: mark the peer inactive and schedule a reconnect."""
-        was_open = self._is_open
+        was_open, is_refused = self._is_open, isinstance(error, ConnectionRefusedError)
         self._close()
         self._status.deactivate("read" if was_open else "dial", self._kind.name, error)
         if was_open:
             self._log("lost TCP streaming connection with remote peer", error)
         else:
+            self._picker.dialed(self.url, is_refused=is_refused)
             self._picker.unreachable(self.url)
             self._warn_of(error)
         self._schedule_dial()
-        if isinstance(error, MemberRemoved):
+        if is_refused:
+            self._refused()
+        elif isinstance(error, MemberRemoved):
             self._context.removed()
 
     def _close(self) -> None:
@@ -154,10 +170,15 @@ class StreamReader:
             self._stream = None
 
     def _schedule_dial(self) -> None:
-        if not self._stopped:
-            clock = self._context.clock
-            due = self._dialed_at + DIAL_EVERY_S
-            self._timer = clock.call_later(max(due - clock.time(), 0.0), self.start)
+        if self._stopped:
+            return
+        clock = self._context.clock
+        age_s = clock.time() - self._dialed_at
+        self._timer = clock.call_later(max(self._dial_every_s - age_s, 0.0), self.start)
+        if self._is_open and age_s >= DIAL_EVERY_S:
+            self._dial_every_s = REDIAL_FIRST_S
+        else:
+            self._dial_every_s = min(2 * self._dial_every_s, DIAL_EVERY_S)
 
     # -- logging -----------------------------------------------------------------------------------
 

@@ -15,6 +15,19 @@ class UrlPicker:
         """Replace the URLs. etcd allows a member without URLs; such a peer is unreachable."""
         self._urls = [url.rstrip("/") for url in urls] or [""]
         self._picked = 0
+        self._refusing: set[str] = set()
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the latest attempt to open a stream was refused at every URL."""
+        return self._refusing.issuperset(self._urls)
+
+    def dialed(self, url: str, *, is_refused: bool) -> None:
+        """Record whether `url` refused the connection for a stream."""
+        if is_refused:
+            self._refusing.add(url)
+        else:
+            self._refusing.discard(url)
 
     def pick(self) -> str:
         """Return the current URL."""

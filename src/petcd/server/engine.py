@@ -35,6 +35,7 @@ from petcd.server.committer import Committer
 from petcd.server.config.settings import ServerConfig
 from petcd.server.cycle_trigger import CycleTrigger
 from petcd.server.effects import Effects
+from petcd.server.fast_failover import FastFailover
 from petcd.server.lease_renewal import Leases
 from petcd.server.linear_reads import LinearReads
 from petcd.server.log import LogLines
@@ -217,6 +218,7 @@ class Engine:
             snapshot_sender=self._sender,
             snapshot_receiver=self._receiver,
             withholding=withholding,
+            failover=self._assemble_failover(),
             schedule_cycle=self.trigger.request,
             log=self._log,
             heartbeat_sent=self.slow_requests.heartbeat_sent,
@@ -235,6 +237,19 @@ class Engine:
             withholding=withholding,
             stopwatch_s=environment.stopwatch_s,
         )
+
+    def _assemble_failover(self) -> FastFailover:
+        self.failover = FastFailover(
+            member=self.member,
+            loop=self._environment.loop,
+            trigger=self.trigger,
+            gate=self.gate,
+            actions=self.actions,
+            fail_orphans=lambda: self.proposals.fail_orphans(),
+            heartbeat_s=self._config.heartbeat_ms / 1000,
+            election_timeout_s=self._config.election_ms / 1000,
+        )
+        return self.failover
 
     def _assemble_requests(self, network: Network) -> None:
         config, loop = self._config, self._environment.loop
@@ -351,7 +366,7 @@ class Engine:
             proposals=self.proposals,
             reads=self.reads,
             after_cycle=self.cycles.hooks,
-            transfer=self.mailbox.transfer,
+            mailbox=self.mailbox,
             maintenance=self.maintenance,
             member_changes=self.member_changes,
             leases=self.leases,

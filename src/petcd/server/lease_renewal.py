@@ -3,9 +3,17 @@
     client -> any member -> leader (peer port: /leases, /leases/internal) -> response
 
 Only the leader knows when a lease expires, and it must confirm its leadership before it extends a
-lease. It does so with a ReadIndex request. That confirmation is valid only for as long as no other
-leader can have been elected. A member that is not the leader, or cannot confirm its leadership,
-forwards the request to the leader it knows of, and retries until the request times out.
+lease. A member that is not the leader, or cannot confirm its leadership, forwards the request to
+the leader it knows of, and retries until the request times out.
+
+A successor can be elected at any moment after a confirmation (see `fast_failover`), and the old
+leader may not notice. Two rules keep a renewal by the old leader safe:
+
+* Each renewal has its own confirmation: a ReadIndex request that was sent after the renewal
+  arrived. No confirmation is reused, so the renewal precedes everything that a successor does.
+* The leader responds less than an election timeout after it sent that ReadIndex request. A
+  successor restarts every TTL and adds an election timeout (`Lessor.promote`), so the lease lives
+  for its TTL even if the client counts from the response.
 
 A renewal waits for committed entries to be applied only if those entries may grant or revoke the
 renewed lease (see `Member.is_lease_current`).
@@ -50,9 +58,8 @@ TIME_TO_LIVE_PATH = "/leases/internal"
 # Delay between retries while the leader does not respond. etcd's value.
 RETRY_S = 0.05
 RETRIES_PER_STEP = 128
-# How long a leadership confirmation is valid, as a fraction of the election timeout. The fraction
-# is below 1 because a follower can start an election slightly early: it counts the timeout in whole
-# ticks, its first tick may come sooner than a full interval, and its clock may run fast.
+# How long after a leadership confirmation the leader may respond, as a fraction of the election
+# timeout that a successor adds to every TTL. The rest is a margin for clock drift.
 CONFIRMED_FOR = 0.8
 NOT_FOUND = b"lease not found\n"
 """The body of the leader's 404 response for a lease that does not exist."""
@@ -196,7 +203,7 @@ class Leases:
         """Return the current time on the clock that measures lease TTLs.
 
         `led_s` is the last time at which this member is known to have been the leader. Raises
-        NotPrimary if another member may have become the leader since then.
+        NotPrimary if that time is too long ago, or if this member is giving up its leadership.
         """
         now_s = self._loop.time()
         member = self._member

@@ -10,6 +10,9 @@ Each ReadIndex request, including each retry, has its own ID, so that a late res
 a later round. When the leader changes, the request is resent to the new leader immediately, and
 clients see no error. `read_serving` calls the callbacks.
 
+No read relies on the age of a confirmation, because `fast_failover` can replace a running leader at
+any moment.
+
 Source: Raft dissertation, section 6.4. The batching into rounds follows etcd.
 """
 

@@ -26,6 +26,7 @@ from petcd.raft.errors import ConfChangeCorrupt, ProposalDropped, StepLocalMessa
 from petcd.raft.kinds import MESSAGE_TYPE_NAMES, EntryType, MessageType, SnapshotStatus
 from petcd.raft.ready import Ready
 from petcd.raft.types import ConfChange, Message
+from petcd.server.fast_failover import FastFailover
 from petcd.server.leadership_transfer import LeadershipTransfer
 from petcd.server.log import LogLines
 from petcd.server.network import Network
@@ -45,6 +46,7 @@ _PROMISES: Final = frozenset(
 _SNAP: Final = MessageType.SNAP
 _PROP: Final = MessageType.PROP
 _APP: Final = MessageType.APP
+_PRE_VOTE: Final = MessageType.PRE_VOTE
 _HEARTBEAT: Final = MessageType.HEARTBEAT
 _OF_TRANSFERS: Final = (MessageType.TIMEOUT_NOW, MessageType.VOTE)
 
@@ -60,6 +62,7 @@ class Mailbox:
         snapshot_sender: SnapshotSender,
         snapshot_receiver: SnapshotReceiver,
         withholding: Withholding,
+        failover: FastFailover,
         schedule_cycle: Callable[[], None],
         log: LogLines,
         heartbeat_sent: Callable[[int, int], None],
@@ -73,6 +76,8 @@ class Mailbox:
         self._log = log
         self._heartbeat_sent = heartbeat_sent
         self._withholding = withholding
+        self._failover = failover
+        self._refused_id = 0  # the leader, if its port has refused since the last cycle
         self.transfer = LeadershipTransfer(member)
         self._inbox: list[Message] = []
         self._held: list[Message] = []
@@ -98,6 +103,12 @@ class Mailbox:
         self._reports.append((member_id, None))
         self._schedule_cycle()
 
+    def refused(self, member_id: int) -> None:
+        """If this peer is the leader, queue the hint that its process has exited."""
+        if member_id == self._member.leader_id:
+            self._refused_id = member_id
+            self._schedule_cycle()
+
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
         """Record that sending a snapshot to this peer succeeded or failed."""
         self._snapshot_sender.ended(member_id, ok)
@@ -118,6 +129,11 @@ class Mailbox:
         return self._member.membership.is_removed(member_id)
 
     # -- Raft cycles -------------------------------------------------------------------------------
+
+    @property
+    def expects_leader(self) -> bool:
+        """Whether a leadership transfer or a fast failover is about to produce a new leader."""
+        return self.transfer.is_under_way or self._failover.is_under_way
 
     @property
     def has_received(self) -> bool:
@@ -143,6 +159,9 @@ class Mailbox:
             messages, self._inbox = self._inbox, []
             for message in messages:
                 self._step(message)
+        if self._refused_id:  # after the inbox, because the leader's last messages would undo it
+            refused_id, self._refused_id = self._refused_id, 0
+            self._failover.refused(refused_id)
         for message in self.transfer.take():
             self._give(message)
 
@@ -159,6 +178,8 @@ class Mailbox:
         if kind == _APP and self._snapshot_receiver.is_coming(message.index):
             # Drop this append, because it depends on a snapshot that is still being prepared. Raft
             # would reject it, and the rejection would make the leader send another snapshot.
+            return
+        if kind == _PRE_VOTE and not self._failover.admits(message):
             return
         if kind in _OF_TRANSFERS:
             self.transfer.hear(message)

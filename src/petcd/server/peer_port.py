@@ -56,6 +56,9 @@ class IgnoredPeerEvents:
     def unreachable(self, member_id: int) -> None:
         """Do nothing: no message has been sent yet."""
 
+    def refused(self, member_id: int) -> None:
+        """Do nothing: no leader is known yet."""
+
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
         """Do nothing: no snapshot has been sent yet."""
 

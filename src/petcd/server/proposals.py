@@ -229,6 +229,13 @@ class Proposals:
         self._queue.tick()
         if self._held_back:
             self._held_back = [each for each in self._held_back if each.stage != DONE]
+        self.fail_orphans()
+
+    def fail_orphans(self) -> None:
+        """Fail the requests that were sent to a previous leader, once they are known to be lost.
+
+        They are never proposed again, because the previous leader may still forward them.
+        """
         self._follow_leader()
         member = self._member
         if (

@@ -17,9 +17,9 @@ from petcd.member.apply import ALARM, Outcome
 from petcd.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import Scheduler
 from petcd.server.config.settings import ServerConfig
-from petcd.server.leadership_transfer import LeadershipTransfer
 from petcd.server.linear_reads import LinearReads
 from petcd.server.loop_and_clocks import Loop
+from petcd.server.mailbox import Mailbox
 from petcd.server.passwords import PasswordHashing
 from petcd.server.proposals import Proposals
 from petcd.server.slow_requests import SlowRequests
@@ -47,7 +47,7 @@ class Runtime:
         proposals: Proposals,
         reads: LinearReads,
         after_cycle: list[Callable[[], None]],
-        transfer: LeadershipTransfer,
+        mailbox: Mailbox,
         maintenance: service_host.Maintenance,
         member_changes: service_host.MemberChanges,
         leases: service_host.Leases,
@@ -75,7 +75,7 @@ class Runtime:
         self._backend = backend
         self._proposals = proposals
         self._reads = reads
-        self._transfer = transfer
+        self._mailbox = mailbox
         self._passwords = passwords
         self._slow_requests = slow_requests
         self._is_alarm_proposed = False
@@ -90,8 +90,8 @@ class Runtime:
 
     @property
     def expects_leader(self) -> bool:
-        """Whether a leadership transfer is in progress, so that a new leader is imminent."""
-        return self._transfer.is_under_way
+        """Whether a leadership transfer or a fast failover is about to produce a new leader."""
+        return self._mailbox.expects_leader
 
     def next_request_id(self) -> int:
         """Return a request ID that is unique across members and restarts."""

@@ -54,7 +54,8 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
     """Return the result of the first attempt that succeeds.
 
     Attempts start in order, each when the previous attempt has failed or has run for `STAGGER_S`.
-    If all attempts fail, the first failure is raised.
+    If all attempts fail, the first failure is raised. A refused connection takes precedence over
+    other failures, such as an IPv6 address without a route, because it shows that the host is up.
     """
     waiting = deque(attempts)
     running: set[asyncio.Future[_Closable]] = set()
@@ -73,6 +74,7 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
                 if error is None:
                     return attempt.result()
                 failures.append(error)
+        failures.sort(key=lambda failure: not isinstance(failure, ConnectionRefusedError))
         raise failures[0] if failures else OSError("no address")
     finally:
         for attempt in running:

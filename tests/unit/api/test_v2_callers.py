@@ -21,6 +21,7 @@ class Behind:
     def __init__(self) -> None:
         self.member = self.applier = self.users = self.logins = self
         self.enabled, self.revision, self.leader_id = True, 3, 1
+        self.expects_leader = False
         self.names = {"ann"}
         self.allowed: set[str] = set()
         self.refusal: Exception | None = None  # of the password
@@ -114,6 +115,13 @@ def test_who_may_not_is_refused_once_it_is_certain(host: Behind) -> None:
     host.refusal = TooManyRequests()
     host.leader_id = 1
     assert host.ask(ANN) is TooManyRequests
+
+
+def test_a_denial_is_rechecked_after_a_fast_failover(host: Behind) -> None:
+    host.leader_id, host.expects_leader = 0, True
+    assert host.ask(ANN) is None
+    host.catch_up("ann")
+    assert host.outcomes == [("ann", 4)]
 
 
 def test_nobody_is_asked_when_users_are_turned_off_meanwhile(host: Behind) -> None:

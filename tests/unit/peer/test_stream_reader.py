@@ -29,6 +29,7 @@ class Rig:
             kind=MESSAGE,
             picker=picker,
             status=self.status,
+            refused=lambda: None,
         )
         self.reader.start()
 

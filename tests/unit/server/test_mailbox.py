@@ -76,6 +76,7 @@ class Rig:
             snapshot_sender=NoSnapshots(),
             snapshot_receiver=NoSnapshots(),
             withholding=Withholding(self.member.membership),
+            failover=None,  # these tests contain no pre-vote and no refused port
             schedule_cycle=lambda: self.cycles.append(1),
             log=lines,
             heartbeat_sent=lambda to, term: self.heartbeats.append((to, term)),

@@ -19,6 +19,7 @@ class Inbox:
     def __init__(self) -> None:
         self.messages: list[Message] = []
         self.lost: list[int] = []
+        self.refusals: list[int] = []
         self.snapshots: list[Any] = []
         self.sent: list[tuple[int, bool]] = []
         self.removed: set[int] = set()
@@ -28,6 +29,9 @@ class Inbox:
 
     def unreachable(self, member_id: int) -> None:
         self.lost.append(member_id)
+
+    def refused(self, member_id: int) -> None:
+        self.refusals.append(member_id)
 
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
         self.sent.append((member_id, ok))

@@ -69,6 +69,12 @@ def test_when_no_address_can_be_connected_the_first_failure_is_told():
         dial(network, "a", "b")
 
 
+def test_a_refused_connection_is_reported_rather_than_an_address_without_a_route():
+    network = FakeNetwork(a=OSError("no route"), b=ConnectionRefusedError("b"))
+    with pytest.raises(ConnectionRefusedError, match="b"):
+        dial(network, "a", "b")
+
+
 def test_a_second_connection_that_comes_in_the_same_moment_is_closed():
     made = []
 

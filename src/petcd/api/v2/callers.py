@@ -179,7 +179,8 @@ class _AccessCheck:
         `recheck`.
         """
         host = self._callers.host
-        if self._has_caught_up or not host.member.leader_id or not isinstance(rejection, AuthError):
+        can_catch_up = host.member.leader_id or host.expects_leader
+        if self._has_caught_up or not can_catch_up or not isinstance(rejection, AuthError):
             self._reject(rejection)
             return
         self._has_caught_up = True

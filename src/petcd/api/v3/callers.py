@@ -83,7 +83,7 @@ class Callers:
         rejection = self.denial(call, check)
         if rejection is None:
             proceed()
-        elif self._host.member.leader_id:
+        elif self._host.member.leader_id or self._host.expects_leader:
             self._host.read(self._admit_again, (call, check, proceed, reject, rejection))
         else:
             reject(rejection)

@@ -102,7 +102,7 @@ class LargeTxn:
             yield from self._authorize(request)
         except AuthError:
             # As in `Callers.admit`, this member's users and roles may be stale.
-            if not self._host.member.leader_id:
+            if not self._host.member.leader_id and not self._host.expects_leader:
                 raise
             wakeup = Wakeup()
             self._host.read(lambda context, rejection: wakeup.set(), None)

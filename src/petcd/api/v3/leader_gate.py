@@ -2,7 +2,8 @@
 
     learner      only Status, serializable Range and Snapshot are served
     no leader    calls with the metadata `hasleader: true` are rejected, except during a leadership
-                 transfer; open streams with that metadata are closed after three election timeouts
+                 transfer or a fast failover; open streams with that metadata are closed after three
+                 election timeouts
 
 A unary call that is not rejected here then goes through the permission checks of the `access_gate`
 module.
