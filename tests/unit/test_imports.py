@@ -120,6 +120,19 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
         *("server.config", "server.old_members", "server.start.versions", "cluster.versions"),
     ),
     "petcd.cli.migrate.host": ("server.config", "server.start", "storage", "transport.tls"),
+    "petcd.cli.recover.checks": ("cluster",),
+    "petcd.cli.recover.command": (
+        *("server.config", "server.start.opening", "storage.errors", "member.apply"),
+        *("cluster", "transport.tls"),
+    ),
+    "petcd.cli.recover.directory": (
+        *("server.config", "server.start", "storage", "cluster", "raft.types"),
+    ),
+    "petcd.cli.recover.peers": ("server.log_position", "peer", "cluster", "transport"),
+    "petcd.cli.recover.survivor": (
+        *("server.config", "server.start.opening", "storage", "member", "mvcc", "cluster"),
+        "raft.types",
+    ),
     "petcd.cli.serving": ("transport.event_loop",),
     "petcd.cli.etcd": ("server", "storage.errors"),
     "petcd.cli.etcd_gateway": ("proxy", "server.log"),

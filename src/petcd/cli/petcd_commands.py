@@ -41,6 +41,9 @@ ROOT = Group(
         _local("utl", "Work on data files offline (alias for etcdutl)", _BUILTIN + "UTL"),
         _local("init", "Generate TLS certificates and member configuration", "petcd.cli.init:INIT"),
         _local("render", "Generate systemd files for members", "petcd.cli.render:RENDER"),
+        _local(
+            "recover", "Recover from permanent quorum loss", "petcd.cli.recover.command:RECOVER"
+        ),
         _local("compile", "Compile the request hot path with mypyc", "petcd.cli.compile:COMPILE"),
         Entry(
             "console",

@@ -31,6 +31,7 @@ from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.log import LogLines, rejections
+from petcd.server.log_position import LOG_POSITION_PATH, log_position_handler
 from petcd.server.peer_hashes import hash_kv_handler
 from petcd.server.peer_requests import PATHS
 from petcd.server.start.repair import STATE_PATH
@@ -142,6 +143,7 @@ class PeerPort:
             membership.cluster_id, engine.member.store, engine.scheduler
         )
         port_handler.routes[STATE_PATH] = StateForRepair(engine.runtime).handle
+        port_handler.routes[LOG_POSITION_PATH] = log_position_handler(engine.member)
         for path in PATHS:
             port_handler.routes[path] = self._answer
         timeouts = self.network.context.timeouts

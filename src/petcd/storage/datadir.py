@@ -43,6 +43,8 @@ from petcd.storage.files import DIRECTORY_MODE, FILE_MODE, sync_directory
 
 UNFINISHED: Final = ".member.part"
 """The temporary name of the `member` directory during a restore, backup or `--take-over`."""
+RECOVERING: Final = ".recover"
+"""The directory in which `petcd recover` prepares the new `member` directory."""
 _IGNORED_NAMES: Final = frozenset(("lost+found", "fixtures", "proxy"))
 # The magic number that identifies a bbolt file, and its offset in the file.
 _BOLT_MAGIC: Final = 0xED0CDAED.to_bytes(4, "little")
@@ -172,6 +174,8 @@ def _check_unused(path: str) -> list[str]:
     for name in sorted(os.listdir(path)):
         if name == UNFINISHED:
             raise Unfinished(path)
+        if name == RECOVERING:
+            raise DataDirUnusable(path, "`petcd recover` was interrupted; run that command again")
         if name in _IGNORED_NAMES or name.startswith("."):
             continue
         if os.path.isdir(os.path.join(path, name)):

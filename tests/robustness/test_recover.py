@@ -1,0 +1,139 @@
+"""`petcd recover` between real processes that were killed."""
+
+import asyncio
+import http.client
+import json
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+import pytest
+from v2_calls import Call, Player, put
+
+from bench.clusters import Cluster, fresh_members
+from bench.servers import Server
+
+pytestmark = pytest.mark.slow
+
+TIMEOUT_S = 90
+# Without database commits, a killed follower has no record that its last entry was committed.
+FLAGS = ("--enable-v2", "--backend-batch-interval", "1h", "--log-level", "warn")
+
+
+def run(name: str, *words: str) -> tuple[int, str]:
+    command = [sys.executable, "-m", f"petcd.cli.{name}", *words]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
+    return ended.returncode, ended.stdout + ended.stderr
+
+
+def ctl(member: Server, *words: str) -> str:
+    flags = ("--endpoints", f"127.0.0.1:{member.port}", "--command-timeout", "60s")
+    code, output = run("etcdctl", *flags, *words)
+    assert code == 0, output
+    return output
+
+
+def recover(member: Server, *flags: str) -> tuple[int, str]:
+    return run("petcd", "recover", "--data-dir", str(member.folder / "data"), *flags)
+
+
+def wait_for(condition: Callable[[], object]) -> None:
+    until_s = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < until_s
+        time.sleep(0.2)
+
+
+def log_position(member: Server) -> tuple[int, int] | None:
+    connection = http.client.HTTPConnection("127.0.0.1", member.peer_port, timeout=TIMEOUT_S)
+    try:
+        connection.request("GET", "/petcd/log-position")
+        fields = json.load(connection.getresponse())
+        return fields["term"], fields["index"]
+    except OSError:
+        return None
+    finally:
+        connection.close()
+
+
+@pytest.fixture
+def start() -> Iterator[Callable[..., Cluster]]:
+    clusters = []
+
+    def start(size: int) -> Cluster:
+        clusters.append(Cluster(fresh_members(["petcd"] * size, *FLAGS)))
+        asyncio.run(clusters[0].start())
+        return clusters[0]
+
+    yield start
+    for cluster in clusters:
+        cluster.close()
+
+
+def test_an_acknowledged_write_that_force_new_cluster_drops_is_kept(start):
+    cluster = start(3)
+    leader = asyncio.run(cluster.leader())
+    survivor, stale = (member for member in cluster.members if member is not leader)
+    stale.kill()
+    lease = ctl(leader, "lease", "grant", "100000").split()[1]
+    ctl(leader, "put", "leased", "v", "--lease", lease)
+    ctl(leader, "user", "add", "root:secret")
+    assert Player(leader.port).ask(put("/dir/file", "value=old&ttl=100000"))[0] == 201
+    before = json.loads(ctl(leader, "put", "last", "acknowledged", "-w", "json"))["header"]
+    survivor.kill()
+    leader.kill()
+
+    forced = Server("petcd", "--force-new-cluster", name=survivor.name)
+    try:
+        shutil.copytree(survivor.folder / "data", forced.folder / "data")
+        asyncio.run(forced.start())
+        assert ctl(forced, "get", "leased", "--print-value-only") == "v\n"
+        assert ctl(forced, "get", "last") == ""
+    finally:
+        forced.close()
+
+    code, output = recover(survivor)
+    assert code == 0, output
+    asyncio.run(survivor.start())  # with the flags of the old cluster
+    assert ctl(survivor, "get", "last", "--print-value-only") == "acknowledged\n"
+    after = json.loads(ctl(survivor, "get", "last", "-w", "json"))["header"]
+    assert after["revision"] == before["revision"] + 1_000_000_000
+    assert after["cluster_id"] != before["cluster_id"]
+    assert "attached keys([leased])" in ctl(survivor, "lease", "timetolive", lease, "--keys")
+    assert ctl(survivor, "user", "list") == "root\n"
+    _, _, body = Player(survivor.port).ask(Call("GET", "/v2/keys/dir"))
+    [node] = json.loads(body)["node"]["nodes"]
+    assert node["value"] == "old" and node["ttl"] > 90_000
+    assert ctl(survivor, "get", "/dir", "--prefix", "--keys-only").split() == ["/dir/file"]
+
+    stale.spawn()
+    wait_for(lambda: "cluster ID mismatch" in (stale.folder / "log").read_text())
+    assert ctl(survivor, "put", "new", "write") == "OK\n"
+    assert ctl(survivor, "member", "list").count("\n") == 1
+
+
+def test_running_survivors_are_counted_and_compared(start):
+    cluster = start(4)
+    leader = asyncio.run(cluster.leader())
+    stale, better, lost = (member for member in cluster.members if member is not leader)
+    stale.kill()
+    ctl(leader, "put", "missed", "by one survivor")
+    code, output = recover(stale)
+    assert code == 1 and "4 of its 4 voting members survived" in output, output
+    leader.kill()
+    code, output = recover(stale)
+    assert code == 1 and "3 of its 4 voting members survived" in output, output
+    lost.kill()
+    code, output = recover(stale)
+    assert code == 1 and f"{better.name} has a more recent log" in output, output
+
+    better.kill()
+    stale.spawn()  # Without a quorum, the member opens only its peer port.
+    wait_for(lambda: log_position(stale))
+    term, index = log_position(stale)
+    code, output = recover(better)
+    assert code == 0 and f"{stale.name}  running, log position {term}/{index}\n" in output, output
+    asyncio.run(better.start())
+    assert ctl(better, "get", "missed", "--print-value-only") == "by one survivor\n"
