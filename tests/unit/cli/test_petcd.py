@@ -28,6 +28,7 @@ EXIT_2_FOR_BAD_FLAGS = {
     "",
     "init",
     "render",
+    "recover",
     "console",
     "compile",
     "version",
