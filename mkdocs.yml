@@ -91,6 +91,7 @@ nav:
       - Client: python/client.md
       - Recipes: python/recipes.md
       - Testing: python/testing.md
+      - Embedding a member: python/embedding.md
       - Migrate from other clients: python/etcd3.md
       - API reference: python/api.md
   - Reference and internals:

@@ -19,6 +19,7 @@ the cause.
 | `ClientClosed` | The client was closed. | Create a new client. |
 
 `petcd.Server` raises `ServerError` if it cannot start or cannot perform an operation.
+`MemberRemoved` is the `ServerError` of a production member that was removed from its cluster.
 """
 
 from petcd.client.errors import (
@@ -45,7 +46,7 @@ from petcd.client.errors import (
     Unimplemented,
     Unknown,
 )
-from petcd.embedded.errors import ServerError
+from petcd.embedded.errors import MemberRemoved, ServerError
 
 __all__ = [
     "Aborted",
@@ -60,6 +61,7 @@ __all__ = [
     "FailedPrecondition",
     "Internal",
     "InvalidArgument",
+    "MemberRemoved",
     "NotFound",
     "OutOfRange",
     "OutcomeUnknown",

@@ -135,6 +135,7 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
     ),
     "petcd.cli.serving": ("transport.event_loop",),
     "petcd.cli.etcd": ("server", "storage.errors"),
+    "petcd.cli.supervised": ("embedded", "server.config", "server.log", "storage.errors"),
     "petcd.cli.etcd_gateway": ("proxy", "server.log"),
     "petcd.cli.etcd_grpc_proxy": (
         *("proxy", "server.log", "server.config", "server.self_signed"),
@@ -329,7 +330,9 @@ def test_the_architecture_page_walks_through_functions_that_exist() -> None:
 def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
     """It must load petcd and etcd alike, over the wire; it may share the message classes."""
     found = []
-    public_interface = ("bench/client_calls.py", "bench/embedded_calls.py")
+    public_interface = (
+        *("bench/client_calls.py", "bench/embedded_calls.py", "bench/failover/host_program.py"),
+    )
     for path in sorted([*(ROOT / "bench").rglob("*.py"), *(ROOT / "faults").rglob("*.py")]):
         for name in imported_names(ast.parse(path.read_text()), f"bench.{path.stem}", False):
             if str(path.relative_to(ROOT)) in public_interface and name == "petcd":

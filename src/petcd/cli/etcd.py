@@ -130,6 +130,11 @@ class Member:
     the process exit when the member is removed from the cluster."""
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
+        warn_of_slow_checksums(log)
+        if not config.take_over and is_freshly_restored(config.data_dir, config.wal_dir):
+            log.info("converting a data directory that etcd's snapshot restore created")
+            config = replace(config, take_over=True)
+        self.is_removed = False
         self._server = Server(config, log)
         self._has_audit_log = bool(config.audit_log)
 
@@ -144,10 +149,10 @@ class Member:
         self._server.engine.report_empty_passwords()
         self._server.removed.add_done_callback(self._end)
 
-    @staticmethod
-    def _end(removed: "asyncio.Future[None]") -> None:
+    def _end(self, removed: "asyncio.Future[None]") -> None:
         """Send SIGTERM to this process after the member has been removed from the cluster. The
         signal is delayed so that the member can still send its last messages."""
+        self.is_removed = True
         removed.get_loop().call_later(REMOVAL_GRACE_S, signal.raise_signal, signal.SIGTERM)
 
     async def stop(self) -> None:
@@ -174,10 +179,6 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
             sys.stderr.write(banner(config, kind))
 
     if not is_proxy(config):
-        warn_of_slow_checksums(log)
-        if not config.take_over and is_freshly_restored(config.data_dir, config.wal_dir):
-            log.info("converting a data directory that etcd's snapshot restore created")
-            config = replace(config, take_over=True)
         try:
             serve(Member(config, log), log, lambda: show("member"))
             return

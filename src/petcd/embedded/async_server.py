@@ -32,6 +32,7 @@ from petcd.transport.tls.contexts import TlsError
 # of elections.
 AGREEMENT_S = 10.0
 POLL_INTERVAL_S = 0.001
+NOT_FOR_TESTS = "wait() needs a production member: a test server runs until it is closed"
 UNUSABLE = (ConfigError, StorageError, DataUnusable, MemberRemoved, TlsError, OSError)
 
 
@@ -148,6 +149,17 @@ class AsyncServer:
             if failure is not None:
                 raise failure
 
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Wait until a production member has stopped permanently.
+
+        Args:
+            timeout: The longest time to wait, in seconds. None waits without a limit.
+
+        Returns:
+            True if the server was closed, or False if the timeout has passed.
+        """
+        raise ServerError(NOT_FOR_TESTS)
+
     async def __aenter__(self) -> Self:
         await self.start()
         return self
@@ -184,11 +196,31 @@ class AsyncServer:
         assert self._site is not None
         return self._site.ca
 
-    def client(self) -> AsyncClient[str]:
-        """Create an `AsyncClient` for all members, logged in as `root` if the server has users."""
-        user, password = self._options.root
-        tls = Tls(ca=self.ca) if self.ca else None
+    @property
+    def pid(self) -> int | None:
+        """The ID of the member's child process, or None if no child process is running."""
+        return None
+
+    def client(
+        self, *, user: str = "", password: str = "", tls: Tls | None = None
+    ) -> AsyncClient[str]:
+        """Create an `AsyncClient` for this server's `endpoints`.
+
+        Args:
+            user: The user to log in as. The default is `root` if the server has `users`.
+            password: The password of `user`.
+            tls: The client's TLS settings. By default, the client trusts `ca`.
+        """
+        user, password, tls = self._credentials(user, password, tls)
         return AsyncClient(self.endpoints, user=user, password=password, tls=tls)
+
+    def _credentials(
+        self, user: str, password: str, tls: Tls | None
+    ) -> tuple[str, str, Tls | None]:
+        """Fill in the defaults for the arguments of `client`."""
+        if not user:
+            user, password = self._options.root
+        return user, password, tls or (Tls(ca=self.ca) if self.ca else None)
 
     @property
     def members(self) -> list[str]:

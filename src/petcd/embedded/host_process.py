@@ -5,6 +5,7 @@ interpreter settings unchanged. It logs to the `petcd` logger, which is silent u
 application configures logging.
 """
 
+import json
 import logging
 from collections.abc import Callable
 from typing import Any
@@ -12,6 +13,7 @@ from typing import Any
 from petcd.embedded.clock import WallClock
 from petcd.embedded.disk import DelayedData, InlineUnlessDelayed, SameThread
 from petcd.embedded.links import Link, Links
+from petcd.server.config.settings import ServerConfig
 from petcd.server.log import Logger
 from petcd.server.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.server.network import Network, PeerCalls
@@ -38,10 +40,48 @@ class HostLog(Logger):
         self._member = member
 
     def _write(self, level: str, message: str, fields: dict[str, object]) -> None:
-        number = _LEVELS[level]
+        number = _LEVELS.get(level, logging.ERROR)
         if _LOG.isEnabledFor(number):
             tail = "".join(f" {name}={value}" for name, value in fields.items())
             _LOG.log(number, "%s: %s%s", self._member, message, tail, stacklevel=3)
+
+    def forward(self, line: str) -> bool:
+        """Log a line from the standard error of the member's child process.
+
+        Returns False if the line is not a JSON log record, such as a line of a traceback.
+        """
+        try:
+            fields = json.loads(line)
+            level, message = fields.pop("level"), fields.pop("msg")
+            del fields["ts"], fields["caller"]
+        except (ValueError, LookupError, AttributeError, TypeError):
+            self._write("error", line, {})
+            return False
+        self._write(level, message, {name.replace("-", "_"): v for name, v in fields.items()})
+        return True
+
+    def alert(self, level: str, message: str, **fields: object) -> None:
+        """Log a line, or print it to standard error if the application has no log handler."""
+        loggers = (_LOG, logging.root) if _LOG.propagate else (_LOG,)
+        handlers = [handler for logger in loggers for handler in logger.handlers]
+        if logging.lastResort and all(isinstance(h, logging.NullHandler) for h in handlers):
+            tail = "".join(f" {name}={value}" for name, value in fields.items())
+            text = f"petcd: {self._member}: {message}{tail}"
+            logging.lastResort.handle(logging.makeLogRecord({"msg": text}))
+        else:
+            self._write(level, message, fields)
+
+
+def log_of(config: ServerConfig) -> Logger:
+    """Return a logger that forwards to `logging`, unless `log_outputs` is configured."""
+    if config.log_outputs == ("default",):
+        return HostLog(config.name)
+    return Logger(
+        level=config.log_level,
+        style=config.log_format,
+        outputs=config.log_outputs,
+        rotation=config.log_rotation,
+    )
 
 
 class PausableLoop(EndingLoop):

@@ -9,7 +9,7 @@ import asyncio
 
 from petcd.embedded.clock import WallClock
 from petcd.embedded.disk import DataInMemory, DelayedData, MemoryDisk, SyncDelay
-from petcd.embedded.host_process import EmbeddedHost, HostLog
+from petcd.embedded.host_process import EmbeddedHost, log_of
 from petcd.embedded.links import Links
 from petcd.server.config.settings import ServerConfig
 from petcd.server.data_on_disk import DataOnDisk
@@ -76,7 +76,7 @@ class Member:
 
     async def _run(self) -> None:
         config = self.config
-        log = self._log = _log_of(config)
+        log = self._log = log_of(config)
         self._delay = SyncDelay(self._delay.sync_s)
         disk = self._disk
         data = DataOnDisk(config, log) if disk is None else DataInMemory(config, disk)
@@ -189,15 +189,3 @@ class Member:
 async def _kill_after(server: Server, grace_s: float) -> None:
     await asyncio.sleep(grace_s)
     await server.kill()
-
-
-def _log_of(config: ServerConfig) -> Logger:
-    """Return a logger that forwards to `logging`, unless `log_outputs` is configured."""
-    if config.log_outputs == ("default",):
-        return HostLog(config.name)
-    return Logger(
-        level=config.log_level,
-        style=config.log_format,
-        outputs=config.log_outputs,
-        rotation=config.log_rotation,
-    )

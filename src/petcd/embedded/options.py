@@ -1,6 +1,6 @@
-"""Validates the arguments of `petcd.Server` and converts them to etcd flags."""
+"""Validates the arguments of a test server, and converts settings to etcd flags."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from os import PathLike, fspath
 
@@ -8,31 +8,16 @@ from petcd.embedded.errors import ServerError
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 
-Setting = str | int | float | bool | Sequence[str]
+Setting = str | int | float | bool | PathLike[str] | Sequence[str] | Mapping[str, str | int]
 
 # A 200 ms election timeout keeps tests fast. Spurious elections are unlikely, because the members
 # have no network latency and share one event loop, so any stall affects all of them equally.
 _CLUSTER = {"heartbeat_interval": 20, "election_timeout": 200}
 # bcrypt's minimum cost. Test passwords need no protection against brute force.
 _ALL = {"bcrypt_cost": 4}
-# The etcd flags that callers cannot set because the embedded server chooses them. Each flag maps to
-# the `petcd.Server` argument to use instead, or to "" if there is no such argument.
-_CHOSEN = {
-    "name": "members",
-    "listen_client_urls": "port",
-    "advertise_client_urls": "port",
-    "listen_peer_urls": "members",
-    "initial_advertise_peer_urls": "members",
-    "initial_cluster": "members",
-    "initial_cluster_state": "members",
-    "auto_tls": "tls",
-    "proxy": "",
-    "config_file": "",
-    "discovery": "",
-    "discovery_srv": "",
-    "discovery_endpoints": "",
-    "force_new_cluster": "",
-}
+# The etcd flags that a test server rejects. Each flag maps to the `petcd.Server` argument to use
+# instead, or to "" if there is no such argument.
+_REJECTED = {"auto_tls": "tls", "proxy": "", "force_new_cluster": "", "bootstrap_only": ""}
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,33 +58,50 @@ def options(
         raise ServerError(f"port {port} is invalid: use 1 to 65535, or 0 for a free port")
     if users and "root" not in users:
         raise ServerError("users must include 'root', which authentication requires")
-    arguments = _arguments({**_ALL, **(_CLUSTER if members > 1 else {}), **settings})
-    try:
-        config = load_config(arguments, {})
-    except ConfigError as error:
-        raise ServerError(str(error)) from None
+    for name in settings.keys() & _REJECTED.keys():
+        instead = f": use {_REJECTED[name]}=" if _REJECTED[name] else ""
+        raise ServerError(f"{name} cannot be set for an embedded server{instead}")
+    arguments = as_flags({**_ALL, **(_CLUSTER if members > 1 else {}), **settings})
     return Options(
         members=members,
         port=port,
         data_dir="" if data_dir is None else fspath(data_dir),
         tls=tls,
         users=dict(users or {}),
-        config=config,
+        config=loaded(arguments),
         arguments=arguments,
     )
 
 
-def _arguments(settings: Mapping[str, Setting]) -> list[str]:
-    arguments = []
-    for name, value in settings.items():
-        if name in _CHOSEN:
-            instead = f": use {_CHOSEN[name]}=" if _CHOSEN[name] else ""
-            raise ServerError(f"{name} cannot be set for an embedded server{instead}")
-        arguments.append(f"--{name.replace('_', '-')}={_text(value)}")
-    return arguments
+def loaded(arguments: Sequence[str]) -> ServerConfig:
+    """Parse `etcd` flags, ignoring the `ETCD_*` environment variables. Raises ServerError."""
+    try:
+        return load_config(arguments, {})
+    except ConfigError as error:
+        raise ServerError(str(error)) from None
 
 
-def _text(value: Setting) -> str:
+def as_flags(settings: Mapping[str, Setting]) -> list[str]:
+    """Convert keyword arguments to `etcd` flags. Raises ServerError."""
+    return [
+        f"--{name.replace('_', '-')}={setting_text(name, value)}"
+        for name, value in settings.items()
+    ]
+
+
+def setting_text(name: str, value: Setting) -> str:
+    """Return the flag value for the keyword argument `name`. Raises ServerError."""
     if isinstance(value, bool):
         return str(value).lower()
-    return str(value) if isinstance(value, str | int | float) else ",".join(value)
+    if isinstance(value, str | int | float):
+        return str(value)
+    if isinstance(value, PathLike):
+        return fspath(value)
+    if isinstance(value, Mapping):
+        return ",".join(f"{key}={each}" for key, each in value.items())
+    if isinstance(value, Iterable) and not isinstance(value, bytes):
+        return ",".join(setting_text(name, each) for each in value)
+    raise ServerError(
+        f"{name} cannot be of type {type(value).__name__}: use a string, number, boolean, path, "
+        "list or dict, or omit the setting"
+    )

@@ -1,4 +1,4 @@
-"""`petcd.Server`: an etcd server that runs in a thread of this process."""
+"""`petcd.Server`: the blocking API of a test server or a production member."""
 
 import asyncio
 import os
@@ -11,9 +11,11 @@ from typing import Any, Self, TypeVar
 
 from petcd.client.blocking.client import Client
 from petcd.client.settings import Tls
-from petcd.embedded.async_server import AsyncServer
+from petcd.embedded.async_server import NOT_FOR_TESTS, AsyncServer
 from petcd.embedded.errors import ServerError
 from petcd.embedded.options import Setting, options
+from petcd.embedded.production import ProductionServer
+from petcd.embedded.production_options import PRODUCTION_SETTINGS, production_options
 from petcd.transport.event_loop import new_event_loop
 
 ResultT = TypeVar("ResultT")
@@ -42,11 +44,16 @@ class Clock:
 
 
 class Server:
-    """An in-process etcd server or cluster, for tests.
+    """An etcd server inside your application: a test server, or a member of a production cluster.
 
-    The server runs the same code as the `etcd` command, listens on 127.0.0.1, and works with any
-    etcd client and with the v2 and v3 APIs. It starts in milliseconds, and several servers can run
-    at once.
+    The server runs the same code as the `etcd` command, and works with any etcd client and with the
+    v2 and v3 APIs. By default it is a test server, which runs in this process, listens on
+    127.0.0.1 and starts in milliseconds. Several test servers can run at once.
+
+    The server is a production member if you pass `process`, `name`, `join`, `config_file`, or a
+    client URL, peer URL, initial cluster or discovery setting. A production member requires
+    `data_dir`, has the defaults of the `etcd` command, and is restarted after a crash. It rejects
+    `members`, `port`, `tls` and `users`, and the methods that inject faults or delete data.
 
     `with` runs the server in a background thread. `async with` runs it on the current event loop
     and returns an `AsyncServer`, whose methods are coroutines.
@@ -59,7 +66,12 @@ class Server:
         tls: Require TLS, with a generated self-signed certificate. Clients must trust `server.ca`.
         users: Passwords by user name, including `root`. Setting this enables authentication. Users
             other than `root` have no permissions until you grant them roles.
-        **settings: `etcd` flags with underscores, such as `quota_backend_bytes=1 << 20`.
+        process: Whether a production member runs in a child process, which is the default. With
+            `False`, the member runs in this process, where busy Python code can cause an election.
+        start_timeout: How many seconds a production member may take to start, which includes
+            waiting for a quorum. By default, there is no limit.
+        **settings: `etcd` flags with underscores, such as `quota_backend_bytes=1 << 20`. A list is
+            joined with commas, and a dict becomes `KEY=VALUE,...`.
 
     Attributes:
         clock (Clock): Advances the server's time, to expire leases without waiting.
@@ -84,18 +96,34 @@ class Server:
         data_dir: str | PathLike[str] | None = None,
         tls: bool = False,
         users: Mapping[str, str] | None = None,
+        process: bool | None = None,
+        start_timeout: float | None = None,
         **settings: Setting,
     ) -> None:
         self.clock = Clock(self)
-        self._options = options(
-            members=members,
-            port=port,
-            data_dir=data_dir,
-            tls=tls,
-            users=users,
-            settings=settings,
-        )
-        self._members_on_loop = AsyncServer(self._options)
+        if process is not None or PRODUCTION_SETTINGS & settings.keys():
+            given = {"members": members != 1, "port": port != 0, "tls": tls, "users": bool(users)}
+            member = production_options(
+                data_dir=data_dir,
+                process=process is None or process,
+                start_timeout_s=start_timeout,
+                test_arguments=given,
+                settings=settings,
+            )
+            self._members_on_loop: AsyncServer = ProductionServer(member)
+        elif start_timeout is not None:
+            raise ServerError("start_timeout cannot be set for a test server, which never waits")
+        else:
+            chosen = options(
+                members=members,
+                port=port,
+                data_dir=data_dir,
+                tls=tls,
+                users=users,
+                settings=settings,
+            )
+            self._members_on_loop = AsyncServer(chosen)
+        self._options = self._members_on_loop._options
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._process_id = 0
@@ -105,14 +133,16 @@ class Server:
     def start(self) -> Self:
         """Start the server and wait until it serves clients.
 
-        Call `close` when you are done, or use a `with` block, which does both.
+        Call `close` when you are done, or use a `with` block, which does both. A production member
+        serves clients once it is a voter in a cluster that has a quorum.
 
         Returns:
             This server.
 
         Raises:
-            ServerError: The port or data directory is unusable, the server was started before, or
-                gevent has patched `threading`.
+            ServerError: The port or data directory is unusable, the server was started before,
+                `start_timeout` has passed, or gevent has patched `threading`.
+            MemberRemoved: The production member was removed from its cluster.
         """
         if self._thread is not None:
             raise ServerError("a server can start only once: create a new server")
@@ -141,6 +171,27 @@ class Server:
             self._thread.join()
             loop.close()
 
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait until a production member has stopped permanently.
+
+        A crash does not end the wait, because the member is restarted. `wait(0)` checks for a
+        permanent failure without blocking.
+
+        Args:
+            timeout: The longest time to wait, in seconds. None waits without a limit.
+
+        Returns:
+            True if the server was closed, or False if the timeout has passed.
+
+        Raises:
+            MemberRemoved: The member was removed from its cluster.
+            ServerError: The member cannot restart with its settings or data, the server has not
+                started, or the server is a test server.
+        """
+        if not isinstance(self._members_on_loop, ProductionServer):
+            raise ServerError(NOT_FOR_TESTS)
+        return self._members_on_loop.supervisor.wait_blocking(timeout)
+
     def __enter__(self) -> Self:
         return self.start()
 
@@ -151,6 +202,8 @@ class Server:
         trace: TracebackType | None,
     ) -> None:
         self.close()
+        if error is None and isinstance(self._members_on_loop, ProductionServer):
+            self._members_on_loop.supervisor.raise_unreported()
 
     async def __aenter__(self) -> AsyncServer:
         return await self._members_on_loop.__aenter__()
@@ -185,12 +238,12 @@ class Server:
 
     @property
     def endpoints(self) -> list[str]:
-        """The client URLs of all members."""
+        """The client URLs of all members of a test server, or a production member's own URLs."""
         return self._members_on_loop.endpoints
 
     @property
     def port(self) -> int:
-        """The first member's client port. The host is always 127.0.0.1."""
+        """The first member's client port. A test server listens on 127.0.0.1."""
         return self._members_on_loop.port
 
     @property
@@ -198,15 +251,23 @@ class Server:
         """The path of the certificate that clients must trust, or `""` without `tls`."""
         return self._members_on_loop.ca
 
-    def client(self) -> Client[str]:
+    @property
+    def pid(self) -> int | None:
+        """The ID of the member's child process, or None if no child process is running."""
+        return self._members_on_loop.pid
+
+    def client(self, *, user: str = "", password: str = "", tls: Tls | None = None) -> Client[str]:
         """Create a client that is configured for this server.
 
+        Args:
+            user: The user to log in as. The default is `root` if the server has `users`.
+            password: The password of `user`.
+            tls: The client's TLS settings. By default, the client trusts `ca`.
+
         Returns:
-            A client for all members, which the caller must close. If the server has `users`, the
-            client logs in as `root`.
+            A client for `endpoints`, which the caller must close.
         """
-        user, password = self._options.root
-        tls = Tls(ca=self.ca) if self.ca else None
+        user, password, tls = self._members_on_loop._credentials(user, password, tls)
         return Client(self.endpoints, user=user, password=password, tls=tls)
 
     @property

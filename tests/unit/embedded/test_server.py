@@ -177,7 +177,7 @@ def test_settings_are_those_of_etcd(connect):
         ({"port": 70000}, "port 70000 is invalid"),
         ({"colour": "red"}, "flag provided but not defined: -colour"),
         ({"quota_backend_bytes": "much"}, 'invalid value "much" for flag -quota-backend-bytes'),
-        ({"listen_client_urls": "http://127.0.0.1:1"}, "cannot be set .* use port="),
+        ({"auto_tls": True}, "cannot be set .* use tls="),
         ({"members": 0}, "at least 1, got 0"),
         ({"users": {"ann": "pw"}}, "must include 'root'"),
     ],

@@ -1,0 +1,155 @@
+"""Applications that embed a production member, as real processes: docs/python/embedding.md."""
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from doc_examples import DOCS
+
+import petcd
+from bench.failover.busy_host import hold
+from bench.ports import free_ports
+
+EXAMPLES = re.findall(r"```python\n(.*?)```", (DOCS / "python/embedding.md").read_text(), re.DOTALL)
+
+
+@pytest.fixture
+def launch(tmp_path):
+    """Provide `launch(code, *arguments)`, which starts a Python program in a process group."""
+    started = []
+
+    def launch(code, *arguments):
+        command = [sys.executable, "-c", code, *arguments]
+        started.append(
+            subprocess.Popen(
+                command, cwd=tmp_path, stdout=subprocess.PIPE, text=True, process_group=0
+            )
+        )
+        return started[-1]
+
+    yield launch
+    for process in started:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+        process.stdout.close()
+    for lock in tmp_path.glob("*/member/lock"):
+        wait_for_exit(lock.parents[1])
+
+
+def wait_for_exit(data_dir: Path) -> None:
+    """Wait until no member holds the lock of the data directory."""
+    deadline_s = time.monotonic() + 60
+    with open(data_dir / "member" / "lock") as lock:
+        while True:
+            with contextlib.suppress(BlockingIOError):
+                return fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            assert time.monotonic() < deadline_s, f"the member in {data_dir} is still running"
+            time.sleep(0.02)
+
+
+def on_loopback(code: str, ports: list[int]) -> str:
+    """Replace each host of an example with 127.0.0.1 and a pair of free ports."""
+    for number in range(4):
+        host, client, peer = f"10.0.0.{number + 1}", ports[2 * number], ports[2 * number + 1]
+        code = code.replace(f'"{host}"', f'("127.0.0.1:{client}", "127.0.0.1:{peer}")')
+        code = code.replace(f"{host}:2379", f"127.0.0.1:{client}")
+        code = code.replace(f"{host}:2380", f"127.0.0.1:{peer}")
+    return code.replace("}:2379", "[0]}").replace("}:2380", "[1]}")
+
+
+def starts_of(programs) -> list[int]:
+    return sorted(int(program.stdout.readline().split()[-1]) for program in programs)
+
+
+def test_three_programs_of_ten_lines_form_a_durable_cluster(launch, tmp_path):
+    assert len(EXAMPLES[0].splitlines()) <= 10
+    ports, names = free_ports(8), ("m1", "m2", "m3")
+    code = on_loopback(EXAMPLES[0], ports)
+    programs = [launch(code, name) for name in names]
+    assert starts_of(programs) == [1, 2, 3]
+
+    for name, program in zip(names, programs, strict=True):
+        member_pid = int((tmp_path / f"{name}.etcd/member/lock").read_text())
+        program.kill()
+        os.kill(member_pid, signal.SIGKILL)
+    programs = [launch(code, name) for name in names]
+    assert starts_of(programs) == [4, 5, 6]
+
+    programs[0].kill()  # The successor must wait for the member of the killed program.
+    assert starts_of([launch(code, "m1")]) == [7]
+
+
+FORKING = """
+import os, signal, sys, threading, time
+import petcd
+
+signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+server = petcd.Server(
+    data_dir="m1", listen_client_urls=sys.argv[1], listen_peer_urls=sys.argv[2], log_outputs="log"
+)
+starter = threading.Thread(target=server.start)  # The member must outlive this thread.
+starter.start()
+starter.join()
+if not os.fork():
+    server.close()
+    with server.client() as client:
+        client["from"] = "the fork"
+    print("ready", flush=True)
+time.sleep(600)
+"""
+
+
+def test_the_member_stops_after_kill_9_of_the_application_although_a_fork_lives(launch, tmp_path):
+    urls = [f"http://127.0.0.1:{port}" for port in free_ports(2)]
+    program = launch(FORKING, *urls)
+    assert program.stdout.readline() == "ready\n"
+    with petcd.Client(urls[0]) as client:
+        assert client["from"] == "the fork"
+    program.kill()
+    wait_for_exit(tmp_path / "m1")
+    assert "closed etcd server" in (tmp_path / "log").read_text()
+
+
+INTERRUPTED = """
+import sys, petcd
+
+with petcd.Server(data_dir="m1", listen_client_urls=sys.argv[1], listen_peer_urls=sys.argv[2]) as s:
+    pid = s.pid
+    try:
+        print("ready", flush=True)
+        while not s.wait(0.05):
+            pass
+    except KeyboardInterrupt:
+        s.wait(0.5)
+        with s.client() as client:
+            client["last"] = "write"
+        print(s.pid == pid)
+"""
+
+
+def test_ctrl_c_leaves_the_member_running_for_the_cleanup_of_the_application(launch):
+    program = launch(INTERRUPTED, *[f"http://127.0.0.1:{port}" for port in free_ports(2)])
+    assert program.stdout.readline() == "ready\n"
+    os.killpg(program.pid, signal.SIGINT)
+    assert program.stdout.read() == "True\n" and program.wait() == 0
+
+
+def test_holding_the_interpreter_for_five_seconds_causes_no_election():
+    """Followers campaign after 2 to 4 s of silence. The default of 1 s is short for a busy CI."""
+    held = asyncio.run(hold("--election-timeout", "2000", in_child=True))
+    assert held.elections == 0 and held.puts > 1
+
+
+def test_without_a_child_process_holding_the_interpreter_causes_an_election():
+    timers = ("--election-timeout", "500", "--heartbeat-interval", "50")
+    assert asyncio.run(hold(*timers, in_child=False)).elections > 0
