@@ -334,6 +334,8 @@ class Run:
             disk.settle()
         if self.port is not None:
             self.port.close()
+            if not power_lost:
+                self._wires.exited(self.port.id)
         for tell in self.on_end:
             tell()
 

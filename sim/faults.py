@@ -41,12 +41,14 @@ class Nemesis:
         self._world = world
         self._random = random
         self._stopped = False
-        kinds = [kind for kind in FAULTS if kind not in LATER_KINDS + NAMED_KINDS]
+        kinds = [kind for kind in FAULTS if kind not in (*LATER_KINDS, *NAMED_KINDS, FIREWALL)]
         options = world.options
         # A seed has some kinds of faults only, so that each kind is met alone and in company.
         self.kinds = sorted(random.sample(kinds, random.randint(3, len(kinds))))
         later = Random(f"later kinds {options.seed}")
         self.kinds += [kind for kind in LATER_KINDS if later.random() < LATER_CHANCE]
+        if world.features.refused_ports:
+            self.kinds.append(FIREWALL)
         if options.kinds:
             self.kinds = kinds_of(options.kinds)
         self.interval_s = options.interval_s or random.choice((1.0, 3.0, 8.0))
@@ -251,6 +253,27 @@ class Nemesis:
         others = [each for each in self._ids() if each != leader.id]
         return self._cut({(leader.id, b) for b in others} | {(a, leader.id) for a in others})
 
+    def refuse_the_leader(self) -> bool:
+        """A firewall refuses the connections of some or all followers to a running leader.
+
+        The firewall usually blocks the leader's messages too. Otherwise the hint is simply false.
+        """
+        leader, wires, random = leader_of(self._world.slots), self._world.wires, self._random
+        if leader is None:
+            return False
+        others = [each for each in self._ids() if each != leader.id]
+        if others and random.random() < 0.3:
+            others = random.sample(others, random.randint(1, len(others)))
+        links = {(other, leader.id) for other in others}
+        for other in others:
+            wires.refuse(other, leader.id)
+        duration_s, schedule = self._duration_s(), self._world.schedule
+        if random.random() < 0.8:
+            wires.cut_links(links | {(b, a) for a, b in links}, schedule.now_s)
+            self._after(duration_s, lambda: wires.cut_links(set(), schedule.now_s))
+        self._after(duration_s, wires.firewalled.clear)
+        return True
+
     def isolate_while_applying(self) -> bool:
         """A member's next entry of several steps takes seconds, and starts with an isolation.
 
@@ -350,6 +373,7 @@ class Nemesis:
         self._stopped = True
         world = self._world
         world.wires.cut_links(set(), world.schedule.now_s)
+        world.wires.firewalled.clear()
         world.wires.weather = FAIR
         for slot in world.slots:
             disk = slot.disk
@@ -386,6 +410,8 @@ LATER_KINDS = (
 LATER_CHANCE = 0.25
 # Only where the options name them: every other world stays what it was in the campaigns.
 NAMED_KINDS = ("two leave", "isolated while applying")
+# Only in runs with the feature `refused-ports`, or where the options name it.
+FIREWALL = "firewall"
 
 FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "kill": Nemesis.kill,
@@ -403,6 +429,7 @@ FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "rotten row": Nemesis.rot_a_row,
     "split": Nemesis.split,
     "leader isolated": Nemesis.isolate_the_leader,
+    FIREWALL: Nemesis.refuse_the_leader,
     "isolated while applying": Nemesis.isolate_while_applying,
     "one-way links": Nemesis.deafen,
     "bridge": Nemesis.leave_a_bridge,

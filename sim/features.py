@@ -1,6 +1,7 @@
 """Optional features of a simulation run, chosen by the seed or by the options.
 
     quota           a backend that reaches its quota, and an operator who frees space
+    refused-ports   exited processes and firewalls that refuse connections, and so fast failovers
     slow-watchers   watch clients that temporarily stop reading
     small-steps     members that apply entries in tiny steps, and requests for many keys
     v2              v2 API clients that use conditional writes, TTLs and watches
@@ -25,6 +26,8 @@ from sim.options import Options
 CHANCES = {"quota": 0.25, "slow-watchers": 0.4, "v2": 0.4}
 SMALL_STEPS = "small-steps"
 SMALL_STEPS_CHANCE = 0.5
+REFUSED_PORTS = "refused-ports"
+REFUSED_PORTS_CHANCE = 0.6
 USERS = "users"
 USERS_CHANCE = 0.35
 VERSIONS = "versions"
@@ -45,6 +48,7 @@ class Features(NamedTuple):
     users: bool
     small_steps: bool = False
     versions: bool = False
+    refused_ports: bool = False
 
     def text(self) -> str:
         """For the story of a world."""
@@ -61,6 +65,8 @@ class Features(NamedTuple):
             parts.append("entries applied in small steps")
         if self.versions:
             parts.append("cluster version changes")
+        if self.refused_ports:
+            parts.append("ports that refuse connections")
         return ", ".join(parts)
 
 
@@ -74,9 +80,11 @@ def features_of(options: Options) -> Features:
         drawn.add(USERS)
     if Random(f"small steps {options.seed}").random() < SMALL_STEPS_CHANCE:
         drawn.add(SMALL_STEPS)
+    if Random(f"refused ports {options.seed}").random() < REFUSED_PORTS_CHANCE:
+        drawn.add(REFUSED_PORTS)
     if options.features:
         drawn = set() if options.features == NONE else set(options.features.split(","))
-    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS, VERSIONS})
+    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, VERSIONS})
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if drawn >= {"v2", USERS}:
@@ -89,4 +97,5 @@ def features_of(options: Options) -> Features:
         USERS in drawn,
         SMALL_STEPS in drawn,
         VERSIONS in drawn,
+        REFUSED_PORTS in drawn,
     )

@@ -10,6 +10,9 @@ the message is passed through the peer protocol's encoding instead.
 A message that arrives undecodable closes its connection. That message and all later ones are lost
 until the receiver reconnects. Corruption that decodes as a different valid message is not
 simulated, because the protocol, like etcd's, has no checksum and relies on TCP's.
+
+A peer port can also refuse connections, because its process has exited or because of a firewall.
+The members that dial the port are told so repeatedly, as by `petcd.peer.peer`.
 """
 
 from __future__ import annotations
@@ -31,6 +34,8 @@ from sim.loop import Process
 ENCODED_ONE_IN = 16
 # What arrives late by chance does so by at most this.
 STRAGGLE_S = 0.5
+# The most time that a member takes to notice a closed connection and dial again.
+FIRST_DIAL_S = 0.05
 ARRIVAL_GRID_S = 0.001
 SNAPSHOT_BYTES_PER_S = 10_000_000
 
@@ -61,6 +66,10 @@ class Wires:
         self.look: Callable[[int, Message], None] = lambda sender, message: None
         self.ports: dict[int, Port] = {}
         self.cut: set[tuple[int, int]] = set()
+        # The (dialer, target) pairs whose connections a firewall refuses.
+        self.firewalled: set[tuple[int, int]] = set()
+        # Whether the port of an exited process refuses connections, or is silent.
+        self.exited_ports_refuse = False
         self.sent = 0
         self.lost = 0
         self.resets = 0
@@ -73,6 +82,19 @@ class Wires:
         for link in self.cut ^ links:
             self._changed_s[link] = now_s
         self.cut = links
+
+    def exited(self, member_id: int) -> None:
+        """Note that a member's process has exited on a machine that is still running."""
+        if self.exited_ports_refuse:
+            for port in self.ports.values():
+                port.dial(member_id, lambda: member_id not in self.ports)
+
+    def refuse(self, dialer_id: int, target_id: int) -> None:
+        """Refuse one member's connections to another member until `firewalled` is cleared."""
+        link = (dialer_id, target_id)
+        if dialer_id in self.ports and link not in self.firewalled:
+            self.firewalled.add(link)
+            self.ports[dialer_id].dial(target_id, lambda: link in self.firewalled)
 
     def connected_since_s(self, one: int, other: int) -> float | None:
         """World time since when both directions work; None while they do not."""
@@ -216,6 +238,22 @@ class Port:
             self._meet(message.from_)
             self.events.received(message)
             self.process.is_unchanged = True
+
+    def dial(self, member_id: int, is_refusing: Callable[[], bool]) -> None:
+        """Dial a member whose connections have closed, for as long as its port refuses."""
+        wires = self._wires
+
+        def dialed() -> None:
+            if self.events is not None and member_id in self.peers and is_refusing():
+                link = (self.id, member_id)
+                if link in wires.firewalled or link not in wires.cut:
+                    self.events.refused(member_id)
+                self.process.is_unchanged = True
+                self.process.call_later(DIAL_EVERY_S, dialed)
+
+        weather = wires.weather
+        delay_s = 3 * (weather.delay_s + weather.jitter_s * wires.random.random())
+        self.process.call_later(delay_s + FIRST_DIAL_S * wires.random.random() ** 3, dialed)
 
     def _meet(self, member_id: int) -> None:
         """Somebody was heard of; what comes from members says where they are."""

@@ -91,6 +91,7 @@ class World:
         self.written: dict[bytes, int] = {}
         self.random = Random(f"world {options.seed}")
         self.wires = Wires(Random(f"network {options.seed}"))
+        self.wires.exited_ports_refuse = self.features.refused_ports
         self.wires.look = self.invariants.sent
         self.wires.encode, self.wires.decode = encode_message, decode_message
         self.clients_process = Process(self.schedule, 0)

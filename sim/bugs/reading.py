@@ -1,13 +1,19 @@
-"""Seeded bugs in linearizable reads."""
+"""Seeded bugs in linearizable reads, and in the leadership confirmations of lease renewals."""
 
 from __future__ import annotations
+
+from itertools import accumulate
+from typing import Any
 
 from petcd.raft import reads
 from petcd.raft.core import Raft
 from petcd.raft.read_only import ReadRequest
+from petcd.server.lease_renewal import CONFIRMED_FOR
 from petcd.server.linear_reads import LinearReads, _Round
+from sim import workload
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
+from sim.check.history import Grant, KeepAlive, Revoke
 
 
 def _read_before_the_first_commit() -> list[Patch]:
@@ -45,6 +51,45 @@ def _read_does_not_wait_for_apply() -> list[Patch]:
     return [Patch(LinearReads, "_release", release)]
 
 
+def _trusts_the_election_timeout(method: str) -> list[Patch]:
+    """Skip the confirmation while no election timeout can have expired since the last one.
+
+    This is safe without fast failover. `method` is `read` or `confirm` of `LinearReads`.
+    """
+    original = getattr(LinearReads, method)
+
+    def skipping(self: LinearReads, serve: Any, context: Any, caller: object = None) -> None:
+        member = self._member
+        is_recent = self._trigger._loop.time() - self.led_s < CONFIRMED_FOR  # the timeout is 1 s
+        is_current = member.is_primary and member.applied_index == member.committed_index
+        if is_recent and is_current and (caller is not None or method == "confirm"):
+            serve(context, None)
+        else:
+            original(self, serve, context, caller)
+
+    return [Patch(LinearReads, method, skipping)]
+
+
+def _shared_leases() -> list[Patch]:
+    """Make the clients renew and revoke each other's leases, and do little else."""
+
+    def any_lease(client: workload.Client) -> int:
+        leases = [lease for each in client._world.clients for lease in each.leases]
+        return client.random.choice(leases)
+
+    mix: list[tuple[float, workload.Maker]] = [
+        (1.0, lambda client: Grant(0, 10)),
+        (1.0, workload.with_lease(lambda client, own: Revoke(any_lease(client)))),
+        (8.0, workload.with_lease(lambda client, own: KeepAlive(any_lease(client)))),
+    ]
+    return [
+        Patch(workload, "MAKERS", [make for _, make in mix]),
+        Patch(workload, "WEIGHTS", list(accumulate(weight for weight, _ in mix))),
+        Patch(workload, "LEASES_KEPT", 2),
+    ]
+
+
+_FIREWALL = {"kinds": "firewall", "interval_s": 2.0, "duration_s": 20.0, "operations_per_s": 100.0}
 _STALE = ("a stale read", "a session goes back", "a read was answered wrongly")
 
 EXHIBITS = (
@@ -87,5 +132,22 @@ EXHIBITS = (
         _read_does_not_wait_for_apply,
         options={"kinds": "bad-weather", "interval_s": 1.0},
         first_seed=9,
+    ),
+    Exhibit(
+        "deposed leader reads after a fast election",
+        "Raft dissertation section 6.4.1; ForgetLeader in etcd's Raft library",
+        "A leader serves reads for an election timeout after a confirmation, without a new one.",
+        _STALE,
+        lambda: _trusts_the_election_timeout("read"),
+        options=_FIREWALL,
+    ),
+    Exhibit(
+        "deposed leader renews after a fast election",
+        "etcd 3.7, whose leader renews leases without asking a quorum",
+        "A leader renews leases for an election timeout after a confirmation, without a new one.",
+        ("a lease was renewed after its end", "a lease ended early"),
+        lambda: _trusts_the_election_timeout("confirm"),
+        options=_FIREWALL,
+        stage=_shared_leases,
     ),
 )
