@@ -4,7 +4,8 @@
 
 A cycle with too little traffic proves nothing and makes the run invalid ("void"). The workload must
 complete `FLOOR_PER_SECOND` operations per second before and after each fault, and some operations
-during a fault that leaves a quorum connected.
+during a fault that leaves a quorum connected. A fault that causes more elections than its
+`elections_max` is a violation.
 """
 
 import asyncio
@@ -24,7 +25,7 @@ from faults.recording import Recorder
 from faults.stand import Stand
 from faults.verdict import Verdict, judge
 from faults.workload import PER_SECOND, Workload
-from sim.check.history import History
+from sim.check.history import History, Violation
 
 FLOOR_PER_SECOND = 50
 FLOOR_DURING = 5  # operations in a fault of a minority that lasts longer than a fail-over
@@ -48,12 +49,13 @@ class Cycle(NamedTuple):
     before: float  # operations a second
     during: float
     after: float
+    elections: int
 
     def __str__(self) -> str:
         return (
             f"{self.fault} ({self.to}) {self.seconds:.1f} s, recovered in {self.recovery_s:.1f} s; "
             f"operations/s: {self.before:.0f} before, {self.during:.0f} during, "
-            f"{self.after:.0f} after"
+            f"{self.after:.0f} after; elections: {self.elections}"
         )
 
 
@@ -79,6 +81,7 @@ class Run:
         self.load = Workload(stand.members, self.recorder, seed, per_second)
         self.cycles: list[Cycle] = []
         self.void: list[str] = []
+        self.violations: list[Violation] = []
 
     async def traffic(self, seconds: float) -> float:
         """Lets the load go on for so long; returns operations a second."""
@@ -98,6 +101,7 @@ class Run:
     async def cycle(self, fault: Fault) -> Cycle:
         stand, recorder = self.stand, self.recorder
         before = await self.traffic_alone()
+        term = await stand.term()
         if fault.large_entry:
             await self.load.send_large_entry()
         recorder.note(fault.name)
@@ -112,7 +116,12 @@ class Run:
         recovery_s = await stand.healthy(HEAL_TIMEOUT_S)
         after = await self.traffic_alone()
         await self.same_hashes()
-        done = Cycle(fault.name, to, seconds, recovery_s, before, during / seconds, after)
+        elections = await stand.term() - term
+        done = Cycle(
+            fault.name, to, seconds, recovery_s, before, during / seconds, after, elections
+        )
+        if fault.elections_max is not None and elections > fault.elections_max:
+            self.violations.append(Violation("too many elections", str(done)))
         self.judge_traffic(done, fault, during)
         self.cycles.append(done)
         return done
@@ -151,6 +160,7 @@ class Run:
         if sent and not acknowledged:
             self.void.append(f"none of the Go client's {sent} writes was acknowledged")
         verdict = judge(self.recorder.history, alive, revision)
+        verdict.violations.extend(self.violations)
         return Outcome(self.cycles, verdict, self.void, self.recorder.history)
 
 

@@ -20,6 +20,8 @@ BREAK_CHANCE = 0.05
 PIECE_BYTES_MAX = 40
 ENTRY_STEPS_MIN = 10  # the workload's large entry has more steps than this
 APPLY_TIMEOUT_S = 20.0
+FLAPS = 4
+RESETS = 6
 DIED_WHILE_APPLYING = "died-while-applying"  # the file that `shim` creates
 
 
@@ -29,6 +31,7 @@ class Fault(NamedTuple):
     seconds: tuple[float, float]  # it lasts so long, at least and at most
     majority: bool = True  # whether a connected majority is left
     large_entry: bool = False  # whether it starts while the members apply a large entry
+    elections_max: int | None = None  # the most elections that the fault may cause, if limited
 
 
 async def leader_or_any(stand: Stand) -> Server:
@@ -242,6 +245,58 @@ async def cut_leader(stand: Stand) -> str:
     return leader.name
 
 
+async def refuse_leader(stand: Stand) -> str:
+    """Put a firewall around the leader, so that the followers replace a leader that still runs."""
+    name = await cut_leader(stand)
+    stand.network.proxy_of(name).refuse()
+    return name
+
+
+async def leader_and_follower(stand: Stand) -> tuple[str, str]:
+    leader = await leader_or_any(stand)
+    return leader.name, stand.chance.choice(others(stand, leader)).name
+
+
+def refuse_link(stand: Stand, leader: str, follower: str) -> None:
+    """Close the connections between two members. To the follower, the leader seems to be dead."""
+    stand.network.proxy_of(leader).refuse()
+    for link in stand.network.both(leader, follower):
+        link.cut = True
+    stand.network.changed()
+
+
+async def break_one_link(stand: Stand) -> str:
+    leader, follower = await leader_and_follower(stand)
+    refuse_link(stand, leader, follower)
+    return f"{leader} and {follower}"
+
+
+async def one_way_link(stand: Stand) -> str:
+    """Hold one direction of the link between the leader and a follower."""
+    source, target = stand.chance.sample(await leader_and_follower(stand), 2)
+    stand.network.link(source, target).held = True
+    return f"{source} to {target}"
+
+
+async def flap_one_link(stand: Stand) -> str:
+    leader, follower = await leader_and_follower(stand)
+    for _ in range(FLAPS):
+        refuse_link(stand, leader, follower)
+        await stand.sleep(0.05, 0.6)
+        stand.network.proxy_of(leader).listen()
+        stand.network.restore()
+        await stand.sleep(0.05, 0.4)
+    return f"{leader} and {follower}"
+
+
+async def reset_connections(stand: Stand) -> str:
+    """Reset all peer connections repeatedly, as a proxy does when it reloads."""
+    for _ in range(RESETS):
+        stand.network.reset_connections()
+        await stand.sleep(0.2, 0.5)
+    return "all"
+
+
 async def deaf(stand: Stand) -> str:
     """One hears nobody, and is heard."""
     member = await someone(stand)
@@ -312,6 +367,11 @@ FAULTS = (
     Fault("hold a follower", hold_follower, (0.5, 2.0)),
     Fault("hold everything", hold_everything, (0.5, 2.0), majority=False),
     Fault("cut the leader", cut_leader, (1.5, 3.5)),
+    Fault("refuse the leader", refuse_leader, (1.0, 2.5)),
+    Fault("break one link", break_one_link, (2.2, 3.0), elections_max=1),
+    Fault("one-way link", one_way_link, (2.2, 3.0), elections_max=1),
+    Fault("flap one link", flap_one_link, (0.1, 0.3), elections_max=1),
+    Fault("reset connections", reset_connections, (0.1, 0.3), elections_max=1),
     Fault("deaf", deaf, (1.0, 5.5)),
     Fault("mute", mute, (1.0, 3.5)),
     Fault("bridge", bridge, (1.0, 3.5)),

@@ -19,6 +19,9 @@ between two members, across all connections between them.
 | fragmented | each chunk is split into separate writes of a few bytes |
 | lossy | each chunk breaks the connection with probability `break_chance` |
 
+A proxy can also refuse new connections, as the port of a killed process or a firewall does. The
+caller is not known at that point, so the proxy refuses every caller. Open connections stay open.
+
 When a member's host vanishes, its connections stay half-open: the peers receive neither data nor an
 end of stream.
 
@@ -28,6 +31,7 @@ As with real TCP, bytes are never reordered, modified or skipped.
 import asyncio
 import random
 import re
+import socket
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import cast
@@ -90,6 +94,14 @@ class Network:
                 if member in (proxy.target, self.names.get(connection.sender_id)):
                     connection.is_lost = True
 
+    def proxy_of(self, member: str) -> "Proxy":
+        return next(proxy for proxy in self.proxies if proxy.target == member)
+
+    def reset_connections(self) -> None:
+        """Abort every open connection. New connections work."""
+        for proxy in self.proxies:
+            proxy.reset_connections()
+
     def restore(self) -> None:
         for link in self.links.values():
             link.restore()
@@ -110,20 +122,45 @@ class Proxy:
         self.port = port
         self.target_port = target_port
         self.connections: set[Connection] = set()
-        self.server: asyncio.Server | None = None
+        self._listener: socket.socket | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None  # set while the proxy is started
         network.proxies.append(self)
 
     async def start(self) -> None:
-        loop = asyncio.get_running_loop()
-        self.server = await loop.create_server(
-            lambda: Connection(self).caller, "127.0.0.1", self.port
-        )
+        self._loop = asyncio.get_running_loop()
+        self.listen()
 
     async def stop(self) -> None:
-        if self.server is not None:
-            self.server.close()
+        self.refuse()
+        self._loop = None
+        self.reset_connections()
+
+    def listen(self) -> None:
+        """Accept new connections."""
+        if self._listener is None and self._loop is not None:
+            self._listener = socket.create_server(("127.0.0.1", self.port))
+            self._listener.setblocking(False)
+            self._loop.add_reader(self._listener, self._accept, self._loop, self._listener)
+
+    def refuse(self) -> None:
+        """Refuse new connections until the next `listen`."""
+        if self._listener is not None and self._loop is not None:
+            self._loop.remove_reader(self._listener)
+            self._listener.close()
+            self._listener = None
+
+    def reset_connections(self) -> None:
         for connection in list(self.connections):
             connection.abort()
+
+    def _accept(self, loop: asyncio.AbstractEventLoop, listener: socket.socket) -> None:
+        try:
+            accepted, _ = listener.accept()
+        except OSError:  # the caller has given up
+            return
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        opening = loop.connect_accepted_socket(lambda: Connection(self).caller, accepted)
+        loop.create_task(opening).add_done_callback(lambda t: t.cancelled() or t.exception())
 
 
 class End(asyncio.Protocol):

@@ -77,10 +77,12 @@ class Stand:
 
     def spawn(self, member: Server) -> None:
         self.runs[member.name] += 1
+        self.network.proxy_of(member.name).listen()
         member.spawn()
 
     def kill(self, member: Server) -> None:
         member.kill()
+        self.network.proxy_of(member.name).refuse()
         self.paused.discard(member.name)
 
     def pause(self, member: Server) -> None:
@@ -114,6 +116,7 @@ class Stand:
             if isinstance(member, Member):
                 member.suffer()
             self.resume(member)
+            self.network.proxy_of(member.name).listen()
             if member.process is not None and member.process.poll() is not None:
                 raise ServerFailed(f"{member.name} exited unexpectedly: {member.log()}")
             if member.process is None:
@@ -157,6 +160,10 @@ class Stand:
         answers = await asyncio.gather(*(status(member) for member in self.awake()))
         names = [member.name for member in self.awake()]
         return {name: answer for name, answer in zip(names, answers, strict=True) if answer}
+
+    async def term(self) -> int:
+        """Return the highest Raft term. Each election raises the term by one."""
+        return max((one.raftTerm for one in (await self.statuses()).values()), default=0)
 
     async def hashes(self, revision: int) -> dict[str, HashKVResponse]:
         """HashKV of every member at the same revision."""

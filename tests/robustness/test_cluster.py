@@ -9,8 +9,10 @@
 import asyncio
 import contextlib
 import os
+import re
 import shutil
 import subprocess
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,10 +21,12 @@ from external_tools import etcd_kind
 
 from bench.clusters import fresh_members
 from bench.etcd_releases import SERIES
+from bench.ports import free_ports
 from bench.servers import Server
 from faults.__main__ import main
 from faults.cycles import FLAGS, Outcome, Run, drawn, harmed, loaded
-from faults.kinds import FAULTS
+from faults.kinds import BY_NAME, FAULTS
+from faults.stand import Stand
 from faults.verdict import kept
 from faults.workload import FAILURES, Client
 from sim.check.history import Put
@@ -32,6 +36,7 @@ SEED = int(os.environ.get("PETCD_FAULT_SEED", "2379"))
 MEMBERS = os.environ.get("PETCD_FAULT_MEMBERS", "petcd,petcd,petcd").split(",")
 DISK_BYTES = 256 << 20  # etcd lays out 128 MB for its log at once
 RECOVERY_S = 30.0
+SLOW_ELECTIONS = ("--election-timeout", "3000")  # so that a busy machine causes no election
 
 
 def complaints(outcome: Outcome) -> str:
@@ -46,6 +51,34 @@ def test_no_fault_loses_or_bends_what_clients_were_told() -> None:
         print(f"history: {kept(outcome.history, SEED)}")
     assert not complaints(outcome), complaints(outcome)
     print(f"{outcome.verdict.operations} operations, {outcome.verdict.unknown} of unknown outcome")
+
+
+@pytest.mark.timeout(120)
+def test_followers_give_up_on_a_leader_only_if_its_port_refuses() -> None:
+    """The first test also runs these faults, and checks that one broken link deposes no leader."""
+
+    async def failovers(member: Server) -> int:
+        url = f"http://127.0.0.1:{member.port}/metrics"
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with await asyncio.to_thread(opener.open, url) as response:
+            found = re.search(rb'action="fast-failover"} (\d+)', response.read())
+        assert found is not None
+        return int(found[1])
+
+    async def run() -> None:
+        stand = Stand(fresh_members(["petcd"] * 3, *SLOW_ELECTIONS), free_ports(3), SEED)
+        try:
+            await stand.start()
+            await BY_NAME["reset connections"].harm(stand)
+            assert [await failovers(member) for member in stand.members] == [0, 0, 0]
+            leader = await stand.leader_soon()
+            stand.kill(leader)
+            await stand.leader_soon()
+            assert all([await failovers(member) for member in stand.running()])
+        finally:
+            await stand.close()
+
+    asyncio.run(run())
 
 
 @pytest.mark.timeout(300)
