@@ -19,6 +19,7 @@ from petcd.member.apply import Outcome
 from petcd.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import Scheduler
 from petcd.transport.http2.call import UnaryCall
+from petcd.wire.joining import JoinRequest
 from petcd.wire.kv import RangeRequest
 
 ContextT = TypeVar("ContextT")
@@ -134,6 +135,19 @@ class MemberChanges(Protocol):
 
     def move_leader(self, to: int, finish: Done[ContextT, None], context: ContextT) -> None:
         """Transfer leadership to another member. The outcome is None."""
+        ...
+
+
+class Joins(Protocol):
+    """Adds the members that were started with `--join`."""
+
+    def join(
+        self,
+        request: JoinRequest,
+        finish: Done[ContextT, tuple[MemberInfo, Members]],
+        context: ContextT,
+    ) -> None:
+        """Add a learner, after removing its old ID. The outcome is (new member, all members)."""
         ...
 
 
@@ -301,6 +315,7 @@ class Host(Protocol):
     large_responses: LargeResponses
     maintenance: Maintenance
     member_changes: MemberChanges
+    joins: Joins
     leases: Leases
     logins: Logins
     callers: Callers

@@ -21,6 +21,7 @@ from petcd.cli.serving import serve
 from petcd.server.config.environment import environment
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
+from petcd.server.data_on_disk import DataOnDisk
 from petcd.server.log import Logger, reason
 from petcd.server.proxy_mode import ProxyServer, is_proxy
 from petcd.server.server import MemberRemoved, Server
@@ -219,7 +220,10 @@ def run(arguments: list[str]) -> int:
     for note in config.notes:
         log.warn(note)
     try:
-        serve_member_or_proxy(config, log)
+        if config.bootstrap_only:
+            asyncio.run(DataOnDisk(config, log).bootstrap_only())
+        else:
+            serve_member_or_proxy(config, log)
     except MemberRemoved:
         return 0  # the server has logged the removal, and a supervisor should not restart it
     except (WalCorrupt, WalNotFound, BackendCorrupt) as error:

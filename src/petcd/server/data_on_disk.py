@@ -2,22 +2,24 @@
 
 etcd's data   is converted first, if --take-over is set
 a WAL         the member restarts; after a snapshot restore this may be its first run
-nothing       the member gets its identity from discovery or from the other members
+nothing       the member gets its identity from discovery or from the other members, or joins
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from petcd.cluster import MemberInfo
-from petcd.server.certificates import PeerTls
+from petcd.server.certificates import PeerTls, peer_tls_for
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.log import Logger
 from petcd.server.peer_port import peer_dial_timeout_s
-from petcd.server.start.bootstrap import create_member, has_run, restart
+from petcd.server.start.bootstrap import check_unused, create_member, has_run, restart
+from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.discovery import discovered
 from petcd.server.start.first_start import FirstStart, check_restored, first_start
 from petcd.server.start.initial_cluster import is_outdated
+from petcd.server.start.join_link import join_cluster, read_record
 from petcd.server.start.opening import Opened
 from petcd.server.start.repair import NamedByAlarm, RepairFailed, repair
 from petcd.server.start.take_over import describe_plan, needs_take_over, take_over
@@ -54,17 +56,32 @@ class DataOnDisk:
         for name in data_dir.strays:
             log.warn("found invalid file under data directory", filename=name, dir=data_dir.path)
         if not has_run(data_dir):
+            check_unused(data_dir)
             first = await self._first_start(tls)
-            return config, create_member(config, data_dir, first, progress), first.hosts
+            opened = create_member(config, data_dir, first, progress)
+            return config, self._with_join_record(opened), first.hosts
         opened = await self._restart(data_dir, tls, progress)
-        if is_outdated(config, opened.member.membership.members()):
+        if not config.join.urls and is_outdated(config, opened.member.membership.members()):
             log.info(
                 "ignoring --initial-cluster after the first start; "
                 "use etcdctl member update to change a member's peer URLs",
                 initial_cluster=config.initial_cluster,
             )
         await self._check_restored(opened, tls)
-        return config, opened, ()
+        return config, self._with_join_record(opened), ()
+
+    def _with_join_record(self, opened: Opened) -> Opened:
+        record = read_record(self._config) if self._config.join.urls else None
+        return replace(opened, wants_vote=record is not None and record.wants_vote)
+
+    async def bootstrap_only(self) -> None:
+        """Create the data directory of an initial member. Raises the errors of `open`."""
+        config, log = self._config, self._log
+        client = HttpClient(peer_dial_timeout_s(config), peer_tls_for(config, log).dialing)
+        try:
+            await bootstrap_only(config, client, log)
+        finally:
+            await client.close()
 
     async def _restart(
         self, data_dir: DataDir, tls: PeerTls, progress: Callable[[int], None]
@@ -139,7 +156,8 @@ class DataOnDisk:
         """Determine this member's identity for its first start, contacting its peers if needed."""
         client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
         try:
-            return await first_start(self._config, client, self._log)
+            find = join_cluster if self._config.join.urls else first_start
+            return await find(self._config, client, self._log)
         finally:
             await client.close()
 

@@ -28,6 +28,8 @@ from petcd.server.applying import Applying
 from petcd.server.auto_compaction import auto_compaction
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.gate import Gate
+from petcd.server.autopilot.joins import Joins
+from petcd.server.autopilot.promotion import Promotion
 from petcd.server.change_listeners import ChangeListeners
 from petcd.server.cluster_events import ClusterEvents
 from petcd.server.cluster_version import AskVersions, ClusterVersion, assume_same_version
@@ -348,6 +350,15 @@ class Engine:
             remove=self.member_changes.remove,
             log=self._log,
         )
+        self.joins = Joins(
+            member=self.member,
+            changes=self.member_changes,
+            gate=self.gate,
+            actions=self.actions,
+            calls=self._calls,
+            config=config,
+        )
+        self.promotion = Promotion(self.member, self.reads, self.actions)
         self.peer_requests = PeerRequests(self.member_changes, self.leases, self._status)
 
     def _assemble_runtime(self, network: Network, passwords: PasswordHashing | None) -> None:
@@ -369,6 +380,7 @@ class Engine:
             mailbox=self.mailbox,
             maintenance=self.maintenance,
             member_changes=self.member_changes,
+            joins=self.joins,
             leases=self.leases,
             logins=self.logins,
             old_members=self.old_members,
@@ -426,6 +438,7 @@ class Engine:
         """Run once per heartbeat interval."""
         self.cycles.tick()
         self.gate.log_change()
+        self.joins.dead_members.tick()
 
     def _assemble_timers(self) -> Timers:
         config = self._config

@@ -23,6 +23,7 @@ from petcd.cluster import (
     member_id,
     promotion,
 )
+from petcd.cluster.joining import marked_for_promotion
 from petcd.cluster.quorum_check import (
     checked_with,
     may_add_voter,
@@ -114,13 +115,17 @@ class MemberChanges:
         is_learner: bool,
         finish: Done[ContextT, tuple[MemberInfo, Members]],
         context: ContextT,
+        *,
+        is_marked: bool = False,
     ) -> None:
         """Add a member to the cluster configuration. The operator starts it afterwards.
 
-        The outcome is (new member, all members).
+        The outcome is (new member, all members). With `is_marked`, the new member's ID shows that
+        the member will request its own promotion.
         """
+        plain_id = member_id(peer_urls, "", self._wall_ns() // 10**9)
         added = MemberInfo(
-            id=member_id(peer_urls, "", self._wall_ns() // 10**9),
+            id=marked_for_promotion(plain_id) if is_marked else plain_id,
             peer_urls=tuple(peer_urls),
             is_learner=is_learner,
         )
@@ -160,6 +165,20 @@ class MemberChanges:
             # The leader is being removed, so transfer its leadership first. After the removal a
             # transfer is impossible, because peers ignore messages from a removed member.
             self.transfer_leadership(to, self._election_timeout_s, propose)
+
+    def remove_checked(
+        self,
+        member_id: int,
+        why_not: Callable[[], Exception | None],
+        finish: Done[ContextT, Members],
+        context: ContextT,
+    ) -> None:
+        """Remove a member unless `why_not` returns an error, which then becomes the outcome.
+
+        `why_not` replaces the strict reconfiguration check, and runs even if that check is off.
+        """
+        body = checked_with(b"", self._membership.members())
+        self._propose(ConfChangeType.REMOVE_NODE, member_id, body, finish, context, why_not)
 
     def _why_not_remove(self, member_id: int) -> Exception | None:
         known = self._membership.get(member_id)

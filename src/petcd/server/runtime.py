@@ -50,6 +50,7 @@ class Runtime:
         mailbox: Mailbox,
         maintenance: service_host.Maintenance,
         member_changes: service_host.MemberChanges,
+        joins: service_host.Joins,
         leases: service_host.Leases,
         logins: service_host.Logins,
         old_members: service_host.OldMembers,
@@ -64,6 +65,7 @@ class Runtime:
         self.after_cycle = after_cycle
         self.maintenance = maintenance
         self.member_changes = member_changes
+        self.joins = joins
         self.leases = leases
         self.logins = logins
         self.old_members = old_members

@@ -5,6 +5,7 @@ Startup and shutdown happen in this order:
     bind the client and peer ports (first, so that a port in use leaves no new data directory)
     on first start: find the other members, if discovery is configured
     open the data, and run Raft cycles until the member's attributes are published
+    after --join: wait until the member has been promoted to a voter
     accept clients and log that the member is ready
     ...
     reject new requests, end open calls, commit the backend, close the WAL, unlock the directory
@@ -61,6 +62,7 @@ from petcd.server.corruption_check import CorruptionCheck
 from petcd.server.engine import GRPC_OVERHEAD_BYTES, Engine
 from petcd.server.guest_notice import GuestNotice
 from petcd.server.host_process import HostProcess, OwnProcess
+from petcd.server.joined_member import become_voter
 from petcd.server.listen_sockets import ClientPort, Sockets, address_of
 from petcd.server.log import Logger, rejections
 from petcd.server.login.logins import signed_tokens
@@ -189,6 +191,9 @@ class Server:
         engine.start(lambda: published.set_result(None), hosts)
         engine.removed = self._removed
         await self._wait_for_majority(published, opened)
+        await become_voter(config, engine, port.network.client, self.removed, log)
+        if self.removed.done():
+            raise MemberRemoved
         await self._listen(sockets, http_sockets, engine)
         await self._listen_for_metrics(metrics_sockets, engine)
         self._begin_checks(check, engine, port)

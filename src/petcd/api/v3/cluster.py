@@ -9,7 +9,6 @@ from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.cluster import (
     Member,
-    MemberAddRequest,
     MemberAddResponse,
     MemberListRequest,
     MemberListResponse,
@@ -21,6 +20,7 @@ from petcd.wire.cluster import (
     MemberUpdateResponse,
 )
 from petcd.wire.codec import DecodeError
+from petcd.wire.joining import JoinRequest
 
 _ResponseType = type[
     MemberListResponse | MemberPromoteResponse | MemberRemoveResponse | MemberUpdateResponse
@@ -79,14 +79,18 @@ class ClusterService:
         The response contains the new member, which has not started yet, and the full member list.
         """
         try:
-            request = MemberAddRequest.decode(body)
+            request = JoinRequest.decode(body)
             urls = read_peer_urls(request.peerURLs)
         except DecodeError as error:
             call.fail(*status_of(error))
         except BadPeerUrls:
             call.fail(INVALID_ARGUMENT, _BAD_URLS)
         else:
-            self._host.member_changes.add(urls, request.isLearner, self._respond_add, call)
+            if request.name:
+                request.peerURLs = urls
+                self._host.joins.join(request, self._respond_add, call)
+            else:
+                self._host.member_changes.add(urls, request.isLearner, self._respond_add, call)
 
     def _respond_add(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, Exception):

@@ -3,6 +3,9 @@
 Every automatic step is an ordinary leadership transfer or a single membership change, so Raft's
 safety rules apply unchanged.
 
-    gate      whether all members understand petcd's own peer requests
-    actions   the log line and the metric of each automatic action
+    gate           whether all members understand petcd's own peer requests
+    actions        the log line and the metric of each automatic action
+    joins          serves the MemberAdd requests of members that run with --join
+    dead_members   removes replaced members, and members that stay dead
+    promotion      promotes this member after it has joined and caught up
 """

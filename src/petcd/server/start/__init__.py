@@ -3,6 +3,7 @@
 bootstrap: creates or opens the member's files, on a first start or a restart. It works with:
 
     first_start        identity of a new member: an initial member (initial_cluster) or a joiner
+    joining            the steps of --join, with their I/O in join_link
     discovery          cluster discovery: discovery_v2, discovery_v3, discovery_srv
     opening            builds the member from the WAL and the database
     force_new_cluster  rewrites the Raft log for --force-new-cluster
@@ -11,6 +12,7 @@ bootstrap: creates or opens the member's files, on a first start or a restart. I
 Offline commands:
 
     restore, backup    create data directories for new clusters (member_directory)
+    bootstrap_only     creates the data directory of an initial member (--bootstrap-only)
     take_over          converts an etcd data directory to petcd's format (etcd_directory)
     etcd_v2_keys       reads etcd's v2 keys for `etcdctl import` (etcd_v2_tree)
     offline_snapshot   saves a stopped member's data as a snapshot file that etcd can restore

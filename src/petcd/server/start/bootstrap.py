@@ -46,6 +46,21 @@ def create_member(
     """Create the files of a member that has never run. Raises DataUnusable, StorageError."""
     opening = Opening(config, random.randrange, progress)
     identity = start.identity
+    backend = _empty_backend(data_dir)
+    wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))
+    data_dir.lock_wal()
+    if start.initial_members:
+        return opening.found(wal, backend, identity, start.initial_members)
+    return opening.join(wal, backend, identity)
+
+
+def check_unused(data_dir: DataDir) -> None:
+    """Raise DataUnusable if a data directory without a WAL has a database with data."""
+    if os.path.exists(data_dir.db_path):
+        _empty_backend(data_dir).close()
+
+
+def _empty_backend(data_dir: DataDir) -> LmdbBackend:
     backend = LmdbBackend(data_dir.db_path)
     applied_index, _ = load_applied(backend)
     if applied_index:
@@ -55,11 +70,7 @@ def create_member(
             f"{data_dir.wal_path}; start with the --wal-dir that this member used before, or "
             "replace the member with `etcdctl member replace` if its WAL is lost"
         )
-    wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))
-    data_dir.lock_wal()
-    if start.initial_members:
-        return opening.found(wal, backend, identity, start.initial_members)
-    return opening.join(wal, backend, identity)
+    return backend
 
 
 def has_run(data_dir: DataDir) -> bool:

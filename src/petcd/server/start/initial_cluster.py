@@ -101,5 +101,7 @@ def bootstrap_members_of(config: ServerConfig, identity: Metadata) -> list[Membe
     """
     if config.initial_cluster_state != "new":
         return []
+    if config.join.urls and config.name not in parse_initial_cluster(config.initial_cluster):
+        return []
     members = bootstrap_members(config)
     return members if identity_of(config, members) == identity else []

@@ -80,6 +80,7 @@ class Opened:
         unrepaired: If the CORRUPT alarm names this member and its database could not be replaced
             with the leader's, the reason for the failure. Otherwise "".
         forced: What --force-new-cluster removed, or None if the flag is not set.
+        wants_vote: The member runs with --join, and added itself in order to become a voter.
     """
 
     member: Member
@@ -91,6 +92,7 @@ class Opened:
     is_repaired: bool = False
     unrepaired: str = ""
     forced: ForcedChanges | None = None
+    wants_vote: bool = False
 
 
 class Opening:

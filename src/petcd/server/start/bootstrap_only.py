@@ -1,0 +1,108 @@
+"""`etcd --bootstrap-only`: creates the data directory of an initial member without running it.
+
+A member cannot tell a cluster that never existed from a cluster that is unreachable. A deployment
+that gives every member `--join` therefore bootstraps in a separate step that runs once. The only
+trace of that step is the data directory, so a member that loses its disk cannot bootstrap again.
+"""
+
+import os
+import secrets
+import shutil
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+
+from petcd.client import methods
+from petcd.client.errors import ClientError, DeadlineExceeded, is_transient
+from petcd.cluster import MemberInfo, format_id
+from petcd.cluster.v2_store import MemberRecords
+from petcd.raft.changes import encode_conf_change
+from petcd.raft.types import ConfChange, ConfChangeType, ConfState, Entry
+from petcd.server.config.flag_table import FLAGS
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig
+from petcd.server.log import LogLines
+from petcd.server.start.bootstrap import check_unused, has_run
+from petcd.server.start.discovery import is_wanted
+from petcd.server.start.first_start import first_start
+from petcd.server.start.initial_cluster import bootstrap_members
+from petcd.server.start.join_link import open_channel, read_record
+from petcd.server.start.member_directory import Position, Tail, write_member_dir
+from petcd.storage.datadir import UNFINISHED, DataDir
+from petcd.transport.http1.client import HttpClient
+
+# How long to wait for a response from the --join URLs.
+PROBE_TIMEOUT_S = 2.0
+
+
+async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines) -> None:
+    """Create the data directory, unless it has data. Raises ConfigError and StorageError."""
+    if config.initial_cluster_state != "new" or is_wanted(config.discovery):
+        raise ConfigError(
+            "--bootstrap-only cannot be used with discovery or --initial-cluster-state=existing"
+        )
+    if len(bootstrap_members(config)) == 1 and _has_default_token(config):
+        # With a random token, a second bootstrap by mistake yields another cluster ID, so that the
+        # members of the first cluster reject the new member.
+        config = replace(config, initial_cluster_token=secrets.token_hex(16))
+    member_path = os.path.join(config.data_dir, "member")
+    if not os.path.isdir(member_path):
+        shutil.rmtree(os.path.join(config.data_dir, UNFINISHED), ignore_errors=True)
+    with closing(DataDir(path=config.data_dir, wal_dir=config.wal_dir)) as data_dir:
+        if has_run(data_dir):
+            log.info("not bootstrapping: the member already has data", data_dir=config.data_dir)
+            return
+        check_unused(data_dir)
+        if read_record(config) is not None or await _does_cluster_respond(config):
+            raise ConfigError(
+                "not bootstrapping: a cluster already exists at the --join URLs; start this member "
+                "without --bootstrap-only to join that cluster"
+            )
+        start = await first_start(config, peers, log)
+        shutil.rmtree(member_path)
+    identity, entries = start.identity, _first_entries(start.initial_members)
+    write_member_dir(
+        config.data_dir,
+        config.wal_dir,
+        (),
+        identity,
+        MemberRecords((), (), ""),
+        Position(0, 0, ConfState()),
+        Tail(entries, len(entries)),
+    )
+    log.info(
+        "created the data directory of an initial member",
+        data_dir=config.data_dir,
+        member_id=format_id(identity.NodeID),
+        cluster_id=format_id(identity.ClusterID),
+    )
+
+
+def _has_default_token(config: ServerConfig) -> bool:
+    return config.initial_cluster_token == FLAGS["initial-cluster-token"].default
+
+
+def _first_entries(members: Sequence[MemberInfo]) -> list[Entry]:
+    """Return the log with which every initial member starts, as `raft.start.bootstrap` does."""
+    entries = []
+    for index, member in enumerate(sorted(members, key=lambda member: member.id), 1):
+        kind, data = encode_conf_change(
+            ConfChange(ConfChangeType.ADD_NODE, member.id, member.to_json())
+        )
+        entries.append(Entry(kind, 1, index, data))
+    return entries
+
+
+async def _does_cluster_respond(config: ServerConfig) -> bool:
+    """Whether a server responds at a --join URL, even if only with an error."""
+    if not config.join.urls:
+        return False
+    channel = open_channel(replace(config.join, user=""))
+    try:
+        await channel.unary(methods.MEMBER_LIST, b"", PROBE_TIMEOUT_S)
+    except ClientError as error:
+        # A server that fails the TLS handshake exists, too.
+        return not isinstance(error, DeadlineExceeded) or not is_transient(error)
+    finally:
+        await channel.close()
+    return True

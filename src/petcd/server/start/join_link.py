@@ -1,0 +1,163 @@
+"""The network connections and the record file of a real process that joins a cluster.
+
+The steps of joining are in `joining`.
+"""
+
+import asyncio
+import json
+import os
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+
+from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
+from petcd.client import methods
+from petcd.client.aio.channel import Channel
+from petcd.client.aio.credentials import Credentials
+from petcd.client.aio.io import Io
+from petcd.client.endpoint import AddressError, parse_endpoint
+from petcd.client.errors import Unavailable
+from petcd.client.tls import ClientTls, TlsError
+from petcd.cluster import MemberInfo
+from petcd.peer.remote_requests import ClusterMembers
+from petcd.saved_text import UnreadableText, decode
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import JoinConfig, ServerConfig
+from petcd.server.log import LogLines
+from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
+from petcd.server.start.joining import Joining, JoinRecord
+from petcd.storage.files import replace_file
+from petcd.transport.http1.client import HttpClient
+
+PASSWORD_BYTES_MAX = 4096
+# The time limit for listing the members, in addition to one election timeout. The limit is short,
+# because a --join URL may belong to a process that accepts connections but does not serve yet.
+LIST_TIMEOUT_S = 1.0
+
+
+class JoinLink:
+    """The `joining.Link` that uses gRPC for the --join URLs and `peers` for the peer ports."""
+
+    def __init__(self, config: ServerConfig, peers: HttpClient) -> None:
+        """Raises ConfigError if a URL, a certificate or the password file is unusable."""
+        self._channel = open_channel(config.join)
+        self._peers = peers
+        self._timeout_s = config.request_timeout_s
+        self._list_timeout_s = LIST_TIMEOUT_S + config.election_ms / 1000
+        self._checked_cluster_id = 0
+
+    def now_s(self) -> float:
+        """Return the event loop's time."""
+        return asyncio.get_running_loop().time()
+
+    async def pause(self, span_s: float) -> None:
+        """Wait for `span_s` seconds."""
+        await asyncio.sleep(span_s)
+
+    async def call(self, path: bytes, request: bytes) -> bytes:
+        """Send a request to a member that has a leader. Raises ClientError."""
+        timeout_s = self._list_timeout_s if path == methods.MEMBER_LIST else self._timeout_s
+        return await self._channel.unary(path, request, timeout_s, methods.REQUIRE_LEADER)
+
+    async def check_peers(self, cluster_id: int, members: Sequence[MemberInfo]) -> None:
+        """Check that this member can reach a peer port, and supports the cluster's version.
+
+        A learner that failed this check could not catch up, and would block other learners.
+        """
+        if cluster_id == self._checked_cluster_id:
+            return
+        started = [member for member in members if member.is_started]
+        peers = ClusterMembers(self._peers, cluster_id)
+        found = await peers.versions(started, 2 * BOOTSTRAP_TIMEOUT_S)
+        known = [versions for versions in found.values() if versions is not None]
+        if not known:
+            urls = ",".join(url for member in started for url in member.peer_urls)
+            raise Unavailable(
+                f"no member responds at its peer URL ({urls}); check the network and this "
+                "member's --peer-cert-file and --peer-trusted-ca-file"
+            )
+        if all(versions.cluster == "not_decided" for versions in known):
+            raise Unavailable("the cluster has not decided on its version yet")
+        check_versions(found)
+        self._checked_cluster_id = cluster_id
+
+    async def close(self) -> None:
+        """Close the connections to the --join URLs."""
+        await self._channel.close()
+
+
+def open_channel(join: JoinConfig) -> Channel:
+    """Return a channel to the --join URLs. Raises ConfigError."""
+    try:
+        endpoints = [parse_endpoint(url) for url in join.urls]
+        tls = _tls(join) if any(endpoint.tls for endpoint in endpoints) else None
+    except (AddressError, TlsError) as error:
+        raise ConfigError(f"--join: {error}") from None
+    io = Io(tls=tls)
+    login = Credentials(user=join.user, password=_password(join), io=io) if join.user else None
+    return Channel(endpoints=endpoints, io=io, credentials=login)
+
+
+@asynccontextmanager
+async def join_link(config: ServerConfig, peers: HttpClient) -> AsyncIterator[JoinLink]:
+    """Open a link to the cluster at the --join URLs. Raises ConfigError."""
+    link = JoinLink(config, peers)
+    try:
+        yield link
+    finally:
+        await link.close()
+
+
+async def join_cluster(config: ServerConfig, peers: HttpClient, log: LogLines) -> FirstStart:
+    """Add a member without data to the cluster, as a learner. Raises ConfigError and OSError."""
+    try:
+        read_peer_urls(config.initial_advertise_peer_urls)
+    except BadPeerUrls as error:
+        raise ConfigError(f"--initial-advertise-peer-urls: {error}") from None
+
+    def save(record: JoinRecord) -> None:
+        replace_file(_record_path(config), json.dumps(record._asdict()).encode() + b"\n")
+
+    log.info("joining a cluster", urls=list(config.join.urls))
+    async with join_link(config, peers) as link:
+        return await Joining(config, link, log).add(read_record(config), save)
+
+
+def read_record(config: ServerConfig) -> JoinRecord | None:
+    """Return the join record in the data directory, or None if there is no readable record.
+
+    Ignoring a record is safe: the member then takes a new ID, or remains a learner.
+    """
+    with suppress(OSError, ValueError, TypeError), open(_record_path(config), "rb") as file:
+        record = JoinRecord(**json.load(file))
+        if all(isinstance(value, int) for value in record):
+            return record
+    return None
+
+
+def _record_path(config: ServerConfig) -> str:
+    return os.path.join(config.data_dir, "member", "join")
+
+
+def _tls(join: JoinConfig) -> ClientTls:
+    files = join.tls
+    return ClientTls(
+        "h2", ca_file=files.trusted_ca_file, cert_file=files.cert_file, key_file=files.key_file
+    )
+
+
+def _password(join: JoinConfig) -> str:
+    """Return --join-password, or the only line of --join-password-file. Raises ConfigError."""
+    if not join.password_file:
+        return join.password
+    try:
+        with open(join.password_file, "rb") as file:
+            data = file.read(PASSWORD_BYTES_MAX + 1)
+        password = decode(data).strip("\n") if len(data) <= PASSWORD_BYTES_MAX else ""
+    except (OSError, UnreadableText) as error:
+        why = error.strerror if isinstance(error, OSError) else error
+        raise ConfigError(f"cannot read --join-password-file {join.password_file}: {why}") from None
+    if not password or "\n" in password:
+        raise ConfigError(
+            f"--join-password-file {join.password_file} must contain only the password, on one line"
+        )
+    return password

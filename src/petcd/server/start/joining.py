@@ -1,0 +1,283 @@
+"""The steps by which a member that was started with `--join` becomes a voter.
+
+    list the members -> write the join record -> MemberAdd -> create the WAL
+                                                           -> catch up -> MemberPromote
+
+The member uses the Cluster API like `etcdctl`, so joining needs the permissions of `member add`. If
+the cluster still lists a member with the same name and peer URLs, the MemberAdd request also asks
+the leader to remove that old ID first (see `server.autopilot.joins`).
+
+A process without a WAL never takes an ID that may have run before, because that ID may have voted
+or acknowledged entries. The join record makes every step resumable after a crash:
+
+| The member finds | It continues by |
+| --- | --- |
+| no record | starting over |
+| a record, and a learner that was added after the record was written | taking that learner's ID |
+| a record, and no such learner | repeating MemberAdd |
+| a record and a WAL | catching up, and requesting the promotion if it is still a learner |
+
+This module does no I/O and reads no clock: both come from a `Link`. `join_link` implements the link
+for a real process, and the simulator has its own.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol, TypeVar
+
+from petcd.client import errors, methods
+from petcd.client.errors import ClientError
+from petcd.cluster import MemberInfo, format_id
+from petcd.cluster.joining import Applicant, is_meant_to_vote
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig
+from petcd.server.log import LogLines
+from petcd.server.start.first_start import FirstStart
+from petcd.wire.cluster import (
+    Member,
+    MemberAddResponse,
+    MemberListRequest,
+    MemberListResponse,
+    MemberPromoteRequest,
+    MemberPromoteResponse,
+)
+from petcd.wire.codec import DecodeError, Message
+from petcd.wire.internal import Metadata
+from petcd.wire.joining import JoinRequest
+
+RETRY_S = 0.25
+# How often an unchanged reason for waiting is logged again.
+REPORT_S = 5.0
+_URLS_IN_USE = "etcdserver: Peer URLs already exists"
+_UNHEALTHY = "etcdserver: unhealthy cluster"
+_DENIED = (errors.PERMISSION_DENIED, errors.USER_EMPTY, "etcdserver: user name not found")
+
+_Response = TypeVar("_Response", bound=Message)
+
+
+class JoinRecord(NamedTuple):
+    """What a joining member stores before its first MemberAdd request.
+
+    Attributes:
+        old_id: The member that had this member's peer URLs at that time, or 0.
+        wants_vote: False if this member replaces a learner that an operator added.
+    """
+
+    cluster_id: int
+    old_id: int
+    wants_vote: bool
+
+
+class Link(Protocol):
+    """The I/O and the clock of a joining member."""
+
+    def now_s(self) -> float:
+        """Return the monotonic time."""
+        ...
+
+    async def pause(self, span_s: float) -> None:
+        """Wait for `span_s` seconds."""
+        ...
+
+    async def call(self, path: bytes, request: bytes) -> bytes:
+        """Send a request to a member at one of the --join URLs. Raises ClientError."""
+        ...
+
+    async def check_peers(self, cluster_id: int, members: Sequence[MemberInfo]) -> None:
+        """Raise ClientError if no peer port responds, and ConfigError for incompatible versions."""
+        ...
+
+
+class _NotYet(Exception):
+    """The next step is not possible yet. The message says why."""
+
+
+class Joining:
+    """Adds this member to a cluster, and later requests its promotion.
+
+    Both steps retry without a time limit, and log why they are waiting. They raise ConfigError if
+    a retry cannot help.
+    """
+
+    def __init__(self, config: ServerConfig, link: Link, log: LogLines) -> None:
+        self._applicant = Applicant(config.name, tuple(sorted(config.initial_advertise_peer_urls)))
+        self._learners_max = config.max_learners
+        self._election_s = config.election_ms / 1000
+        self._link = link
+        self._log = log
+        self._reported = ("", 0.0)
+
+    async def add(
+        self, record: JoinRecord | None, save: Callable[[JoinRecord], None]
+    ) -> FirstStart:
+        """Become a learner, and return the new identity.
+
+        `record` is the record of an interrupted attempt. `save` must store a record durably.
+        """
+        while True:
+            try:
+                cluster_id, members = await self._list()
+                old = self._predecessor(members)
+                if record is None or record.cluster_id != cluster_id:
+                    wants_vote = old is None or is_meant_to_vote(old)
+                    record = JoinRecord(cluster_id, old.id if old else 0, wants_vote)
+                    save(record)
+                await self._link.check_peers(cluster_id, [m for m in members if m is not old])
+                if old is not None and has_never_run(old, record):
+                    return self._added(old.id, cluster_id, members)
+                return await self._request(old, record, members)
+            except (ClientError, _NotYet) as obstacle:
+                await self._wait("waiting to join the cluster", obstacle)
+
+    async def _list(self) -> tuple[int, list[MemberInfo]]:
+        request = MemberListRequest(linearizable=True)
+        response = await self._call(methods.MEMBER_LIST, request, MemberListResponse)
+        if response.header is None or not response.members:
+            raise ConfigError(_not_a_member("the member list is empty"))
+        return response.header.cluster_id, [_info(member) for member in response.members]
+
+    def _predecessor(self, members: Sequence[MemberInfo]) -> MemberInfo | None:
+        """Return the member with this member's name and peer URLs, or None if there is none.
+
+        Raises ConfigError if a member has only the name or only a peer URL of this member.
+        """
+        applicant = self._applicant
+        conflicts = applicant.conflicts(members)
+        old = next((member for member in conflicts if applicant.matches(member)), None)
+        if old is None and conflicts:
+            other = conflicts[0]
+            raise ConfigError(
+                f'cannot join as "{applicant.name}" at {",".join(applicant.peer_urls)}: the '
+                f'cluster already has the member "{other.name}" at {",".join(other.peer_urls)}. '
+                "To replace that member, use both its --name and its "
+                "--initial-advertise-peer-urls, or run `etcdctl member remove "
+                f"{format_id(other.id)}`. A new member needs its own name and peer URLs"
+            )
+        return old
+
+    async def _request(
+        self, old: MemberInfo | None, record: JoinRecord, members: Sequence[MemberInfo]
+    ) -> FirstStart:
+        learners = [m.name or format_id(m.id) for m in members if m.is_learner]
+        if old is None and len(learners) >= self._learners_max:
+            raise _NotYet(
+                f"--max-learners is {self._learners_max}, so the learner {', '.join(learners)} "
+                "must be promoted or removed first"
+            )
+        request = JoinRequest(
+            peerURLs=list(self._applicant.peer_urls),
+            isLearner=True,
+            name=self._applicant.name,
+            replaces=old.id if old else 0,
+            wants_vote=record.wants_vote,
+        )
+        try:
+            response = await self._call(methods.MEMBER_ADD, request, MemberAddResponse)
+        except ClientError as error:
+            if old is not None and error.message == _URLS_IN_USE:
+                raise _NotYet(
+                    f"the cluster still lists this member's old ID {format_id(old.id)}; if any "
+                    "member runs etcd or an older petcd, run `etcdctl member remove` for that ID"
+                ) from None
+            raise
+        if response.header is None or response.member is None:
+            raise ConfigError(_not_a_member("the MemberAdd response is incomplete"))
+        listed = [_info(member) for member in response.members]
+        return self._added(response.member.ID, response.header.cluster_id, listed)
+
+    def _added(self, member_id: int, cluster_id: int, members: Sequence[MemberInfo]) -> FirstStart:
+        self._log.info(
+            "joined the cluster as a learner",
+            local_member_id=format_id(member_id),
+            cluster_id=format_id(cluster_id),
+        )
+        return FirstStart(Metadata(NodeID=member_id, ClusterID=cluster_id), (), tuple(members))
+
+    async def promote(self, learner: "Learner") -> bool:
+        """Wait until this member has caught up, and has become a voter.
+
+        Returns whether a request of this call was the cause of the promotion.
+        """
+        is_cause = False
+        while learner.is_learner():
+            try:
+                # The learner has caught up when it can apply everything that was committed at some
+                # moment within one election timeout of that moment (Raft dissertation, 4.2.1).
+                started_s = self._link.now_s()
+                is_current = await learner.catch_up()
+                if not is_current or self._link.now_s() - started_s > self._election_s:
+                    raise _NotYet("this member is still catching up with the leader")
+                if learner.is_learner():
+                    request = MemberPromoteRequest(ID=learner.id)
+                    await self._call(methods.MEMBER_PROMOTE, request, MemberPromoteResponse)
+                    is_cause = True
+                    await learner.catch_up()
+            except (ClientError, _NotYet) as obstacle:
+                await self._wait("waiting to become a voting member", obstacle)
+        return is_cause
+
+    async def _call(self, path: bytes, request: Message, response: type[_Response]) -> _Response:
+        try:
+            return response.decode(await self._link.call(path, request.encode()))
+        except DecodeError as error:
+            raise ConfigError(_not_a_member(str(error))) from None
+
+    async def _wait(self, message: str, obstacle: Exception) -> None:
+        """Log the obstacle and pause. Raises ConfigError if the obstacle is permanent."""
+        reason = _explain(obstacle) if isinstance(obstacle, ClientError) else str(obstacle)
+        now_s = self._link.now_s()
+        if reason != self._reported[0] or now_s - self._reported[1] >= REPORT_S:
+            self._reported = (reason, now_s)
+            self._log.info(message, reason=reason)
+        await self._link.pause(RETRY_S)
+
+
+class Learner(Protocol):
+    """The running member that waits for its promotion."""
+
+    @property
+    def id(self) -> int: ...
+
+    def is_learner(self) -> bool:
+        """Whether the member is a learner, as of the entries that it has applied."""
+        ...
+
+    async def catch_up(self) -> bool:
+        """Apply all entries that are committed now. Return False if that timed out."""
+        ...
+
+
+def has_never_run(member: MemberInfo, record: JoinRecord) -> bool:
+    """Whether `member` is a learner that was added after `record` was written.
+
+    Only this data directory can have run as that learner, and the directory has no WAL.
+    """
+    return member.is_learner and not member.is_started and member.id != record.old_id
+
+
+def _explain(error: ClientError) -> str:
+    """Return why a request failed. Raises ConfigError if the configuration is the cause."""
+    if error.message in _DENIED or "authentication failed" in error.message:
+        raise ConfigError(
+            f"cannot join the cluster: {error.message}. Authentication is enabled, so --join needs "
+            "a user with the root role: set --join-user and --join-password-file, or pass that "
+            "user's certificate in --join-cert-file and --join-key-file"
+        )
+    if isinstance(error, errors.Unimplemented):
+        raise ConfigError(_not_a_member(error.message))
+    if isinstance(error, errors.TRANSIENT) and not errors.is_transient(error):
+        raise ConfigError(
+            f"cannot join the cluster: {error.explain()}. Check the --join URLs, "
+            "--join-trusted-ca-file and --join-cert-file"
+        )
+    if error.message == _UNHEALTHY:
+        return f"{_UNHEALTHY}: enough members must have been connected for five seconds"
+    return error.explain()
+
+
+def _not_a_member(why: str) -> str:
+    return f"cannot join the cluster: {why}. --join takes client URLs of members, not peer URLs"
+
+
+def _info(member: Member) -> MemberInfo:
+    urls = tuple(member.peerURLs), tuple(member.clientURLs)
+    return MemberInfo(member.ID, urls[0], member.name, urls[1], member.isLearner)
