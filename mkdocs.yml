@@ -68,6 +68,7 @@ nav:
       - Browse, export and compare keys: getting-started/keys.md
   - Operating:
       - Clusters: operating/cluster.md
+      - Leader failover: operating/failover.md
       - Deployment: operating/deployment.md
       - Containers: operating/containers.md
       - Kubernetes: operating/kubernetes.md

@@ -43,3 +43,10 @@ def test_the_go_client_completes_its_loads_with_tls_and_authentication() -> None
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     assert ended.stdout.count("/s |") == 10, ended.stdout
+
+
+def test_the_failover_bench_reports_the_time_until_writes_resume() -> None:
+    """The exit code is not checked, because the targets are times."""
+    command = [sys.executable, "-m", "bench", "failover", "--quick", "--server", "petcd", "kill"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert "  petcd  median " in ended.stdout, ended.stdout + ended.stderr
