@@ -7,6 +7,8 @@ therefore restores to the same state even if a later release applies entries dif
     writing, reading                        one snapshot or segment
     catalog, retention                      a backup directory, from its file names
     planning, replay, verification          the state at a revision or time
+    directory, timeline_names, rotation,    what a member and `petcd backup run` need to write
+    housekeeping, hook                      a backup continuously
 
 All functions in this package block, so a member calls them on a worker thread.
 """

@@ -1,0 +1,22 @@
+"""Names for different histories that have the same ID: `<stem>`, `<stem>-2`, `<stem>-3`, ..."""
+
+from __future__ import annotations
+
+import os
+
+
+def newest_name(directory: str, stem: str) -> str:
+    """Return the existing timeline with the highest number, or `stem`. Raises OSError."""
+    return max([stem, *os.listdir(directory)], key=lambda name: _number(stem, name))
+
+
+def next_name(stem: str, name: str) -> str:
+    """Return the name for a history that does not continue the timeline `name`."""
+    return f"{stem}-{_number(stem, name) + 1}"
+
+
+def _number(stem: str, name: str) -> int:
+    start, _, number = name.rpartition("-")
+    if start == stem and number.isascii() and number.isdecimal():
+        return int(number)
+    return int(name == stem)
