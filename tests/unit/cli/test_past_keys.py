@@ -9,6 +9,7 @@ import pytest
 from commands import Ran, run
 
 import petcd
+from petcd.cli import etcdutl
 from petcd.cli import petcd_runner as program
 from petcd.cli.keys import nodes
 from petcd.cli.keys.lines import Node
@@ -148,3 +149,15 @@ def test_a_v2_directory_that_expires_during_a_load_does_not_become_permanent(
     dump = v2_dump('{"key":"/a","dir":true,"ttl":1}', '{"key":"/a/b","value":"1"}')
     assert command("load", "-", stdin=dump).code == 0
     assert '{"key":"/a","dir":true}' not in command("dump", "--api=2").out
+
+
+def test_a_snapshot_of_a_cluster_with_a_bumped_revision_is_loaded(
+    command: Run, client, tmp_path: Path
+) -> None:
+    client.put("a", "1")
+    client.maintenance.snapshot(first := tmp_path / "first")
+    bump = ("--bump-revision=1000", "--mark-compacted", "--data-dir", tmp_path / "data")
+    assert run(etcdutl, "snapshot", "restore", first, *bump).code == 0
+    assert run(etcdutl, "snapshot", "save", bumped := tmp_path / "bumped", *bump[2:]).code == 0
+    assert command("diff", first, bumped) == (0, "", "")
+    assert command("load", bumped).out.startswith("loaded: 0 new, 0 replaced, 1 unchanged")

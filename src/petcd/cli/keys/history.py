@@ -83,7 +83,8 @@ def _changes(
         main, _, is_tombstone = parse_row_key(row)
         last[0] = main
         key, _, _, _, value, lease = decode_kv(data)
-        if not key.startswith(prefix) and not (key.endswith(b"/") and prefix.startswith(key)):
+        is_wanted = key.startswith(prefix) or (key.endswith(b"/") and prefix.startswith(key))
+        if not key or not is_wanted:  # A revision bump leaves a row without a key.
             continue
         while noted < main:
             noted, written_by_v2 = next(notes)
