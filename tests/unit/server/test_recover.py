@@ -7,6 +7,7 @@ import itertools
 import os
 import re
 import shutil
+import socket
 import threading
 from pathlib import Path
 
@@ -14,6 +15,7 @@ import pytest
 from member_content import ask, describe, fill
 from petcd_commands import run_petcd
 
+from petcd.cli.recover import peers
 from petcd.cli.recover.survivor import REVISION_BUMP
 from petcd.client import methods
 from petcd.client.errors import ClientError
@@ -27,6 +29,7 @@ from petcd.storage.datadir import RECOVERING, DataDir
 from petcd.storage.errors import DataDirUnusable
 from petcd.storage.lmdb_backend import LmdbBackend
 from petcd.storage.wal import Wal
+from petcd.transport.tls.contexts import ClientTls, TlsSettings
 from petcd.wire import kv, maintenance
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.hot import internal_request
@@ -158,7 +161,7 @@ def test_uncommitted_entries_are_kept_even_between_membership_changes(make):
     first, second, third = map(encode_conf_change, changes)
     site.append("a", put(b"x"), first, put(b"y"), second, third, put(b"z"))
     code, output = site.recover("a")
-    assert code == 0 and re.search(r"with [67] log entries", output), output
+    assert code == 0 and re.search(r"committed: [67]\)", output), output
     site.check_recovered(more_revisions=3)
 
 
@@ -329,3 +332,13 @@ def test_wrong_input_is_named_and_changes_nothing(make):
     code, output = site.recover("a")
     assert code == 1 and "cannot read the database" in output
     assert os.listdir(data) == ["member"]
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_a_frozen_member_is_not_assumed_lost(scheme, monkeypatch):
+    monkeypatch.setattr(peers, "TIMEOUT_S", 1.0)
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        member = MemberInfo(2, (f"{scheme}://127.0.0.1:{frozen.getsockname()[1]}",))
+        tls = ClientTls(TlsSettings(), print, verify=False)
+        [peer] = asyncio.run(peers.query_peers([member], local_id=1, cluster_id=3, tls=tls))
+    assert peer.state is peers.State.UNKNOWN and "accepts connections" in peer.problem

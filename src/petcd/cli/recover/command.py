@@ -165,8 +165,9 @@ def _print_members(session: Session, survivor: Survivor, peers: Sequence[Peer]) 
 def _print_plan(session: Session, survivor: Survivor, peers: Sequence[Peer]) -> None:
     line, member = session.console.line, survivor.member
     revision = member.store.revision
-    line(f"\nKept:     all data up to revision {revision}, with {survivor.uncommitted} log entries")
-    line("          that were not known to be committed")
+    line(f"\nKept:     keys, leases, users and v2 data as of revision {revision}")
+    if survivor.uncommitted:
+        line(f"          (including log entries not known to be committed: {survivor.uncommitted})")
     line(f"Revision: {revision + REVISION_BUMP}, with all earlier revisions compacted")
     line(f"Lost:     any writes after revision {revision}, even if they were acknowledged")
     if lost := [name_of(peer.info) for peer in peers if peer.state is State.UNREACHABLE]:

@@ -78,9 +78,9 @@ async def query_peers(
 async def _query(client: HttpClient, member: MemberInfo, cluster_id: int) -> Peer:
     problem = ""
     for url in member.peer_urls:
+        if not await _accepts(client, url):
+            continue
         try:
-            if not await _accepts(client, url):
-                continue
             response = await client.fetch(url, "GET", "/members", timeout_s=TIMEOUT_S)
         except TlsFailed as error:
             problem = f"TLS failed ({error}); pass this member's peer TLS flags or --config-file"
@@ -102,11 +102,13 @@ async def _query(client: HttpClient, member: MemberInfo, cluster_id: int) -> Pee
 
 
 async def _accepts(client: HttpClient, url: str) -> bool:
-    """Return whether `url` accepts a connection. Raises TlsFailed."""
+    """Return whether `url` accepts a connection.
+
+    The connection uses no TLS, because a frozen member would let the handshake time out.
+    """
     try:
-        (await client.connect(address_of(url))).close()
-    except (TlsFailed, ConnectionResetError):
-        raise
+        host, port, _ = address_of(url)
+        (await client.connect((host, port, False))).close()
     except (ExchangeFailed, OSError):
         return False
     return True
