@@ -255,7 +255,9 @@ class Engine:
 
     def _assemble_requests(self, network: Network) -> None:
         config, loop = self._config, self._environment.loop
-        ids = RequestIds(member_id=self.member.id, wall_ns=self._environment.wall_ns())
+        ids = RequestIds(
+            member_id=self.member.id, wall_ns=self._environment.wall_ns, now_s=loop.time
+        )
         self._connections = Connections(self.member, network, config.election_ms / 1000)
         pending = PendingRequests(
             scheduler=self.scheduler,
