@@ -56,6 +56,7 @@ class Committer:
         self._begun = 0  # number of commits started
         # Callbacks, each with the number of the commit that it waits for.
         self._waiting: list[tuple[int, Callable[[], None]]] = []
+        self._at_start: list[tuple[Callable[[], None], Callable[[], None]]] = []
 
     def maybe_commit(self) -> None:
         """Start a commit if the buffer has reached its operation, size or age limit.
@@ -67,6 +68,7 @@ class Committer:
             return
         if (
             self._waiting
+            or self._at_start
             or pending >= self._operations_max
             or self._loop.time() - self._last_s >= self._interval_s
             or self._backend.pending_bytes() >= COMMIT_BYTES
@@ -82,6 +84,16 @@ class Committer:
         else:
             done()
             return
+        if not self._running and not self._held:
+            self._start()
+
+    def around_next_commit(self, begun: Callable[[], None], done: Callable[[], None]) -> None:
+        """Start a commit as soon as possible, even if no writes are pending.
+
+        `begun` is called when the commit takes the pending writes, and `done` when the database
+        contains exactly the writes up to that moment.
+        """
+        self._at_start.append((begun, done))
         if not self._running and not self._held:
             self._start()
 
@@ -109,7 +121,7 @@ class Committer:
         if self._holding:
             self.hold(self._holding.popleft())
             return
-        if self._waiting and not self._running:
+        if (self._waiting or self._at_start) and not self._running:
             self._start()
 
     def installed(self, index: int) -> None:
@@ -142,6 +154,10 @@ class Committer:
             return
         index = self._applied_index()
         self._begun += 1
+        while self._at_start:
+            begun, done = self._at_start.pop()
+            begun()
+            self._waiting.insert(0, (self._begun, done))  # before others can start a commit
         batch = self._backend.begin_commit()
         if batch is None:
             self._finish(index)
@@ -173,5 +189,5 @@ class Committer:
         self._waiting = [item for item in self._waiting if item[0] > self._begun]
         for done in due:
             done()
-        if self._waiting and not self._held and not self._running:
+        if (self._waiting or self._at_start) and not self._held and not self._running:
             self._start()

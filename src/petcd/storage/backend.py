@@ -23,6 +23,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from petcd.buckets import Buckets, Rows
+from petcd.storage.journal import Journal
 from petcd.storage.overlay import Overlay
 
 KEY: Final = b"key"
@@ -75,6 +76,9 @@ class Backend(Buckets, Protocol):
     unless their docstring allows any thread. Keys can have up to KEY_BYTES_MAX bytes. Keys in the
     user and role buckets (NAMED) can be longer.
     """
+
+    journal: Journal | None
+    """Receives every write, if continuous backup has attached a journal."""
 
     @property
     def pending(self) -> int:

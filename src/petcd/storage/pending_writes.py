@@ -13,6 +13,7 @@ from typing import Final
 
 from petcd.buckets import CHUNK_ROWS, Row, RowRun
 from petcd.storage.backend import BUCKETS, Batch
+from petcd.storage.journal import Journal
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, merge
 
 # A scan reads rows in chunks. Most scans need few rows, so the first chunk has only this many rows,
@@ -32,7 +33,8 @@ class PendingWrites:
     `end_commit`."""
 
     __slots__ = (
-        "_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "is_entry_open", "pending",
+        "_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "is_entry_open", "journal",
+        "pending",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -43,6 +45,7 @@ class PendingWrites:
         self._active_bytes = self._batch_bytes = 0
         self._held = False  # Whether commits are suspended.
         self.is_entry_open = False
+        self.journal: Journal | None = None
         self.pending = 0
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
@@ -80,12 +83,16 @@ class PendingWrites:
         overlay.row_bytes += size
         self._active_bytes += size
         self.pending += 1
+        if self.journal is not None:
+            self.journal.put(bucket, key, value)
 
     def put_run(self, bucket: bytes, run: RowRun) -> None:
         """Buffer rows whose keys are above all keys of the bucket, without building the rows."""
         self._active[bucket].add_run(run)
         self._active_bytes += run.value_bytes() + ROW_BYTES * len(run)
         self.pending += len(run)
+        if self.journal is not None:
+            self.journal.put_run(run)
 
     def set_entry_open(self, is_open: bool) -> None:
         """Report whether a Raft entry is partly applied. No commit may begin meanwhile."""
@@ -95,6 +102,8 @@ class PendingWrites:
         """Buffer a delete."""
         self._active[bucket].delete(key)
         self.pending += 1
+        if self.journal is not None:
+            self.journal.delete(bucket, key)
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> Iterator[Row]:
         """Yield the rows with ``start <= key < end`` in key order. A `limit` of 0 means all."""
@@ -156,6 +165,8 @@ class PendingWrites:
         self._batch = None
         self.is_entry_open = False
         self.pending = self._active_bytes = 0
+        if self.journal is not None:
+            self.journal.is_broken = True
 
     def write_commit(self, batch: Batch) -> None:
         """Store the batch atomically and set `batch.written`."""
