@@ -9,10 +9,14 @@ request that is rejected or gets no response is not retried. The member list sho
 Every added member therefore eventually runs, and a quorum can always be reached. A slot whose disk
 was lost, or found corrupt at startup, is not restarted. The administrator keeps requesting the
 removal of its member until the removal succeeds.
+
+The administrator does not add, remove or promote a member that runs with `--join` (see `joiner`),
+and leaves a dead member to the leader if `--remove-dead-members-after` applies.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import combinations
 from random import Random
 from typing import TYPE_CHECKING
@@ -27,6 +31,7 @@ from petcd.wire.cluster import (
 )
 from petcd.wire.maintenance import DefragmentRequest, MoveLeaderRequest
 from sim.cluster import Slot, leader_of, running
+from sim.joiner import Joiner
 
 if TYPE_CHECKING:
     from sim.world import World
@@ -57,6 +62,8 @@ class Admin:
         self._random = random
         self._number = len(world.slots)
         self._gone: set[int] = set()  # ids of removed members, which never come back
+        self._joiners: list[Joiner] = []
+        self._dead: set[int] = set()  # IDs of the members that the leader has to remove
         self._look()
 
     # -- what may be asked for ----------------------------------------------------------------
@@ -132,13 +139,52 @@ class Admin:
         slot.end(power_lost=True)
         return True
 
+    def join(self) -> bool:
+        """Start a new host with `--join`, possibly while other hosts are joining."""
+        slots = self._world.slots
+        hosts = len(slots) + sum(joiner.slot is None for joiner in self._joiners)
+        if hosts >= MEMBERS_MAX or any(slot.is_lost or slot.disk.is_harmed for slot in slots):
+            return False
+        self._joiners.append(Joiner(self._world, self, self._random, f"m{self.next_number()}"))
+        return True
+
+    def wipe(self) -> bool:
+        """Erase the disk of a voter, or of a joining learner, and restart its host with --join."""
+        membership = self.membership()
+        learners = (
+            [] if membership is None else [m.id for m in membership.members() if m.is_learner]
+        )
+        slots = [j.slot for j in self._joiners if j.slot is not None and j.slot.id in learners]
+        if not slots or any(not self._is_learner_for_good(slot) for slot in slots):
+            slots = self._world.slots if self.can_spare_a_disk() else []
+        if not slots:
+            return False
+        slot = self._random.choice(slots)
+        slot.is_lost = True
+        if slot.run is not None:
+            slot.end(power_lost=True)
+        self._joiners = [joiner for joiner in self._joiners if joiner.slot is not slot]
+        self._joiners.append(Joiner(self._world, self, self._random, slot.info.name))
+        return True
+
+    def _is_learner_for_good(self, slot: Slot) -> bool:
+        """Whether no promotion of this learner can be on its way, because it has never served."""
+        return slot.runs == 1 and slot.run is not None and not slot.run.ready
+
+    def let_a_member_die(self) -> bool:
+        """Destroy a host, and leave the removal of its member to the leader."""
+        if len(self._world.slots) <= MEMBERS_MIN or not self.lose_a_disk():
+            return False
+        self._dead |= {slot.id for slot in self._world.slots if slot.is_lost}
+        return True
+
     def move_the_lead(self) -> bool:
         """MoveLeader, to anybody."""
         leader = leader_of(self._world.slots)
         if leader is None:
             return False
         to = self._random.choice(self._world.slots)
-        self._ask(leader, _MAINTENANCE + b"MoveLeader", MoveLeaderRequest(targetID=to.id).encode())
+        self.ask(leader, _MAINTENANCE + b"MoveLeader", MoveLeaderRequest(targetID=to.id).encode())
         return True
 
     def defragment(self) -> bool:
@@ -147,7 +193,7 @@ class Admin:
         if not slots:
             return False
         slot = self._random.choice(slots)
-        self._ask(slot, _MAINTENANCE + b"Defragment", DefragmentRequest().encode())
+        self.ask(slot, _MAINTENANCE + b"Defragment", DefragmentRequest().encode())
         return True
 
     # -- asking -------------------------------------------------------------------------------
@@ -157,6 +203,7 @@ class Admin:
         membership = self.membership()
         return (
             membership is None
+            or bool(self._joiners)
             or any(slot.is_lost or slot.disk.is_harmed for slot in self._world.slots)
             or any(member.is_learner for member in membership.members())
         )
@@ -184,9 +231,13 @@ class Admin:
         ]
         return all(each_s is not None and each_s < since_s for each_s in connected_s)
 
-    def _add(self, is_learner: bool) -> None:
+    def next_number(self) -> int:
+        """Return a number that no member has had."""
         self._number += 1
-        urls = [f"http://m{self._number}:2380"]
+        return self._number
+
+    def _add(self, is_learner: bool) -> None:
+        urls = [f"http://m{self.next_number()}:2380"]
         body = MemberAddRequest(peerURLs=urls, isLearner=is_learner).encode()
         self._ask_anybody(b"MemberAdd", body)
 
@@ -195,14 +246,22 @@ class Admin:
         if at is None:
             self._ask_anybody(b"MemberRemove", body)
         else:
-            self._ask(at, _CLUSTER + b"MemberRemove", body)
+            self.ask(at, _CLUSTER + b"MemberRemove", body)
 
     def _ask_anybody(self, name: bytes, body: bytes) -> None:
         slots = running(self._world.slots)
         if slots:
-            self._ask(self._random.choice(slots), _CLUSTER + name, body)
+            self.ask(self._random.choice(slots), _CLUSTER + name, body)
 
-    def _ask(self, slot: Slot, path: bytes, body: bytes) -> None:
+    def ask(
+        self,
+        slot: Slot,
+        path: bytes,
+        body: bytes,
+        responded: Callable[[bytes], object] = lambda response: None,
+        failed: Callable[[int, str], object] = lambda code, text: None,
+    ) -> None:
+        """Send a request as root. Neither callback is called if no response arrives."""
         world = self._world
         connection = world.connect_to(slot, self._random)
         if connection is None:
@@ -215,8 +274,9 @@ class Admin:
             world.refused(text)
             if users is not None:
                 users.refused(NUMBER, text, connection.token)
+            failed(code, text)
 
-        connection.call(path, body, lambda answer: None, refused)
+        connection.call(path, body, responded, refused)
         world.clients_process.call_later(PATIENCE_S, connection.close)
 
     # -- what came of it ----------------------------------------------------------------------
@@ -232,14 +292,30 @@ class Admin:
         membership = self.membership()
         if membership is not None:
             self._carry_out(membership)
+            self._follow_joiners(membership)
         self._world.clients_process.call_later(LOOK_S, self._look)
+
+    def _follow_joiners(self, membership: Membership) -> None:
+        voters = voters_of(membership)
+        for joiner in list(self._joiners):
+            slot = joiner.slot
+            if slot is not None and (slot.id in voters or slot.is_retired):
+                self._joiners.remove(joiner)
+            else:
+                joiner.look(membership.members())
+
+    def _is_joining(self, member: MemberInfo) -> bool:
+        return any(joiner.url in member.peer_urls for joiner in self._joiners)
 
     def _carry_out(self, membership: Membership) -> None:
         world = self._world
+        may_shrink = len(voters_of(membership)) > MEMBERS_MIN
         for slot in list(world.slots):
             if membership.is_removed(slot.id):
                 self._gone.add(slot.id)
                 world.retire(slot)
+            elif self._is_joining(slot.info) or (slot.id in self._dead and may_shrink):
+                continue
             elif slot.is_lost and self._random.random() < 0.2:
                 self._ask_to_remove(slot)
         places = {slot.id for slot in world.slots}
@@ -247,27 +323,33 @@ class Admin:
         for member in members:
             if member.id in self._gone:
                 continue  # who tells this has not heard of the removal
+            if self._is_joining(member):
+                continue
             if member.id not in places:
                 self._place(member, tuple(members))
             elif member.is_learner and self._random.random() < 0.2:
                 self._ask_anybody(b"MemberPromote", MemberPromoteRequest(ID=member.id).encode())
-        if len(members) < min(world.features.members, MEMBERS_MIN) and self._random.random() < 0.2:
+        hosts = len(members) + len(self._joiners)
+        if hosts < min(world.features.members, MEMBERS_MIN) and self._random.random() < 0.2:
             self._add(is_learner=self._random.random() < 0.5)
 
     def _place(self, member: MemberInfo, hosts: tuple[MemberInfo, ...]) -> None:
         """A new member starts."""
-        world = self._world
         name = member.peer_urls[0].removeprefix("http://").removesuffix(":2380")
-        info = MemberInfo(member.id, member.peer_urls, name)
-        slot = world.make_slot(int(name[1:]), info, world.cluster_id, ())
+        self.start_member(int(name[1:]), MemberInfo(member.id, member.peer_urls, name), hosts)
+
+    def start_member(self, number: int, info: MemberInfo, hosts: tuple[MemberInfo, ...]) -> Slot:
+        """Start a member on an empty disk. `hosts` is the member list that it was given."""
+        world = self._world
+        slot = world.make_slot(number, info, world.cluster_id, ())
         slot.hosts = hosts
         world.add(slot)
         slot.start()
+        return slot
 
     @property
     def is_idle(self) -> bool:
         """Whether everybody who is listed is a running voter, and nobody else is there."""
         membership = self.membership()
-        return membership is not None and voters_of(membership) == {
-            slot.id for slot in self._world.slots
-        }
+        ids = {slot.id for slot in self._world.slots}
+        return membership is not None and not self._joiners and voters_of(membership) == ids

@@ -409,7 +409,13 @@ LATER_KINDS = (
 )
 LATER_CHANCE = 0.25
 # Only where the options name them: every other world stays what it was in the campaigns.
-NAMED_KINDS = ("two leave", "isolated while applying")
+NAMED_KINDS = (
+    "two leave",
+    "isolated while applying",
+    "member joined",
+    "disk wiped",
+    "member died",
+)
 # Only in runs with the feature `refused-ports`, or where the options name it.
 FIREWALL = "firewall"
 
@@ -443,6 +449,9 @@ FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "member removed": lambda nemesis: nemesis.administer(Admin.remove),
     "two leave": lambda nemesis: nemesis.administer(Admin.two_leave),
     "disk lost": lambda nemesis: nemesis.administer(Admin.lose_a_disk),
+    "member joined": lambda nemesis: nemesis.administer(Admin.join),
+    "disk wiped": lambda nemesis: nemesis.administer(Admin.wipe),
+    "member died": lambda nemesis: nemesis.administer(Admin.let_a_member_die),
     "lead moved": lambda nemesis: nemesis.administer(Admin.move_the_lead),
     "defragmented": lambda nemesis: nemesis.administer(Admin.defragment),
 }

@@ -54,6 +54,8 @@ FAIR_S = 5.0
 # Clients ask whenever they like, or all upon a common beat, which makes their requests meet.
 BEATS_S = (0.0, 0.05, 0.1, 0.2)
 PROGRESS_S = 5.0
+# `--remove-dead-members-after`, in the runs that have the fault `member-died`.
+DEAD_AFTER_S = 6.0
 # Tokens end now and then.
 TOKEN_TTL_S = 20.0
 # What fits into one watch response where watchers want fragments: an event or two.
@@ -144,6 +146,7 @@ class World:
             watch_progress_interval_s=PROGRESS_S,
             auto_compaction_retention="0",
             quota_backend_bytes=self.features.quota_bytes,
+            remove_dead_members_after_s=DEAD_AFTER_S if "member-died" in options.kinds else 0.0,
             auth=AuthConfig(BCRYPT_COST, TOKEN_TTL_S, None),
         )
         random = Random(f"member {number} {options.seed}")

@@ -15,6 +15,7 @@ from petcd.raft.progress import Progress
 from petcd.raft.tracker import GroupConfig, Tracker
 from petcd.raft.types import ConfChangeSingle, ConfChangeType, ConfState, Entry
 from petcd.server.snapshots import sender
+from petcd.server.start import joining
 from sim import admin, network
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
@@ -109,6 +110,15 @@ def _news_is_slow() -> list[Patch]:
     ]
 
 
+def _replaced_member_keeps_its_id() -> list[Patch]:
+    """A member without data takes the ID that the cluster lists for its name and peer URLs."""
+
+    def has_never_run(member: MemberInfo, record: joining.JoinRecord) -> bool:
+        return True
+
+    return [Patch(joining, "has_never_run", has_never_run)]
+
+
 _CHANGES = {
     "kinds": "learner-added,voter-added,member-removed,disk-lost,lead-moved,kill,leader-isolated",
     "interval_s": 1.0,
@@ -179,5 +189,13 @@ EXHIBITS = (
             "duration_s": 12.0,
         },
         stage=_news_is_slow,
+    ),
+    Exhibit(
+        "replaced member still votes",
+        "Raft dissertation section 3.8: a server that lost its state needs a new identity",
+        "A member that lost its disk votes under its old ID, but has forgotten its earlier votes.",
+        ("a term went back", "two votes in one term", "what was synced is forgotten"),
+        _replaced_member_keeps_its_id,
+        options={"kinds": "disk-wiped,kill", "interval_s": 2.0, "duration_s": 12.0},
     ),
 )

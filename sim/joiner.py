@@ -1,0 +1,178 @@
+"""A simulated host whose member runs with `--join`: a new host, or one that lost its disk.
+
+    Joiner    runs the production steps of `petcd.server.start.joining`, and restarts them after
+              each crash; the join record survives a crash, but not another loss of the disk
+    Attempt   one process lifetime of those steps, as a coroutine on the clients' process
+
+Once the host has a member ID, it gets a `Slot` like any other member, and suffers the same faults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Generator, Sequence
+from dataclasses import replace
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from petcd.client.errors import Unavailable, error_of
+from petcd.cluster import MemberInfo
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import default_config
+from petcd.server.start.first_start import FirstStart
+from petcd.server.start.joining import Joining, JoinRecord
+from sim.cluster import Run, RunLog, Slot, running
+
+if TYPE_CHECKING:
+    from sim.admin import Admin
+    from sim.world import World
+
+Resume = Callable[[object], None]
+
+TIMEOUT_S = 3.0
+# The chance of a crash just before or just after each request, until the member has a WAL.
+CRASH_CHANCE = 0.05
+# The chance that such a crash also loses the join record.
+WIPE_CHANCE = 0.2
+
+
+class Crashed(Exception):
+    """The joining process was killed."""
+
+
+class _Suspension:
+    """Suspends a coroutine until the callback that `start` receives is called."""
+
+    def __init__(self, start: Callable[[Resume], object]) -> None:
+        self._start = start
+
+    def __await__(self) -> Generator[Callable[[Resume], object], object, object]:
+        return (yield self._start)
+
+
+class Attempt:
+    """One process that is joining. Implements `petcd.server.start.joining.Link`."""
+
+    def __init__(
+        self, world: World, admin: Admin, random: Random, may_crash: Callable[[], bool]
+    ) -> None:
+        self.is_over = False
+        self._world = world
+        self._admin = admin
+        self._random = random
+        self._may_crash = may_crash
+
+    def run(self, steps: Coroutine[Any, Any, None], value: object = None) -> None:
+        """Run `steps` up to their next suspension."""
+        is_resumed = False
+
+        def resume(result: object) -> None:
+            nonlocal is_resumed
+            if not is_resumed:
+                is_resumed = True
+                self._world.clients_process.call_soon(self.run, steps, result)
+
+        if self.is_over:
+            steps.close()
+            return
+        try:
+            steps.send(value)(resume)
+        except (StopIteration, Crashed, ConfigError):
+            self.is_over = True
+
+    def now_s(self) -> float:
+        return self._world.schedule.now_s
+
+    async def pause(self, span_s: float) -> None:
+        process = self._world.clients_process
+        await _Suspension(lambda resume: process.call_later(span_s, resume, None))
+
+    async def call(self, path: bytes, request: bytes) -> bytes:
+        def send(resume: Resume) -> None:
+            self._world.clients_process.call_later(TIMEOUT_S, resume, Unavailable("timed out"))
+            if slots := running(self._world.slots):
+                slot = self._random.choice(slots)
+                self._admin.ask(
+                    slot, path, request, resume, lambda code, text: resume(error_of(code, text))
+                )
+
+        self._maybe_crash()
+        outcome = await _Suspension(send)
+        self._maybe_crash()
+        if isinstance(outcome, Exception):
+            raise outcome
+        assert isinstance(outcome, bytes), outcome
+        return outcome
+
+    async def check_peers(self, cluster_id: int, members: Sequence[MemberInfo]) -> None:
+        """Do nothing: all simulated members have compatible versions."""
+
+    def _maybe_crash(self) -> None:
+        if self._may_crash() and self._random.random() < CRASH_CHANCE:
+            raise Crashed
+
+
+class Joiner:
+    """The host `name`, from its start with an empty disk until its member votes."""
+
+    def __init__(self, world: World, admin: Admin, random: Random, name: str) -> None:
+        self.url = f"http://{name}:2380"
+        self.slot: Slot | None = None
+        self._world = world
+        self._admin = admin
+        self._random = random
+        self._config = default_config("/", name=name, initial_advertise_peer_urls=(self.url,))
+        self._log = RunLog(name, world.schedule)
+        self._record: JoinRecord | None = None
+        self._attempt: Attempt | None = None
+        self._run: Run | None = None
+
+    def look(self, members: Sequence[MemberInfo]) -> None:
+        """Restart the joining process if it has ended, as a supervisor would."""
+        attempt, run = self._attempt, None if self.slot is None else self.slot.run
+        if attempt is not None and not attempt.is_over and run is self._run:
+            return
+        if attempt is not None:
+            attempt.is_over = True
+        self._run = run
+        if self.slot is None:
+            self._start_adding(members)
+        elif run is not None and run.ready:
+            self.slot.hosts = ()  # a restarted member no longer has the list from MemberAdd
+            self._start_promotion(run)
+
+    def _start_adding(self, members: Sequence[MemberInfo]) -> None:
+        # The administrator may have given the member more URLs, and then updates its flags too.
+        urls = next((m.peer_urls for m in members if self.url in m.peer_urls), (self.url,))
+        self._config = replace(self._config, initial_advertise_peer_urls=urls)
+        if not self._is_healed() and self._random.random() < WIPE_CHANCE:
+            self._record = None
+        attempt = Attempt(self._world, self._admin, self._random, lambda: not self._is_healed())
+
+        def save(record: JoinRecord) -> None:
+            self._record = record
+
+        async def add() -> None:
+            self._place(await Joining(self._config, attempt, self._log).add(self._record, save))
+
+        self._attempt = attempt
+        attempt.run(add())
+
+    def _is_healed(self) -> bool:
+        return bool(self._world.healed_s)
+
+    def _place(self, start: FirstStart) -> None:
+        config = self._config
+        info = MemberInfo(start.identity.NodeID, config.initial_advertise_peer_urls, config.name)
+        self.slot = self._admin.start_member(self._admin.next_number(), info, start.hosts)
+
+    def _start_promotion(self, run: Run) -> None:
+        engine = run.engine
+        assert engine is not None and self._record is not None
+        if not self._record.wants_vote:
+            return
+        attempt = self._attempt = Attempt(self._world, self._admin, self._random, lambda: False)
+
+        def wait(start: Callable[[Resume], None]) -> _Suspension:
+            return _Suspension(lambda resume: run.process.call_soon(start, resume))
+
+        attempt.run(engine.promotion.run(Joining(self._config, attempt, self._log), wait))
