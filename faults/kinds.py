@@ -157,6 +157,19 @@ async def replace(stand: Stand) -> str:
     return member.name
 
 
+async def wipe(stand: Stand) -> str:
+    """Erase a member's disk, and let the member replace its old ID by `--join`.
+
+    In a cluster with etcd members, the member is replaced by hand instead.
+    """
+    member = await someone(stand)
+    if all(each.kind == "petcd" for each in stand.members):
+        await stand.wipe(member)
+    else:
+        await stand.replace(member)
+    return member.name
+
+
 # --- disks and clocks, of petcd's members only ----------------------------------------------------
 
 
@@ -359,6 +372,7 @@ FAULTS = (
     Fault("stutter", stutter, (0.1, 0.3)),
     Fault("restart", restart, (0.5, 1.5)),
     Fault("replace", replace, (0.5, 1.5)),
+    Fault("wipe", wipe, (0.5, 1.5)),
     Fault("hang the disk", hang_disk, (2.0, 6.0)),
     Fault("slow disk", slow_disk, (1.0, 3.0)),
     Fault("fail a sync", fail_sync, (0.5, 2.0)),

@@ -25,6 +25,8 @@ from petcd.wire.maintenance import (
 POLL_S = 0.05
 END_TIMEOUT_S = 10.0
 CHANGE_TIMEOUT_S = 20.0  # of membership: the leader must first be connected to the others
+# When a wiped member is killed again: around the time at which the leader removes its old ID.
+JOINING_S = (4.5, 7.0)
 
 
 class Stand:
@@ -195,6 +197,24 @@ class Stand:
         member.initial_cluster_state = "existing"
         member.kind = kind or member.kind
         self.spawn(member)
+
+    async def wipe(self, member: Server) -> None:
+        """Erase the member's data, restart it with `--join`, and wait until it has its new ID.
+
+        The member is also killed once at a random moment while it joins.
+        """
+        self.kill(member)
+        shutil.rmtree(member.folder / "data")
+        flags = member.flags
+        member.flags += ("--join=" + ",".join(f"http://127.0.0.1:{m.port}" for m in self.members),)
+        self.spawn(member)
+        await self.sleep(*JOINING_S)
+        self.kill(member)
+        self.spawn(member)
+        await self.healthy(START_TIMEOUT_S)
+        member.flags = flags
+        del self.network.names[self.ids[member.name]]
+        await self.learn_id(member)
 
     async def lead(self, member: Server) -> None:
         """Hands the lead to this member."""

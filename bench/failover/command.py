@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Callable
 
 from bench.connection import GrpcError
-from bench.failover import busy_host, leader_kills
+from bench.failover import busy_host, joining, leader_kills
 from bench.failover.scenario import Scenario, Setup, Skipped
 from bench.h2load import LoadFailed
 from bench.servers import ServerFailed
@@ -12,6 +12,8 @@ from bench.servers import ServerFailed
 SCENARIOS: dict[str, Scenario] = {
     "kill": leader_kills.kill,
     "busy-host": busy_host.busy_host,
+    "wipe": joining.wipe,
+    "grow": joining.grow,
 }
 SERVERS = {"petcd": "petcd", "etcd": "etcd-3.7"}
 

@@ -1,0 +1,149 @@
+"""`--join` with real processes, mutual TLS and authentication."""
+
+import asyncio
+import shutil
+import subprocess
+import time
+
+import pytest
+from certificates import Authority
+from secure_members import AUTH, SecureMember
+
+from bench.clusters import call
+from bench.requests import PUT, RANGE, one_put, one_range
+from bench.servers import Server
+from faults.stand import serves
+from petcd.wire import auth
+from petcd.wire.cluster import MemberListRequest, MemberListResponse
+from petcd.wire.kv import RangeResponse
+
+TIMEOUT_S = 90.0
+MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
+
+
+@pytest.fixture
+def servers():
+    started = []
+    yield started
+    for server in started:
+        server.kill()
+        server.close()
+
+
+def log_of(member):
+    return (member.folder / "log").read_text()
+
+
+async def until(condition, *members):
+    until_s = time.monotonic() + TIMEOUT_S
+    while not await condition():
+        for member in members:
+            assert member.process.poll() is None, log_of(member)
+        assert time.monotonic() < until_s, [member.log() for member in members]
+        await asyncio.sleep(0.1)
+
+
+async def ready(*members):
+    for member in members:
+        await until(lambda member=member: serves(member), *members)
+
+
+async def logged(member, text):
+    async def has_line():
+        return text in log_of(member)
+
+    await until(has_line, member)
+
+
+async def listed(member):
+    response = await call(member, MEMBER_LIST, MemberListRequest(linearizable=True).encode(), 60)
+    return {each.name: each for each in MemberListResponse.decode(response).members}
+
+
+def failure_of(member, *flags):
+    done = subprocess.run(
+        [*member.command(), *flags], capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
+    assert done.returncode == 1 and "Traceback" not in done.stderr, done.stderr
+    return done.stderr
+
+
+async def enable_authentication(member):
+    for method, request in (
+        ("UserAdd", auth.AuthUserAddRequest(name="root", password="secret")),
+        ("UserGrantRole", auth.AuthUserGrantRoleRequest(user="root", role="root")),
+        ("AuthEnable", auth.AuthEnableRequest()),
+    ):
+        await call(member, AUTH + method, request.encode(), TIMEOUT_S)
+
+
+async def grow_and_wipe(tmp_path, servers):
+    authority = Authority(tmp_path)
+    members = m1, m2, m3 = [SecureMember("petcd", authority, f"m{n}") for n in (1, 2, 3)]
+    servers += members
+    password = tmp_path / "password"
+    password.write_bytes(b"secret\r\n")
+    login = ("--join-user=root", f"--join-password-file={password}")
+    certificate = (f"--join-cert-file={m1.root.cert}", f"--join-key-file={m1.root.key}")
+    for member in members:
+        member.initial_cluster = f"{member.name}={member.peer_url}"
+        member.flags += ("--join=" + ",".join(f"https://127.0.0.1:{m.port}" for m in members),)
+    subprocess.run([*m1.command(), "--bootstrap-only"], check=True, timeout=TIMEOUT_S)
+    m1.spawn()
+    await ready(m1)
+    await call(m1, PUT, one_put(), TIMEOUT_S)
+    await enable_authentication(m1)
+
+    assert "--join needs a user with the root role" in failure_of(m2)
+    assert "authentication failed" in failure_of(m2, "--join-user=root", "--join-password=wrong")
+    assert 'already has the member \\"m1\\"' in failure_of(m2, *login, "--name=m1")
+    assert list(await listed(m1)) == ["m1"]
+
+    m1.flags += login
+    m2.flags += login
+    m3.flags += certificate
+    m2.spawn(), m3.spawn()
+    await ready(m2, m3)
+    before = await listed(m3)
+    assert len(before) == 3 and not any(each.isLearner for each in before.values())
+
+    m1.kill()  # the first member, which is also the leader
+    shutil.rmtree(m1.folder / "data")
+    assert "a cluster already exists" in failure_of(m1, "--bootstrap-only")
+    m1.spawn()
+    await ready(m1)
+    after = await listed(m1)
+    assert sorted(after) == ["m1", "m2", "m3"] and not after["m1"].isLearner
+    assert [after[name].ID == before[name].ID for name in sorted(after)] == [False, True, True]
+    assert RangeResponse.decode(await call(m1, RANGE, one_range(), TIMEOUT_S)).kvs
+    assert (log_of(m2) + log_of(m3)).count('"action":"replace-member"') == 1
+
+    # With data, the member needs neither the password file nor a response from the --join URLs.
+    m2.kill(), m3.kill()
+    password.unlink()
+    m2.spawn()
+    await ready(m2)
+    assert (await listed(m2))["m2"].ID == before["m2"].ID
+
+
+@pytest.mark.timeout(600)
+def test_members_join_a_secured_cluster_and_a_wiped_member_replaces_itself(tmp_path, servers):
+    asyncio.run(grow_and_wipe(tmp_path, servers))
+
+
+async def wait_for_etcd(servers):
+    first = Server("etcd", name="m1")
+    joiner = Server("petcd", f"--join=http://127.0.0.1:{first.port}", "--log-level=info", name="m2")
+    servers += [first, joiner]
+    joiner.spawn()
+    await logged(joiner, "waiting to join the cluster")
+    joiner.stop()
+    assert not (joiner.folder / "data" / "member" / "wal").exists()
+    joiner.spawn(), first.spawn()
+    await ready(first, joiner)
+    assert not (await listed(first))["m2"].isLearner
+
+
+@pytest.mark.timeout(300)
+def test_a_joining_member_never_bootstraps_and_can_join_an_etcd_cluster(servers):
+    asyncio.run(wait_for_etcd(servers))
