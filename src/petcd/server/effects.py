@@ -49,6 +49,8 @@ class Effects:
         while writer.is_free:
             ready = self._member.take_ready()
             if ready is None:
+                if writer.is_probe_due:
+                    writer.probe()
                 return
             self._begin(ready)
         if self.has_urgent:

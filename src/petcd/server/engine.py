@@ -29,6 +29,7 @@ from petcd.server.auto_compaction import auto_compaction
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.gate import Gate
 from petcd.server.autopilot.joins import Joins
+from petcd.server.autopilot.leadership import Leadership
 from petcd.server.autopilot.promotion import Promotion
 from petcd.server.change_listeners import ChangeListeners
 from petcd.server.cluster_events import ClusterEvents
@@ -142,6 +143,7 @@ class Engine:
         self._assemble_requests(network)
         self._assemble_cycles()
         self._assemble_operations()
+        self._assemble_leadership(network)
         self._assemble_runtime(network, passwords)
         self.timers = self._assemble_timers()
 
@@ -361,7 +363,23 @@ class Engine:
             config=config,
         )
         self.promotion = Promotion(self.member, self.reads, self.actions)
-        self.peer_requests = PeerRequests(self.member_changes, self.leases, self._status)
+
+    def _assemble_leadership(self, network: Network) -> None:
+        self.leadership = leadership = Leadership(
+            member=self.member,
+            loop=self._environment.loop,
+            config=self._config,
+            network=network,
+            calls=self._calls,
+            wal_writer=self.wal_writer,
+            transfer=self.mailbox.transfer,
+            member_changes=self.member_changes,
+            gate=self.gate,
+            actions=self.actions,
+            log=self._log,
+        )
+        changes = self.member_changes
+        self.peer_requests = PeerRequests(changes, self.leases, leadership, self._status)
 
     def _assemble_runtime(self, network: Network, passwords: PasswordHashing | None) -> None:
         config, loop, member = self._config, self._environment.loop, self.member
@@ -440,6 +458,7 @@ class Engine:
         """Run once per heartbeat interval."""
         self.cycles.tick()
         self.gate.log_change()
+        self.leadership.tick()
         self.joins.dead_members.tick()
 
     def _assemble_timers(self) -> Timers:

@@ -58,6 +58,11 @@ class LeadershipTransfer:
         raft = self._member.node.raft
         return raft.lead_transferee != NONE or (raft.lead == NONE and raft.term == self._term)
 
+    @property
+    def has_started_term(self) -> bool:
+        """Whether the current term began with a leadership transfer, and not with an election."""
+        return self._member.term == self._term
+
     def keep(self, proposals: Message) -> bool:
         """Buffer proposals that Raft dropped, for the next leader.
 
@@ -81,4 +86,4 @@ class LeadershipTransfer:
     def may_still_come(self, now_s: float, timeout_s: float) -> bool:
         """Whether the previous leader may still be forwarding proposals to the current leader."""
         member = self._member
-        return member.term == self._term and now_s - member.leader_since_s < timeout_s
+        return self.has_started_term and now_s - member.leader_since_s < timeout_s

@@ -4,14 +4,17 @@
     POST /leases                         renew a lease (leader only)
     POST /leases/internal                query a lease's remaining TTL (leader only)
     POST /petcd/status                   return the StatusResponse, for another member's console
+    POST /petcd/leadership               report to the leader whether this member could lead
 
-Status codes, error strings and bodies match etcd's, except that etcd has no `/petcd/status`. This
+Status codes, error strings and bodies match etcd's, except that etcd has no `/petcd/` paths. This
 module does no HTTP I/O: it takes a request as a URL path and a body, and returns the response as an
 HTTP status and a body. The simulator can therefore use its own transport.
 """
 
 from collections.abc import Callable
 
+from petcd.server.autopilot.leadership import Leadership
+from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
 from petcd.server.lease_renewal import (
     RENEW_PATH,
     TIME_TO_LIVE_PATH,
@@ -26,7 +29,7 @@ from petcd.wire.lease import LeaseKeepAliveRequest
 Respond = Callable[[int, bytes], None]
 
 STATUS_PATH = "/petcd/status"
-PATHS = (PROMOTE_PATH, RENEW_PATH, TIME_TO_LIVE_PATH, STATUS_PATH)
+PATHS = (PROMOTE_PATH, RENEW_PATH, TIME_TO_LIVE_PATH, STATUS_PATH, LEADERSHIP_PATH)
 _BAD_REQUEST = (400, b"error unmarshalling request\n")
 
 
@@ -34,8 +37,13 @@ class PeerRequests:
     """Dispatches requests from other members."""
 
     def __init__(
-        self, member_changes: MemberChanges, leases: Leases, status: Callable[[], bytes]
+        self,
+        member_changes: MemberChanges,
+        leases: Leases,
+        leadership: Leadership,
+        status: Callable[[], bytes],
     ) -> None:
+        self._leadership = leadership
         self._status = status
         self._member_changes = member_changes
         self._leases = leases
@@ -48,10 +56,20 @@ class PeerRequests:
             self._time_to_live(body, respond)
         elif target == STATUS_PATH:
             respond(200, self._status())
+        elif target == LEADERSHIP_PATH:
+            self._report(body, respond)
         elif target.startswith(PROMOTE_PATH):
             self._promote(target.removeprefix(PROMOTE_PATH), respond)
         else:
             respond(404, b"404 page not found\n")
+
+    def _report(self, body: bytes, respond: Respond) -> None:
+        try:
+            report = self._leadership.answer(body)
+        except DecodeError:
+            respond(*_BAD_REQUEST)
+            return
+        respond(200, report)
 
     def _renew(self, body: bytes, respond: Respond) -> None:
         try:

@@ -12,6 +12,7 @@ never retried, because the state of the disk is then unknown.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from petcd.raft.types import Entry, HardState
@@ -36,6 +37,7 @@ class WalWriter:
         hard_state: Raft's latest hard state, if it is not in the WAL yet. A change of only the
             commit index need not be durable, because Raft learns the index again after a restart.
             Such a change is therefore written with the next job instead of separately.
+        is_probe_due: Whether `probe` should run as soon as Raft has nothing to write.
         observers: Called with the duration of the write and of the fsync of each batch of entries.
     """
 
@@ -45,6 +47,7 @@ class WalWriter:
         """`written` is called when a job has ended in the background, and must call `finish`."""
         self.wal = wal
         self.hard_state: HardState | None = None
+        self.is_probe_due = False
         self.observers: list[Callable[[float, float], None]] = []
         self._loop = environment.loop
         self._worker = environment.wal_worker
@@ -57,6 +60,11 @@ class WalWriter:
         self._average_s = 0.0
         # The durations that `append` measured, until they are reported.
         self._write_s = self._sync_s = -1.0
+        self._submitted_s = self._synced_s = 0.0
+        # The number and total duration of the batches since the last `take_average_s`.
+        self._batches = 0
+        self._batches_s = 0.0
+        self._taken_state: HardState | None = None
 
     @property
     def is_free(self) -> bool:
@@ -76,7 +84,29 @@ class WalWriter:
     def take_hard_state(self) -> HardState | None:
         """Return the unwritten hard state, which the caller's next job must save."""
         hard_state, self.hard_state = self.hard_state, None
+        if hard_state is not None:
+            self._taken_state = hard_state
         return hard_state
+
+    def take_average_s(self) -> float | None:
+        """Return how long a batch has taken to become durable, on average since the last call.
+
+        The result is None if no batch was written.
+        """
+        if not self._batches:
+            return None
+        average_s = self._batches_s / self._batches
+        self._batches, self._batches_s = 0, 0.0
+        return average_s
+
+    def probe(self) -> None:
+        """Measure the disk by writing and syncing the latest hard state. Raises StorageFailed.
+
+        A sync without a write would not reach the disk.
+        """
+        self.is_probe_due = False
+        self.take_hard_state()
+        self.start(partial(self.append, self._taken_state, []), _do_nothing)
 
     def start(self, job: Callable[[], None], then: Callable[[], None]) -> None:
         """Run `job` in the WAL thread, and afterwards `then` on the loop.
@@ -86,6 +116,7 @@ class WalWriter:
         """
         assert self._state == FREE, self._state
         self._state, self._then = WRITING, then
+        self._submitted_s = self._stopwatch_s()
         wait_s = WAIT_S if self._average_s < WAIT_S else SHORT_WAIT_S
         if self._worker.run(job, wait_s, self._ended):
             self._state = WRITTEN
@@ -111,6 +142,8 @@ class WalWriter:
         if self._sync_s >= 0:
             write_s, sync_s, self._sync_s = self._write_s, self._sync_s, -1.0
             self._average_s += (min(write_s + sync_s, 4 * WAIT_S) - self._average_s) / 16
+            self._batches += 1
+            self._batches_s += self._synced_s - self._submitted_s
             for observer in self.observers:
                 observer(write_s, sync_s)
 
@@ -120,7 +153,8 @@ class WalWriter:
         self.wal.save(hard_state, entries)
         written_s = self._stopwatch_s()
         self.wal.sync()
-        self._write_s, self._sync_s = written_s - started_s, self._stopwatch_s() - written_s
+        self._synced_s = synced_s = self._stopwatch_s()
+        self._write_s, self._sync_s = written_s - started_s, synced_s - written_s
 
     def close(self) -> None:
         """Write the last hard state on the calling thread, at shutdown. No job may be running."""
@@ -128,3 +162,7 @@ class WalWriter:
         hard_state = self.take_hard_state()
         if hard_state is not None:
             self.wal.save(hard_state, [])
+
+
+def _do_nothing() -> None:
+    pass

@@ -11,7 +11,7 @@ class Action:
         total: How often this member has taken the action.
     """
 
-    def __init__(self, log: LogLines, name: str, message: str) -> None:
+    def __init__(self, log: LogLines, *, name: str, message: str) -> None:
         self.total = 0
         self._log = log
         self._name = name
@@ -36,7 +36,7 @@ class Actions:
         `name` is the metric's `action` label, and `message` is the text of the log line.
         """
         assert name not in self._by_name, name
-        self._by_name[name] = action = Action(self._log, name, message)
+        self._by_name[name] = action = Action(self._log, name=name, message=message)
         return action
 
     def families(self) -> list[Family]:

@@ -56,6 +56,9 @@ def check(settings: Settings) -> None:
             f"--election-timeout[{election}ms] is too long, and should be set less than "
             f"{ELECTION_MS_MAX}ms"
         )
+    if settings.value("leader-hold-down") < 1:
+        given_text = settings.text("leader-hold-down")
+        raise ConfigError(f"--leader-hold-down must be at least 1s (set to {given_text})")
     mode = settings.text("auto-compaction-mode")
     if mode not in COMPACTION_MODES:
         raise ConfigError(f'unknown auto-compaction-mode "{mode}"')

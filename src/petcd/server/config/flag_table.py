@@ -225,6 +225,22 @@ CLUSTERING = (
         "disrupt the leader.",
     ),
     Flag(
+        "leader-priority",
+        U,
+        "1",
+        "Leadership returns to the healthy voter with the highest priority. A member with "
+        "priority 0 leads only until another voter can.",
+        note="petcd only",
+    ),
+    Flag(
+        "leader-hold-down",
+        D,
+        "1m",
+        "How long --leader-priority is overridden after 'etcdctl move-leader', or after a leader "
+        "stepped down because of its disk or failed repeatedly.",
+        note="petcd only",
+    ),
+    Flag(
         "auto-compaction-retention",
         T,
         "12h",

@@ -156,6 +156,8 @@ class ServerConfig:
     keepalive_interval_s: float
     keepalive_timeout_s: float
     pre_vote: bool
+    leader_priority: int
+    leader_hold_down_s: float
     reuse_port: bool
     strict_reconfig_check: bool
     max_learners: int
@@ -337,6 +339,8 @@ def _bootstrap(settings: Settings) -> dict[str, Any]:
         "bootstrap_only": settings.value("bootstrap-only"),
         "remove_dead_members_after_s": settings.value("remove-dead-members-after"),
         "min_cluster_size": settings.value("min-cluster-size"),
+        "leader_priority": settings.value("leader-priority"),
+        "leader_hold_down_s": settings.value("leader-hold-down"),
     }
 
 

@@ -50,7 +50,7 @@ def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:
     maintenance.compaction_durations_ms = metrics.compaction_ms.observe
     metrics.add(peers.samples)
     metrics.add(engine.actions.families)
-    metrics.add(lambda: _gate(engine))
+    metrics.add(lambda: _automatic_operations(engine))
     metrics.add(lambda: [*facts(engine), *lease_times(engine), *v2_families(engine)])
     return metrics
 
@@ -72,10 +72,24 @@ def observe_clients(
         metrics.add(lambda: times.families(router))
 
 
-def _gate(engine: Engine) -> list[Family]:
-    text = "1 if automatic cluster operations are on, 0 if a member runs etcd or an older petcd."
-    is_on = int(engine.gate.is_open)
-    return [Family("petcd_automatic_operations_enabled", text, "gauge", (), [((), is_on)])]
+def _automatic_operations(engine: Engine) -> list[Family]:
+    return [
+        Family(name, text, "gauge", (), [((), value)])
+        for name, text, value in (
+            (
+                "petcd_automatic_operations_enabled",
+                "1 if automatic cluster operations are on, 0 if a member runs etcd or an older "
+                "petcd.",
+                int(engine.gate.is_open),
+            ),
+            ("petcd_leader_priority", "This member's leader priority.", engine.leadership.priority),
+            (
+                "petcd_disk_degraded",
+                "1 if this member's WAL syncs have been slow for two seconds, 0 otherwise.",
+                int(engine.leadership.is_disk_degraded),
+            ),
+        )
+    ]
 
 
 def _traffic(listener: Listener) -> list[Family]:

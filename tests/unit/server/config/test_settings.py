@@ -87,6 +87,8 @@ def test_flags_of_old_scripts_are_accepted_with_a_note():
             'invalid boolean value "maybe" for -pre-vote: parse error',
             2,
         ),
+        (["--leader-hold-down=-1s"], "--leader-hold-down must be at least 1s (set to -1s)", 1),
+        (["--leader-priority=-1"], 'invalid value "-1" for flag -leader-priority: parse error', 2),
         (["--heartbeat-interval", "0"], "--heartbeat-interval must be >0 (set to 0ms)", 1),
         (
             ["--heartbeat-interval", "200", "--election-timeout", "500"],

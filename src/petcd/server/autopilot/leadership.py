@@ -1,0 +1,362 @@
+"""Transfers leadership away from a degraded disk, and to the voter with the highest priority.
+
+    every member   samples its WAL syncs, and remembers the failures and MoveLeader requests it saw
+    the leader     polls the voters for their reports, and starts the transfer that `choose` returns
+
+A priority can change only with a restart, after which the member publishes its attributes. The
+leader therefore polls each voter once per term and per change of the member list. It keeps polling
+only while its own disk is suspect or a connected voter has a higher priority, so a healthy cluster
+sends no polls and writes no probes.
+
+Hold-down periods survive a leader change, because each member reports the periods that it knows to
+whichever member leads. A wrong or lost report cannot break Raft's safety: the only effect of this
+module is an ordinary leadership transfer.
+"""
+
+from dataclasses import dataclass
+from functools import partial
+
+from petcd.cluster import format_id
+from petcd.cluster.quorum_check import quorum, voters_of
+from petcd.member import Member
+from petcd.raft.kinds import NONE
+from petcd.server.autopilot.actions import Actions
+from petcd.server.autopilot.disk_health import FRESH_S, DiskHealth
+from petcd.server.autopilot.gate import Gate
+from petcd.server.autopilot.hold_down import HoldDowns
+from petcd.server.autopilot.leader_choice import (
+    PRIORITY,
+    SLOW_DISK,
+    UNMEASURED,
+    Choice,
+    Voter,
+    choose,
+)
+from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH, Poll, Report
+from petcd.server.config.settings import ServerConfig
+from petcd.server.leadership_transfer import LeadershipTransfer
+from petcd.server.log import LogLines
+from petcd.server.loop_and_clocks import Loop
+from petcd.server.member_changes import MemberChanges
+from petcd.server.network import Network, PeerCalls
+from petcd.server.wal_writer import WalWriter
+from petcd.wire.codec import DecodeError
+from petcd.wire.maintenance import AlarmType
+
+POLL_S = 0.25
+# A report is valid for this long, or for an election timeout if that is longer. A voter must remain
+# the best choice for the same time before it becomes the leader because of its priority.
+VALID_S = 1.0
+# Once a better leader has been wanted for this long, the leader logs each reason why it stays.
+EXPLAIN_AFTER_S = 5.0
+
+
+@dataclass(slots=True)
+class _Follower:
+    """What the leader knows about one other voter.
+
+    Attributes:
+        voter: The voter's last report, or None.
+        reported_s: When the leader sent the poll for that report.
+        is_outdated: Whether the voter may have restarted since that report.
+        committed: The leader's commit index at each of the last two polls. A voter has caught up if
+            it has applied the older index by the next poll.
+    """
+
+    committed: tuple[int, int]
+    voter: Voter | None = None
+    reported_s: float = 0.0
+    is_outdated: bool = True
+    is_polling: bool = False
+    next_poll_s: float = 0.0
+
+
+class Leadership:
+    """One member's part in automatic leadership transfers. All methods run on the loop thread."""
+
+    def __init__(
+        self,
+        *,
+        member: Member,
+        loop: Loop,
+        config: ServerConfig,
+        network: Network,
+        calls: PeerCalls,
+        wal_writer: WalWriter,
+        transfer: LeadershipTransfer,
+        member_changes: MemberChanges,
+        gate: Gate,
+        actions: Actions,
+        log: LogLines,
+    ) -> None:
+        self.priority = config.leader_priority
+        self._member = member
+        self._now_s = loop.time
+        self._network = network
+        self._calls = calls
+        self._writer = wal_writer
+        self._transfer = transfer
+        self._member_changes = member_changes
+        self._gate = gate
+        self._log = log
+        self._actions = {
+            name: actions.declare(name, "transferring leadership automatically")
+            for name in (SLOW_DISK, PRIORITY)
+        }
+        self._tick_s = config.heartbeat_ms / 1000
+        self._valid_s = max(VALID_S, config.election_ms / 1000)
+        self._hold_down_s = config.leader_hold_down_s
+        self._disk = DiskHealth()
+        self._ticked_s = self._written_s = loop.time()
+        self._probes_until_s = 0.0
+        self._unfit = HoldDowns(self._hold_down_s)
+        self._unstable = HoldDowns(self._hold_down_s)
+        self._moved_to, self._moved_until_s = 0, 0.0
+        self._last_leader_id = self._last_index = 0
+        # The leader's state.
+        self._term = self._changes = -1
+        self._followers: dict[int, _Follower] = {}
+        self._choice: tuple[int, str] = (0, "")  # the voter's ID and the reason
+        self._chosen_s = self._wanted_since_s = 0.0
+        self._explained: set[tuple[int, str]] = set()
+        self._is_transferring = False
+        member_changes.moving = self._announce_move
+        member_changes.preferred = self._prefer
+
+    def tick(self) -> None:
+        """Run once per heartbeat interval."""
+        now_s = self._now_s()
+        self._sample_disk(now_s)
+        self._follow_leader(now_s)
+        if self._member.is_leader and self._gate.is_open:
+            self._lead(now_s)
+        else:
+            self._term = -1
+        is_probe_wanted = now_s < self._probes_until_s and self._writer.is_free
+        if is_probe_wanted and self._disk.take_probe(now_s):
+            self._writer.is_probe_due = True
+
+    # -- every member ------------------------------------------------------------------------------
+
+    def _sample_disk(self, now_s: float) -> None:
+        stall_s = max(0.0, now_s - self._ticked_s - self._tick_s)
+        self._ticked_s = now_s
+        sync_s = self._writer.take_average_s()
+        if sync_s is not None:
+            self._disk.add(now_s, sync_s, stall_s)
+
+    def _follow_leader(self, now_s: float) -> None:
+        """Start a hold-down period for a leader that an election has replaced."""
+        leader_id, previous_id = self._member.leader_id, self._last_leader_id
+        if leader_id and leader_id != previous_id:
+            self._last_leader_id = leader_id
+            if previous_id and not self._transfer.has_started_term:
+                self._unstable.add(previous_id, now_s)
+
+    @property
+    def is_disk_degraded(self) -> bool:
+        """Whether this member's WAL syncs have been slow for a while."""
+        return self._disk.is_degraded(self._now_s())
+
+    def answer(self, body: bytes) -> bytes:
+        """Return the encoded report for an encoded poll. Raises DecodeError."""
+        poll, now_s = Poll.decode(body), self._now_s()
+        if poll.wants_probes:
+            self._probes_until_s = now_s + self._valid_s
+        if poll.moved_to:
+            self._note_move(poll.moved_to)
+        return self._report(now_s, self._disk.cautious_s(now_s, self._writer.busy_s)).encode()
+
+    def _note_move(self, to: int) -> None:
+        self._moved_to, self._moved_until_s = to, self._now_s() + self._hold_down_s
+
+    def _report(self, now_s: float, sync_s: float | None) -> Report:
+        member = self._member
+        corrupt = [alarm.memberID for alarm in member.alarms.get(AlarmType.CORRUPT)]
+        return Report(
+            priority=self.priority,
+            term=member.term,
+            applied_index=member.applied_index,
+            sync_us=None if sync_s is None else round(sync_s * 1e6),
+            is_unavailable=self._member_changes.is_leaving or member.id in corrupt,
+            connected=[member.id, *filter(self._is_connected, self._other_voters())],
+            unfit=self._unfit.held(now_s),
+            unstable=self._unstable.held(now_s),
+            moved_to=self._moved_to if now_s < self._moved_until_s else 0,
+        )
+
+    def _other_voters(self) -> list[int]:
+        member = self._member
+        return [one.id for one in voters_of(member.membership.members()) if one.id != member.id]
+
+    def _is_connected(self, member_id: int) -> bool:
+        return self._network.active_since_s(member_id) is not None
+
+    # -- the leader: polls -------------------------------------------------------------------------
+
+    def _lead(self, now_s: float) -> None:
+        self._update_followers(now_s)
+        # A disk that nothing is written to delays nobody, so probes alone never prolong the polls.
+        is_suspect = self._disk.is_suspect(now_s) and now_s - self._written_s < FRESH_S
+        is_searching = is_suspect or any(
+            self._priority_of(one) > self.priority and self._is_connected(one)
+            for one in self._followers
+        )
+        choice = self._choose(now_s) if is_searching and self._followers else Choice()
+        wants_probes = bool(self._followers) and (is_suspect or choice.needs_disk_samples)
+        if wants_probes:
+            self._probes_until_s = now_s + self._valid_s
+        for member_id, follower in self._followers.items():
+            is_due = (is_searching or follower.is_outdated) and now_s >= follower.next_poll_s
+            if is_due and not follower.is_polling and self._is_connected(member_id):
+                self._poll(member_id, follower, wants_probes, now_s)
+        self._act(choice, now_s)
+
+    def _update_followers(self, now_s: float) -> None:
+        member = self._member
+        if (last_index := member.node.raft.log.last_index()) != self._last_index:
+            self._last_index, self._written_s = last_index, now_s
+        if member.term == self._term and member.membership.changes == self._changes:
+            return
+        if member.term != self._term:
+            self._followers, self._choice, self._explained = {}, (0, ""), set()
+        self._term, self._changes = member.term, member.membership.changes
+        known, index = self._followers, member.committed_index
+        self._followers = {
+            one: known.get(one) or _Follower((index, index)) for one in self._other_voters()
+        }
+        for follower in self._followers.values():
+            follower.is_outdated = True
+
+    def _priority_of(self, member_id: int) -> int:
+        """Return a voter's last reported priority, or -1 if the voter has not reported."""
+        follower = self._followers.get(member_id)
+        return -1 if follower is None or follower.voter is None else follower.voter.report.priority
+
+    def _poll(self, member_id: int, follower: _Follower, wants_probes: bool, now_s: float) -> None:
+        term, wanted_index = self._term, follower.committed[0]
+
+        def reported(status: int, body: bytes) -> None:
+            follower.is_polling = False
+            report = _parse_report(status, body)
+            if report is None:
+                follower.is_outdated, follower.next_poll_s = True, now_s + self._valid_s
+            else:
+                is_caught_up = report.term == term and report.applied_index >= wanted_index
+                follower.voter, follower.reported_s = Voter(member_id, report, is_caught_up), now_s
+
+        follower.is_polling, follower.is_outdated = True, False
+        follower.next_poll_s = now_s + POLL_S
+        follower.committed = (follower.committed[1], self._member.committed_index)
+        body = Poll(wants_probes=wants_probes).encode()
+        self._calls.ask(member_id, LEADERSHIP_PATH, body, self._valid_s, reported)
+
+    def _announce_move(self, to: int) -> None:
+        """Start the hold-down period of a MoveLeader request, on every voter.
+
+        The period must not depend on this member, which the operator may be about to restart.
+        """
+        self._note_move(to)
+        body = Poll(moved_to=to).encode()
+        for member_id in self._other_voters() if self._gate.is_open else ():
+            self._calls.ask(member_id, LEADERSHIP_PATH, body, self._valid_s, lambda *_: None)
+
+    # -- the leader: transfers ---------------------------------------------------------------------
+
+    def _choose(self, now_s: float) -> Choice:
+        leader = Voter(self._member.id, self._report(now_s, self._disk.typical_s(now_s)))
+        followers = [
+            follower.voter
+            for member_id, follower in self._followers.items()
+            if follower.voter is not None
+            and now_s - follower.reported_s < self._valid_s
+            and self._is_connected(member_id)
+        ]
+        needed = quorum(len(self._followers) + 1)
+        if len(followers) + 1 < needed:
+            return Choice()  # an election might fail
+        return choose(leader, followers, needed, self._disk.is_degraded(now_s))
+
+    def _act(self, choice: Choice, now_s: float) -> None:
+        """Start the chosen transfer once the choice is steady, or log why there is no transfer."""
+        voter = choice.voter
+        current = (0 if voter is None else voter.id, choice.reason)
+        if not self._choice[1]:
+            self._wanted_since_s = now_s
+        if current != self._choice:
+            self._choice, self._chosen_s = current, now_s
+        if voter is not None and choice.action:
+            is_steady = choice.action == SLOW_DISK or now_s - self._chosen_s >= self._valid_s
+            if is_steady and self._may_transfer():
+                self._start_transfer(choice, voter, now_s)
+        elif choice.reason and now_s - self._wanted_since_s >= EXPLAIN_AFTER_S:
+            self._explain(current)
+
+    def _explain(self, choice: tuple[int, str]) -> None:
+        """Log why this member stays the leader, once per term, voter and reason."""
+        member_id, reason = choice
+        if choice not in self._explained and reason != UNMEASURED:  # measuring takes a moment
+            self._explained.add(choice)
+            about = {"preferred_member_id": format_id(member_id)} if member_id else {}
+            self._log.info("keeping leadership", reason=reason, **about)
+
+    def _may_transfer(self) -> bool:
+        """Whether no transfer, shutdown or membership change is in progress."""
+        raft = self._member.node.raft
+        return (
+            not (self._is_transferring or self._member_changes.is_leaving)
+            and raft.lead_transferee == NONE
+            and raft.pending_conf_index <= self._member.applied_index
+        )
+
+    def _start_transfer(self, choice: Choice, voter: Voter, now_s: float) -> None:
+        if choice.action == PRIORITY:
+            fields: dict[str, object] = {
+                "local_priority": self.priority,
+                "transferee_priority": voter.report.priority,
+            }
+        else:
+            fields = {
+                "local_sync": f"{self._disk.typical_s(now_s) or 0:.3f}s",
+                "transferee_sync": f"{(voter.report.sync_us or 0) / 1e6:.3f}s",
+            }
+        to = format_id(voter.id)
+        self._actions[choice.action].record(choice.reason, transferee_member_id=to, **fields)
+        self._is_transferring = True
+        ended = partial(self._transfer_ended, choice.action, voter.id)
+        self._member_changes.transfer_leadership(voter.id, 2 * self._valid_s, ended)
+
+    def _transfer_ended(self, action: str, to: int, error: Exception | None) -> None:
+        now_s, self._is_transferring = self._now_s(), False
+        if error is not None:
+            length_s = self._unfit.add(to, now_s)
+            self._log.warn(
+                "automatic leadership transfer failed",
+                transferee_member_id=format_id(to),
+                hold_down=f"{length_s:g}s",
+            )
+        if action == SLOW_DISK and not self._member.is_leader:
+            self._unfit.add(self._member.id, now_s, is_serious=True)
+
+    def _prefer(self, member_ids: list[int]) -> list[int]:
+        """Narrow the successors of a leader that is leaving to those with the highest priority.
+
+        A voter in a hold-down period is chosen only if there is no other voter.
+        """
+        if self._term != self._member.term:
+            return member_ids
+        now_s = self._now_s()
+        reports = [one.voter.report for one in self._followers.values() if one.voter is not None]
+        unfit = {*self._unfit.held(now_s), *(one for report in reports for one in report.unfit)}
+        ranks = {
+            one: (self._is_connected(one), one not in unfit, self._priority_of(one))
+            for one in member_ids
+        }
+        return [one for one in member_ids if ranks[one] == max(ranks.values())]
+
+
+def _parse_report(status: int, body: bytes) -> Report | None:
+    try:
+        return Report.decode(body) if status == 200 else None
+    except DecodeError:
+        return None
