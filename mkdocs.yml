@@ -69,6 +69,7 @@ nav:
   - Operating:
       - Clusters: operating/cluster.md
       - Leader failover: operating/failover.md
+      - Automatic leadership transfer: operating/leadership.md
       - Deployment: operating/deployment.md
       - Containers: operating/containers.md
       - Kubernetes: operating/kubernetes.md

@@ -20,6 +20,8 @@ BREAK_CHANCE = 0.05
 PIECE_BYTES_MAX = 40
 ENTRY_STEPS_MIN = 10  # the workload's large entry has more steps than this
 APPLY_TIMEOUT_S = 20.0
+DEGRADED_SYNC_S = 0.2
+TRANSFER_TIMEOUT_S = 8.0
 FLAPS = 4
 RESETS = 6
 DIED_WHILE_APPLYING = "died-while-applying"  # the file that `shim` creates
@@ -202,6 +204,43 @@ async def slow_disk(stand: Stand) -> str:
     return member.name
 
 
+async def degrade_leader(stand: Stand) -> str:
+    """Slow down the leader's syncs until the leader has stepped down."""
+    member = await leader_with_shim(stand)
+    if member is None:
+        return "no member"
+    member.suffer(sync_s=DEGRADED_SYNC_S)
+    return f"{member.name}, {await transferred(stand, lambda leader: leader is not member)}"
+
+
+async def prefer_member(stand: Stand) -> str:
+    """Restart a member with a higher priority until it leads, and then without the priority."""
+    members = with_shim(stand)
+    if not members:
+        return "no member"
+    member = stand.chance.choice(members)
+    flags, member.flags = member.flags, (*member.flags, "--leader-priority=2")
+    await stand.restart(member)
+    outcome = await transferred(stand, lambda leader: leader is member)
+    member.flags = flags
+    await stand.restart(member)
+    return f"{member.name}, {outcome}"
+
+
+async def transferred(stand: Stand, is_wanted: Callable[[Server], bool]) -> str:
+    """Wait for a wanted leader, and describe the outcome.
+
+    No transfer is not a failure, because of etcd members and the hold-downs of earlier faults.
+    """
+    begin = time.monotonic()
+    while (took_s := time.monotonic() - begin) < TRANSFER_TIMEOUT_S:
+        leader = await stand.leader()
+        if leader is not None and is_wanted(leader):
+            return f"{leader.name} leads after {took_s:.1f} s"
+        await stand.sleep(0.05, 0.05)
+    return "no transfer"
+
+
 async def fail_sync(stand: Stand) -> str:
     """The next sync returns an error, and the process has to end by itself."""
     member = await leader_with_shim(stand)
@@ -375,6 +414,8 @@ FAULTS = (
     Fault("wipe", wipe, (0.5, 1.5)),
     Fault("hang the disk", hang_disk, (2.0, 6.0)),
     Fault("slow disk", slow_disk, (1.0, 3.0)),
+    Fault("degrade the leader", degrade_leader, (0.1, 0.5)),
+    Fault("prefer a member", prefer_member, (0.1, 0.5)),
     Fault("fail a sync", fail_sync, (0.5, 2.0)),
     Fault("set the clocks", set_clocks, (1.0, 3.0)),
     Fault("hold the leader", hold_leader, (1.5, 5.0)),

@@ -4,13 +4,15 @@ import argparse
 from collections.abc import Callable
 
 from bench.connection import GrpcError
-from bench.failover import busy_host, joining, leader_kills
+from bench.failover import busy_host, joining, leader_kills, leadership
 from bench.failover.scenario import Scenario, Setup, Skipped
 from bench.h2load import LoadFailed
 from bench.servers import ServerFailed
 
 SCENARIOS: dict[str, Scenario] = {
     "kill": leader_kills.kill,
+    "slow-disk": leadership.slow_disk,
+    "preferred-member": leadership.preferred_member,
     "busy-host": busy_host.busy_host,
     "wipe": joining.wipe,
     "grow": joining.grow,
