@@ -101,6 +101,10 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
         *("server.start.opening", "storage.errors"),
     ),
     "petcd.cli.ctl2.backup": ("server.start.backup", "storage.errors"),
+    "petcd.cli.backup.restore": (
+        *("server.config", "server.start.restore", "server.start.revision_bump"),
+        "storage.snapshot_file",
+    ),
     "petcd.cli.utl.defrag": ("storage",),
     "petcd.cli.utl.snapshot": (
         *("server.start.offline_snapshot", "server.start.opening", "storage.errors"),

@@ -54,13 +54,17 @@ class Timeline:
         return os.path.join(self.directory, self.name, file.name)
 
     def without(self, paths: Collection[str]) -> Timeline:
-        """Return the timeline as it would be without the files at `paths`."""
+        """Return the timeline as it would be if the files at `paths` were missing.
+
+        These files are added to `latest`, so the timeline's latest state does not change.
+        """
         if not paths:
             return self
         return replace(
             self,
             snapshots=[file for file in self.snapshots if self.path(file) not in paths],
             segments=[file for file in self.segments if self.path(file) not in paths],
+            latest=self.latest + [file for file in self.files if self.path(file) in paths],
         )
 
     def ranges(self) -> list[Range]:

@@ -6,7 +6,7 @@ keys are tried for decryption, which allows key rotation.
 secretstream (XChaCha20-Poly1305) authenticates each message and its position in the stream, and
 tags the last message. Modified, reordered and truncated streams are therefore detected.
 
-Source: https://doc.libsodium.org/secret-key_cryptography/secretstream
+Source: the `crypto_secretstream` API of libsodium.
 """
 
 from __future__ import annotations

@@ -22,6 +22,8 @@ LATEST: Final = ".latest"
 OLDEST: Final = ".oldest"
 TIMELINE: Final = re.compile(r"[0-9a-z][0-9a-z-]*")
 WRITER: Final = re.compile(r"[0-9a-z]+")
+WATCH_WRITER: Final = "run"
+"""The writer name of `petcd backup run`. A member's writer name is its member ID."""
 _TAIL: Final = r"-(\d{8}T\d{6}\.\d{3}Z)-([0-9a-z]+)\.backup"
 _SNAPSHOT: Final = re.compile(r"snapshot-(\d+)-r(\d+)" + _TAIL, re.ASCII)
 _SEGMENT: Final = re.compile(r"segment-(\d+)-(\d+)-r(\d+)-(\d+)" + _TAIL, re.ASCII)
@@ -63,6 +65,12 @@ def parse_name(name: str) -> BackupFile | None:
         return None
     start = Position(int(start_index), int(start_revision))
     return BackupFile(name, match.re is _SNAPSHOT, start, end, writer)
+
+
+def is_covered(file: BackupFile, *, by: BackupFile) -> bool:
+    """Return whether the segment `by` can be the result of merging `file` with other segments."""
+    is_same_writer = not file.is_snapshot and file.writer == by.writer
+    return is_same_writer and by.start <= file.start and file.end <= by.end
 
 
 def milliseconds_of(moment: datetime) -> int:

@@ -83,11 +83,15 @@ class Hash(NamedTuple):
 
 
 class End(NamedTuple):
-    """The last record of a file: the file's own name, and the names of files written before it."""
+    """The last record of a file: the file's own name, and the names of files written before it.
+
+    `merged` is true for a segment that replaces its writer's segments in the same range.
+    """
 
     timeline: str
     name: str
     previous: tuple[str, ...]
+    merged: bool = False
 
 
 Record = Rows | Changes | Mark | Hash | End
@@ -151,7 +155,8 @@ def _decode(kind: bytes, data: bytes) -> Record:
         return Hash(*_HASH_FIELDS.unpack(data[1:]))
     if kind == _END:
         fields = json.loads(data[1:])
-        return End(fields["timeline"], fields["name"], tuple(map(str, fields["previous"])))
+        previous = tuple(map(str, fields["previous"]))
+        return End(fields["timeline"], fields["name"], previous, fields["merged"])
     raise ValueError(f"unknown record type {kind!r}")
 
 

@@ -72,11 +72,11 @@ class TimelineWriter:
         """Begin a segment for the changes after `start`."""
         return SegmentWriter(self, start)
 
-    def set_latest(self, name: str) -> None:
-        """Replace this writer's `.latest` marker with a marker for the file `name`."""
-        before, self.latest = self.latest, (name,)
+    def add_latest(self, name: str, *, replaces: tuple[str, ...]) -> None:
+        """Create a `.latest` marker for the file `name`, and remove the markers of `replaces`."""
+        self.latest = tuple({*self.latest} - {*replaces} | {name})
         create_marker(os.path.join(self.path, name + LATEST))
-        for old in set(before) - {name}:
+        for old in {*replaces} - {name}:
             OsFiles().remove(os.path.join(self.path, old + LATEST))
 
 
@@ -119,15 +119,15 @@ class FileWriter:
         if self._synced:
             self._sync()  # Sync most of a large file without holding the lock.
         with owner.lock:
+            is_merged = self._copied_links is not None
             links = owner.latest if self._copied_links is None else self._copied_links
-            end = End(owner.timeline, name, tuple(sorted(set(links) - {name})))
+            end = End(owner.timeline, name, tuple(sorted(set(links) - {name})), is_merged)
             self._frames.write(records.encode(end), is_last=True)
             self._sync()
             self._file.close()
             os.rename(self._temporary, path)
             sync_directory(owner.path)
-            if self._copied_links is None:
-                owner.set_latest(name)
+            owner.add_latest(name, replaces=() if is_merged else owner.latest)
         return path
 
     def abort(self) -> None:

@@ -60,6 +60,8 @@ ROOT = Group(
             "Back up continuously, and restore to a point in time",
             (
                 _local("list", "List the restorable revisions and times", _BACKUP + "listing:LIST"),
+                _local("verify", "Check a backup's files and hashes", _BACKUP + "verify:VERIFY"),
+                Entry("restore", "Restore a revision or time", _BACKUP + "restore:RESTORE"),
                 _local("keygen", "Create a key for encrypted backups", _BACKUP + "keygen:KEYGEN"),
             ),
         ),

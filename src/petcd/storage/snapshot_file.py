@@ -9,7 +9,7 @@ The file contains all of etcd's buckets, even empty ones, because etcd expects t
 bucket is included if it has rows. etcd preserves unknown buckets, so the v2 metadata survives a
 round trip through etcd. Member-local keys, such as the WAL start position, are excluded.
 
-Callers name and sync the files, and set the membership when they restore.
+Callers set the membership when they restore.
 
 Source: etcd's snapshots, and etcdutl 3.5 for the status and hash rules.
 """
@@ -29,6 +29,7 @@ from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED, View
 from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import BoltChunks, write_bolt
+from petcd.storage.files import FILE_MODE, sync_directory
 
 META: Final = b"meta"
 # Keys of the meta bucket that are excluded from snapshots, because they are meaningless to other
@@ -81,6 +82,32 @@ def write_snapshot(
     Raises OSError.
     """
     return write_bolt(file, _exported(view), expect)
+
+
+def save_buckets(buckets: Iterator[Bucket], path: str) -> int:
+    """Write a snapshot file with its SHA-256 atomically and durably, and return its size in bytes.
+
+    `buckets` must be sorted by name, and include all of etcd's buckets. Raises OSError.
+    """
+    part = path + ".part"
+    try:
+        with open(os.open(part, os.O_RDWR | os.O_CREAT | os.O_TRUNC, FILE_MODE), "w+b") as file:
+            size = write_bolt(file, buckets)
+            file.seek(0)
+            file.write(hashlib.file_digest(file, "sha256").digest())
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(part, path)
+        sync_directory(os.path.dirname(path))
+    finally:
+        if os.path.exists(part):
+            os.unlink(part)
+    return size + DIGEST_BYTES
+
+
+def save_view(view: View, path: str) -> int:
+    """Save the contents of `view` with `save_buckets`, and return the file's size in bytes."""
+    return save_buckets(_exported(view), path)
 
 
 def snapshot_chunks(view: View) -> BoltChunks:

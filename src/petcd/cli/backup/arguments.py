@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -13,7 +14,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.flags import STRING, Flag
 
 KEY_FILE = Flag("key-file", STRING, "", "encryption key file, from `petcd backup keygen`")
-SCRATCH_DIR = Flag("scratch-dir", STRING, "", "directory for temporary files")
+SCRATCH_DIR = Flag("scratch-dir", STRING, "", "directory for temporary files (default: $TMPDIR)")
 
 
 def directory_of(session: Session) -> str:
@@ -27,6 +28,14 @@ def keys_of(session: Session) -> Keys | None:
     """Return the keys from `--key-file`, or None without that flag. Raises KeyRejected."""
     path = session.flags.string("key-file")
     return load_keys(path) if path else None
+
+
+def scratch_of(session: Session) -> str | None:
+    """Return `--scratch-dir`, or None for the system's temporary directory. Raises UsageError."""
+    path = session.flags.string("scratch-dir")
+    if path and not os.path.isdir(path):
+        raise UsageError(f"--scratch-dir {path} is not a directory")
+    return path or None
 
 
 @contextmanager

@@ -14,14 +14,14 @@ from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.printers import SnapshotStatus, load_printer
 from petcd.cli.ctl.progress import BYTES, Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
-from petcd.cli.flags import BOOL, STRING, UINT, Flag
+from petcd.cli.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.cli.special_files import is_stdout, is_stream
 from petcd.client import methods
 from petcd.client.blocking.connection import Stream
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
 from petcd.go_text.units import format_size
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.config.settings import default_config
+from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.start.restore import RestoreRejected, restore
 from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.database_copy import read_database_copy
@@ -210,17 +210,8 @@ def run_restore(session: Session) -> None:
     if (bump > 0) != flags.boolean("mark-compacted"):
         text = "--mark-compacted required if --bump-revision > 0, and not allowed otherwise"
         raise CommandError(BAD_ARGUMENTS, text)
-    name = flags.string("name")
-    data_dir = flags.string("data-dir") or f"{name}.etcd"
-    wal_dir = flags.string("wal-dir")
-    config = default_config(
-        data_dir,
-        wal_dir=wal_dir,
-        name=name,
-        initial_cluster=flags.string("initial-cluster"),
-        initial_cluster_token=flags.string("initial-cluster-token"),
-        initial_advertise_peer_urls=tuple(flags.string("initial-advertise-peer-urls").split(",")),
-    )
+    config = restored_config(flags)
+    data_dir, wal_dir = config.data_dir, config.wal_dir
     member = os.path.join(data_dir, "member")
     fields: dict[str, str | int] = {
         "path": path,
@@ -246,6 +237,19 @@ def run_restore(session: Session) -> None:
         }
         log("info", CALLER, "added member", added)
     log("info", CALLER, "restored snapshot", fields)
+
+
+def restored_config(flags: FlagSet) -> ServerConfig:
+    """Return the configuration of the member that CLUSTER_FLAGS describe."""
+    name = flags.string("name")
+    return default_config(
+        flags.string("data-dir") or f"{name}.etcd",
+        wal_dir=flags.string("wal-dir"),
+        name=name,
+        initial_cluster=flags.string("initial-cluster"),
+        initial_cluster_token=flags.string("initial-cluster-token"),
+        initial_advertise_peer_urls=tuple(flags.string("initial-advertise-peer-urls").split(",")),
+    )
 
 
 def _os_text(doing: str, path: str, error: OSError) -> str:
@@ -279,7 +283,7 @@ revision, the number of keys in all buckets, and the size.""",
         ),
     ),
 )
-RESTORE_FLAGS = (
+CLUSTER_FLAGS = (
     Flag("data-dir", STRING, "", "data directory to create"),
     Flag("wal-dir", STRING, "", "WAL directory, if outside the data directory"),
     Flag("name", STRING, DEFAULT_NAME, "name of the restored member"),
@@ -296,6 +300,9 @@ RESTORE_FLAGS = (
         "token that makes the new cluster's IDs unique",
     ),
     Flag("initial-advertise-peer-urls", STRING, DEFAULT_URL, "peer URLs of the restored member"),
+)
+RESTORE_FLAGS = (
+    *CLUSTER_FLAGS,
     Flag(
         "skip-hash-check",
         BOOL,

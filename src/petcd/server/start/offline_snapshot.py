@@ -6,19 +6,16 @@ the database, which can happen when a member is killed. In that case, start the 
 cleanly first.
 """
 
-import hashlib
 import os
+from contextlib import closing
 
 from petcd.member.meta import load_applied, load_conf_state
 from petcd.server.start.opening import DataUnusable, wal_start
 from petcd.storage.datadir import DataDir
-from petcd.storage.files import FILE_MODE, sync_directory
 from petcd.storage.lmdb_backend import LmdbBackend
 from petcd.storage.lmdb_pages import check_pages
-from petcd.storage.snapshot_file import write_snapshot
+from petcd.storage.snapshot_file import save_view
 from petcd.storage.wal_reader import read_wal
-
-_READ_BYTES = 1 << 20
 
 
 def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
@@ -34,7 +31,8 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
         backend = LmdbBackend(directory.db_path)
         try:
             _check_wal(backend, directory.wal_path)
-            return _write(backend, path)
+            with closing(backend.snapshot_view()) as view:
+                return save_view(view, path)
         finally:
             backend.close()
     finally:
@@ -53,25 +51,3 @@ def _check_wal(backend: LmdbBackend, wal_dir: str) -> None:
             f"the WAL in {wal_dir} has {last - applied} entries that are not in the database yet; "
             "start the member, stop it cleanly, then retry"
         )
-
-
-def _write(backend: LmdbBackend, path: str) -> int:
-    part = path + ".part"
-    view = backend.snapshot_view()
-    try:
-        with open(os.open(part, os.O_RDWR | os.O_CREAT | os.O_TRUNC, FILE_MODE), "w+b") as file:
-            size = write_snapshot(view, file)
-            digest = hashlib.sha256()
-            file.seek(0)
-            while data := file.read(_READ_BYTES):
-                digest.update(data)
-            file.write(digest.digest())
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(part, path)
-        sync_directory(os.path.dirname(path))
-    finally:
-        view.close()
-        if os.path.exists(part):
-            os.unlink(part)
-    return size + digest.digest_size

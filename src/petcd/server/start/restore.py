@@ -53,6 +53,21 @@ def restore(
 
     Raises ConfigError, RestoreRejected, BoltCorrupt, OSError and the errors of `write_member_dir`.
     """
+    check_target(config)
+    if not skip_digest:
+        check_digest(snapshot)
+    with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as buckets:
+        try:
+            return restore_buckets(bump_revision(buckets, bump) if bump else buckets, config)
+        except BumpTooLarge as error:
+            raise RestoreRejected(str(error)) from None
+
+
+def check_target(config: ServerConfig) -> list[MemberInfo]:
+    """Check the cluster flags and the directories of a restore, and return the new members.
+
+    Raises ConfigError, RestoreRejected.
+    """
     members = sorted(bootstrap_members(config), key=lambda member: member.id)
     local = next(member for member in members if member.name == config.name)
     check_advertised(config, local.peer_urls)
@@ -60,21 +75,26 @@ def restore(
         raise RestoreRejected(f'data-dir "{config.data_dir}" not empty or could not be read')
     if config.wal_dir and not _is_new(config.wal_dir):
         raise RestoreRejected(f'wal-dir "{config.wal_dir}" exists')
-    if not skip_digest:
-        check_digest(snapshot)
+    return members
+
+
+def restore_buckets(
+    buckets: Iterator[Bucket], config: ServerConfig
+) -> tuple[Metadata, list[MemberInfo]]:
+    """Create a member's data directory from `buckets`, and return its identity and all members.
+
+    Raises the errors of `check_target` and `write_member_dir`.
+    """
+    members = check_target(config)
     ids, identity = [member.id for member in members], identity_of(config, members)
-    with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as buckets:
-        try:
-            write_member_dir(
-                config.data_dir,
-                config.wal_dir,
-                bump_revision(buckets, bump) if bump else buckets,
-                identity,
-                MemberRecords(tuple(members), (), ""),
-                Position(len(ids), 1, ConfState(voters=ids)),
-            )
-        except BumpTooLarge as error:
-            raise RestoreRejected(str(error)) from None
+    write_member_dir(
+        config.data_dir,
+        config.wal_dir,
+        buckets,
+        identity,
+        MemberRecords(tuple(members), (), ""),
+        Position(len(ids), 1, ConfState(voters=ids)),
+    )
     return identity, members
 
 

@@ -1,0 +1,199 @@
+"""`petcd backup restore`: restores a revision or time to a data directory or a snapshot file."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from typing import Final
+
+from petcd.backup.names import format_time
+from petcd.backup.planning import Target
+from petcd.backup.replay import State, open_state
+from petcd.cli.backup.arguments import (
+    KEY_FILE,
+    SCRATCH_DIR,
+    directory_of,
+    keys_of,
+    reported_errors,
+    scratch_of,
+)
+from petcd.cli.backup.progress import ReadProgress
+from petcd.cli.backup.times import parse_time
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.ctl.snapshot import CLUSTER_FLAGS, restored_config
+from petcd.cli.flags import BOOL, STRING, UINT, Flag, FlagSet
+from petcd.cli.special_files import is_stream
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.start.restore import RestoreRejected, check_target, restore_buckets
+from petcd.server.start.revision_bump import BUMPED_MAX
+from petcd.storage.snapshot_file import save_buckets
+
+# By default, the store continues at a multiple of this step that is more than one step above the
+# backup's highest revision. Rounding gives members the same revision while the backup still grows.
+BUMP_STEP: Final = 1_000_000_000
+_DESTINATIONS: Final = ("data-dir", "snapshot")
+
+
+def run(session: Session) -> None:
+    directory, flags, console = directory_of(session), session.flags, session.console
+    target = _target_of(flags)
+    _check_flags(flags)
+    with reported_errors(), _rejections(), closing(ReadProgress(console)) as progress:
+        _check_destination(flags)
+        keys, scratch = keys_of(session), scratch_of(session)
+        with open_state(directory, target, keys, scratch, progress.show) as state:
+            progress.close()
+            if target.time_ms is not None:
+                console.line(f"Requested time: {format_time(target.time_ms)}")
+            console.line(
+                f"Restoring revision {state.revision} of timeline {state.timeline}, "
+                f"recorded at {format_time(state.time_ms)}"
+            )
+            _print_warnings(session, state)
+            bumped = _bumped_revision(flags, state)
+            _write(flags, state, bumped)
+            progress.close()
+            _print_warnings(session, state)
+            _print_result(session, target, state, bumped)
+
+
+def _target_of(flags: FlagSet) -> Target:
+    if "to-revision" in flags.given and "to-time" in flags.given:
+        raise UsageError("pass either --to-revision or --to-time, not both")
+    if "to-revision" in flags.given and not flags.integer("to-revision"):
+        raise UsageError("--to-revision must be at least 1; omit it to restore the latest state")
+    time_ms = None
+    if "to-time" in flags.given:
+        time_ms = parse_time(flags.string("to-time"), time.time_ns() // 1_000_000)
+    revision = flags.integer("to-revision")
+    return Target(revision=revision, time_ms=time_ms, timeline=flags.string("timeline"))
+
+
+def _check_flags(flags: FlagSet) -> None:
+    given = [name for name in _DESTINATIONS if name in flags.given]
+    if len(given) != 1 or not flags.string(given[0]):
+        raise UsageError(f"pass exactly one of {', '.join(f'--{name}' for name in _DESTINATIONS)}")
+    for flag in CLUSTER_FLAGS:
+        if flag.name in flags.given and given != ["data-dir"]:
+            raise UsageError(f"--{flag.name} applies only with --data-dir")
+    is_bumped = "bump-revision" not in flags.given or flags.integer("bump-revision") > 0
+    if "mark-compacted" in flags.given and flags.boolean("mark-compacted") != is_bumped:
+        raise UsageError(
+            "a restore marks the old revisions as compacted exactly if it bumps the revision; omit "
+            "--mark-compacted, and pass --bump-revision 0 to do neither"
+        )
+
+
+def _check_destination(flags: FlagSet) -> None:
+    """Fail before the backup is read, which can take a while."""
+    if flags.string("data-dir"):
+        check_target(restored_config(flags))
+    elif path := flags.string("snapshot"):
+        if os.path.lexists(path) or is_stream(path):
+            raise CommandError(ERROR, f"--snapshot {path} already exists; name a new file")
+        if not os.path.isdir(os.path.dirname(path) or "."):
+            raise CommandError(ERROR, f"the directory of --snapshot {path} does not exist")
+
+
+def _bumped_revision(flags: FlagSet, state: State) -> int:
+    """Return the revision at which the restored store continues, or 0 without a bump."""
+    bumped = (state.highest_revision // BUMP_STEP + 2) * BUMP_STEP
+    if "bump-revision" in flags.given:
+        bump = flags.integer("bump-revision")
+        bumped = state.revision + bump if bump else 0
+    if bumped > BUMPED_MAX:
+        text = f"the bumped revision {bumped} exceeds {BUMPED_MAX}; pass a smaller --bump-revision"
+        raise CommandError(ERROR, text)
+    if 0 < bumped <= state.highest_revision:
+        state.warnings.append(
+            f"the backup has revisions up to {state.highest_revision}, which the restored cluster "
+            "will reuse for different data; omit --bump-revision to avoid that"
+        )
+    return bumped
+
+
+def _write(flags: FlagSet, state: State, bumped: int) -> None:
+    data_dir = flags.string("data-dir")
+    if not data_dir:
+        save_buckets(state.buckets(bumped=bumped), flags.string("snapshot"))
+        return
+    existed = os.path.exists(data_dir)
+    try:
+        restore_buckets(state.buckets(bumped=bumped), restored_config(flags))
+    except BaseException:
+        if not existed:
+            with suppress(OSError):
+                os.rmdir(data_dir)
+        raise
+
+
+def _print_warnings(session: Session, state: State) -> None:
+    session.console.flush()
+    while state.warnings:
+        session.console.error_line(f"Warning: {state.warnings.pop(0)}")
+
+
+def _print_result(session: Session, target: Target, state: State, bumped: int) -> None:
+    flags, line = session.flags, session.console.line
+    where = flags.string("data-dir") or flags.string("snapshot")
+    if bumped:
+        line(f"Restored to {where} at revision {bumped}; earlier revisions are marked as compacted")
+    else:
+        line(f"Restored to {where} at revision {state.revision}")
+    if len({one.partition("=")[0] for one in flags.string("initial-cluster").split(",")}) > 1:
+        time_ms = state.time_ms if target.time_ms is None else target.time_ms
+        point = f"revision {state.revision}" if target.revision else f"time {format_time(time_ms)}"
+        line(
+            "Restore the other members from the same backup with: "
+            f"--timeline {state.timeline} --to-{point} "
+            f"--bump-revision {bumped and bumped - state.revision}"
+        )
+
+
+@contextmanager
+def _rejections() -> Iterator[None]:
+    try:
+        yield
+    except (ConfigError, RestoreRejected) as error:
+        raise CommandError(ERROR, str(error)) from None
+
+
+RESTORE = Command(
+    "restore <directory>",
+    run,
+    """
+Restores keys, leases, users and v2 data as of a revision or time, by default the latest state.
+
+--data-dir creates the data directory for one member of a new cluster, with the cluster flags of
+`etcdutl snapshot restore`. --snapshot writes a snapshot file that both petcd and etcd can restore.
+
+The restored store continues at a revision far above all revisions in the backup, and the earlier
+revisions are marked as compacted. Clients that cache by revision, such as Kubernetes, then reload
+their data. --bump-revision 0 preserves the revision and the history instead.""",
+    (
+        ("% backup restore /var/backups/etcd --data-dir new.etcd", "restore the latest state"),
+        (
+            '% backup restore /var/backups/etcd --to-time "10m ago" --data-dir new.etcd',
+            "restore the state of ten minutes ago",
+        ),
+        (
+            "% backup restore /var/backups/etcd --to-revision 1234 --snapshot restored.db",
+            "write a snapshot file of revision 1234",
+        ),
+    ),
+    (
+        Flag("to-revision", UINT, 0, "revision to restore (default: the latest)"),
+        Flag("to-time", STRING, "", 'time to restore: RFC 3339, local time, or like "10m ago"'),
+        Flag("timeline", STRING, "", "timeline to restore, if several qualify"),
+        Flag("snapshot", STRING, "", "snapshot file to create instead of a data directory"),
+        Flag("bump-revision", UINT, 0, "amount to add to the revision, 0 for none (default: auto)"),
+        Flag("mark-compacted", BOOL, False, "no effect; a bump always implies this flag"),
+        *CLUSTER_FLAGS,
+        KEY_FILE,
+        SCRATCH_DIR,
+    ),
+)

@@ -1,0 +1,59 @@
+"""`petcd backup verify`: checks a backup's files, and restores the backup to compare hashes."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+from petcd.backup.verification import Check, verify
+from petcd.cli.backup.arguments import (
+    KEY_FILE,
+    SCRATCH_DIR,
+    directory_of,
+    keys_of,
+    reported_errors,
+    scratch_of,
+)
+from petcd.cli.backup.progress import ReadProgress
+from petcd.cli.commands import Command
+from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import STRING, Flag
+
+
+def run(session: Session) -> None:
+    directory, console = directory_of(session), session.console
+    timeline = session.flags.string("timeline")
+    with reported_errors(), closing(ReadProgress(console)) as progress:
+        report = verify(directory, keys_of(session), scratch_of(session), timeline, progress.show)
+    for check in report.checks:
+        console.line(_describe(check))
+    for warning in report.warnings:
+        console.error_line(f"Warning: {warning}")
+    if report.problems:
+        advice = "Copy these files from another copy of the backup, or restore an earlier point."
+        lines = ["the backup failed verification:", *report.problems]
+        raise CommandError(ERROR, "\n  ".join(lines) + f"\n{advice}")
+    console.line(f"Backup verified: all {report.files} files are intact, and none is missing.")
+
+
+def _describe(check: Check) -> str:
+    source = f"a snapshot and {check.segments} segment{'' if check.segments == 1 else 's'}"
+    result = "no hash was recorded" if check.hash is None else f"HashKV {check.hash} matches"
+    return f"Timeline {check.timeline}: restored revision {check.revision} from {source}; {result}"
+
+
+VERIFY = Command(
+    "verify <directory>",
+    run,
+    """
+Checks the checksums of all files, and that no file is missing. Then restores each restorable range
+into a temporary directory, and compares its HashKV with the hash recorded at backup time. The
+temporary directory needs space for one database.
+
+Exits with code 1 and names the files if any are corrupt or missing.""",
+    (
+        ("% backup verify /var/backups/etcd", "verify a backup"),
+        ("% backup verify /var/backups/etcd --key-file backup.key", "verify an encrypted backup"),
+    ),
+    (KEY_FILE, SCRATCH_DIR, Flag("timeline", STRING, "", "verify only this timeline")),
+)
