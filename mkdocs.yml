@@ -81,6 +81,7 @@ nav:
       - Monitoring: operating/monitoring.md
       - Maintenance: operating/maintenance.md
       - Backup and restore: operating/backup.md
+      - Point-in-time recovery: operating/restore.md
       - Disaster recovery: operating/disaster-recovery.md
       - Troubleshooting: operating/troubleshooting.md
       - Upgrading: operating/upgrading.md
@@ -104,6 +105,7 @@ nav:
       - v2 API: reference/v2.md
       - JSON gateway: reference/json.md
       - Data directory: reference/data-directory.md
+      - Backup format: reference/backup-format.md
       - Performance: reference/performance.md
       - Architecture: reference/architecture.md
       - Deterministic simulation: reference/simulation.md
