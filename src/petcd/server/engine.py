@@ -379,7 +379,9 @@ class Engine:
             log=self._log,
         )
         changes = self.member_changes
-        self.peer_requests = PeerRequests(changes, self.leases, leadership, self._status)
+        self.peer_requests = PeerRequests(
+            changes, self.leases, leadership, self.joins, self._status
+        )
 
     def _assemble_runtime(self, network: Network, passwords: PasswordHashing | None) -> None:
         config, loop, member = self._config, self._environment.loop, self.member

@@ -3,6 +3,7 @@
     POST /members/promote/<decimal id>   promote a learner (leader only)
     POST /leases                         renew a lease (leader only)
     POST /leases/internal                query a lease's remaining TTL (leader only)
+    POST /petcd/replace                  remove the old ID of a joining member (leader only)
     POST /petcd/status                   return the StatusResponse, for another member's console
     POST /petcd/leadership               report to the leader whether this member could lead
 
@@ -13,6 +14,7 @@ HTTP status and a body. The simulator can therefore use its own transport.
 
 from collections.abc import Callable
 
+from petcd.server.autopilot.joins import REPLACE_PATH, Joins
 from petcd.server.autopilot.leadership import Leadership
 from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
 from petcd.server.lease_renewal import (
@@ -29,7 +31,7 @@ from petcd.wire.lease import LeaseKeepAliveRequest
 Respond = Callable[[int, bytes], None]
 
 STATUS_PATH = "/petcd/status"
-PATHS = (PROMOTE_PATH, RENEW_PATH, TIME_TO_LIVE_PATH, STATUS_PATH, LEADERSHIP_PATH)
+PATHS = (PROMOTE_PATH, RENEW_PATH, TIME_TO_LIVE_PATH, STATUS_PATH, LEADERSHIP_PATH, REPLACE_PATH)
 _BAD_REQUEST = (400, b"error unmarshalling request\n")
 
 
@@ -41,9 +43,11 @@ class PeerRequests:
         member_changes: MemberChanges,
         leases: Leases,
         leadership: Leadership,
+        joins: Joins,
         status: Callable[[], bytes],
     ) -> None:
         self._leadership = leadership
+        self._joins = joins
         self._status = status
         self._member_changes = member_changes
         self._leases = leases
@@ -58,6 +62,8 @@ class PeerRequests:
             respond(200, self._status())
         elif target == LEADERSHIP_PATH:
             self._report(body, respond)
+        elif target == REPLACE_PATH:
+            self._joins.serve_replacement(body, respond)
         elif target.startswith(PROMOTE_PATH):
             self._promote(target.removeprefix(PROMOTE_PATH), respond)
         else:
