@@ -7,6 +7,7 @@ import itertools
 
 import pytest
 
+from petcd.cluster import MemberInfo
 from petcd.lease import NotPrimary
 from petcd.member.errors import TimedOutByLeaderFailure
 from petcd.raft.kinds import MessageType
@@ -127,6 +128,14 @@ def test_five_members_elect_a_successor_in_one_election(in_memory_cluster):
         cluster.run(1.1)
 
 
+def test_a_follower_that_grants_a_pre_vote_postpones_its_own(trio):
+    trio.net.dropped_kinds.add(MessageType.PRE_VOTE_RESP)
+    first, second = kill_leader(trio)
+    trio.run(0.035)  # the second follower's pre-vote was due after 20 ms
+    states = [trio[name].member.state_name for name in (first, second)]
+    assert states == ["StatePreCandidate", "StateFollower"]
+
+
 def test_a_split_vote_is_repeated_before_the_election_timeout(trio, monkeypatch):
     monkeypatch.setattr(fast_failover.FastFailover, "admits", lambda self, pre_vote: True)
     before, leader, followers = term(trio), trio.leader(), followers_by_id(trio)
@@ -230,6 +239,13 @@ def test_a_leader_that_lacks_the_feature_is_replaced_only_after_the_timeout(trio
     leader = trio[trio.leader()]
     for node in trio.nodes.values():
         node.member.membership.publish(leader.id, leader.name, ["http://leader:2379"], kind)
+    assert_waits_for_the_timeout(trio)
+
+
+def test_an_etcd_learner_turns_fast_failover_off(trio):
+    for node in trio.nodes.values():
+        node.member.membership.add(MemberInfo(9, ("http://d:2380",), is_learner=True))
+        node.member.membership.publish(9, "d", ["http://d:2379"], "")
     assert_waits_for_the_timeout(trio)
 
 
