@@ -37,7 +37,7 @@ class Target:
 
 
 class Step(NamedTuple):
-    """A file to replay, up to its last mark with the index of `until`."""
+    """A file to replay, up to the mark `until`."""
 
     file: BackupFile
     until: Mark

@@ -33,7 +33,7 @@ from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, ROW_BYTES, main_bound, 
 from petcd.storage.backend import BUCKETS
 from petcd.storage.errors import StorageError
 from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.snapshot_file import LOCAL_KEYS, Bucket
+from petcd.storage.snapshot_file import ETCD_BUCKETS, LOCAL_KEYS, Bucket
 from petcd.wire.hot import decode_kv_key_meta
 from petcd.wire.internal import StoredLease
 
@@ -67,7 +67,7 @@ class State:
     ) -> None:
         self.timeline = plan.timeline.name
         self.revision = self.highest_revision = plan.revision
-        self.time_ms = plan.steps[0].until.time_ms
+        self.time_ms = max(step.until.time_ms for step in plan.steps)
         self.warnings = list(plan.warnings)
         self._plan, self._keys, self._scratch, self._progress = plan, keys, scratch, progress
         self._pass_bytes = sum(os.path.getsize(plan.timeline.path(one.file)) for one in plan.steps)
@@ -122,7 +122,7 @@ class State:
         for name in sorted(BUCKETS):
             if name == KEY_BUCKET:
                 yield name, self._restored_key_rows(compacted, bumped)
-            else:
+            elif name in ETCD_BUCKETS or any(True for _ in self.rows(name)):
                 yield name, self._backend.scan_chunks(name, b"", None)
 
     def close(self) -> None:
@@ -130,7 +130,8 @@ class State:
         self._resources.close()
 
     def _load(self) -> None:
-        low, reached = b"", 0
+        low, reached = b"", self._plan.steps[0].until.revision
+        ends_early = self.revision < self._plan.steps[-1].until.revision
         for step in self._plan.steps:
             for record in self._records_until(step):
                 if isinstance(record, Rows) and record.bucket == KEY_BUCKET:
@@ -141,7 +142,7 @@ class State:
                     self._apply([Change(0, record.bucket, *row) for row in record.rows])
                 elif isinstance(record, Changes):
                     self._apply(record.changes)
-                elif isinstance(record, Mark):
+                elif isinstance(record, Mark) and ends_early:
                     if reached < self.revision or record.revision == self.revision:
                         self.time_ms = record.time_ms
                     reached = max(reached, record.revision)

@@ -80,6 +80,14 @@ def test_a_restore_by_time_gives_the_last_state_that_any_writer_had_seen(tmp_pat
         assert not assert_restores(tmp_path, at_time(index + 0.5), HISTORY[seen])
 
 
+def test_the_time_of_the_latest_state_selects_that_state_despite_clock_skew(tmp_path: Path) -> None:
+    Backup(tmp_path, HISTORY).snapshot(0)
+    Backup(tmp_path, HISTORY, "b", delay_ms=60_000).segment(0, 20)
+    Backup(tmp_path, HISTORY).segment(20, 40)
+    with open_state(str(tmp_path), Target(), None) as state:
+        assert_restores(tmp_path, Target(time_ms=state.time_ms), HISTORY[40])
+
+
 def test_a_time_in_a_gap_is_rejected_and_a_time_after_the_end_is_flagged(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     backup.snapshot(5)
