@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from petcd.api.errors import status_of
 from petcd.api.http import HttpEndpoints, PrefixHandler
@@ -86,6 +87,9 @@ from petcd.transport.router import Router
 from petcd.transport.server_connection import Offer
 from petcd.wire.internal import Metadata
 
+if TYPE_CHECKING:
+    from petcd.server.backup.service import BackupService
+
 # How long in-flight calls may take to finish during a graceful shutdown.
 STOP_GRACE_S = 1.0
 # How long the console waits for the status of another member.
@@ -131,6 +135,7 @@ class Server:
         self._tracing: Tracing | None = None
         self._gateway: JsonGateway | None = None
         self._tenants: TenantLimits | None = None
+        self._backup: BackupService | None = None
 
     async def start(self, progress: Callable[[int], None] = lambda rows: None) -> None:
         """Open the data and start serving.
@@ -170,7 +175,7 @@ class Server:
         engine = self._engine = Engine(
             opened=opened,
             network=network,
-            environment=self._environment(loop),
+            environment=(environment := self._environment(loop)),
             config=config,
             log=log,
             die=process.die,
@@ -188,6 +193,7 @@ class Server:
         port.connect(engine, self._removed)
         await port.start(peer_sockets)
         published = loop.create_future()
+        self._start_backup(engine, environment)
         engine.start(lambda: published.set_result(None), hosts)
         engine.removed = self._removed
         await self._wait_for_majority(published, opened)
@@ -233,6 +239,14 @@ class Server:
             )
             compactions.start(config.compact_hash_check_time_s)
             self._checks.append(compactions)
+
+    def _start_backup(self, engine: Engine, environment: Environment) -> None:
+        if self.config.backup is not None:
+            # Other members need not load the backup modules and their encryption library.
+            from petcd.server.backup.service import BackupService
+
+            self._backup = BackupService(engine, environment, self.config, self._log)
+            self._metrics.add(self._backup.families)
 
     def _open_audit_log(self) -> AuditLog | None:
         path = self.config.audit_log
@@ -487,6 +501,8 @@ class Server:
         await self._end_connections()
         if engine is not None:
             engine.stop()
+            if self._backup is not None:
+                await self._backup.finish()
             while engine.is_busy:
                 await asyncio.sleep(0.001)
         self._end_work()
@@ -539,6 +555,8 @@ class Server:
         self._peer_worker.shutdown(wait=True)
 
     def _close_data(self) -> None:
+        if self._backup is not None:
+            self._backup.close()
         if self._engine is not None:
             self._engine.opened.backend.close()
             self._engine.opened.wal.close()

@@ -30,7 +30,9 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "storage": (
         "wal", "wal_reader", "wal_record", "overlay", "pending_writes", "lmdb_backend", "memory",
+        "journal",
     ),
+    "server/backup": ("recorder",),
     "lease": ("lessor",),
     "scheduling": ("scheduler",),
     "transport": (

@@ -14,6 +14,7 @@ Names, defaults and sections are those of etcd 3.5 and 3.6, so that systemd unit
 manifests work unchanged. If a default differs intentionally, the note says so.
 """
 
+from petcd.server.config.backup_flags import BACKUP
 from petcd.server.config.discovery_flags import DISCOVERY
 from petcd.server.config.flag import Flag, Kind, Support
 from petcd.server.config.join_flags import JOINING
@@ -496,6 +497,7 @@ SECTIONS: tuple[tuple[str, tuple[Flag, ...]], ...] = (
     ("Auth", AUTH),
     ("Profiling, monitoring and logging", MONITORING),
     ("Overload protection", OVERLOAD),
+    ("Continuous backup", BACKUP),
     ("Tuning", TUNING),
     ("v2 proxy", PROXY),
     ("Unsafe", UNSAFE),

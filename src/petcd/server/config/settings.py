@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
+from petcd.server.config.backup_flags import BackupConfig, backup_config
 from petcd.server.config.checks import check, reject_unsupported
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.config_file import read_file
@@ -24,7 +25,7 @@ from petcd.server.config.environment import (
 from petcd.server.config.fallbacks import apply_fallbacks
 from petcd.server.config.feature_gates import GATES, apply_gates
 from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import Settings
+from petcd.server.config.flag_texts import ConfigError, Settings
 from petcd.server.config.log_flags import Rotation, log_rotation
 from petcd.server.config.overload_flags import read_limits
 from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
@@ -195,6 +196,7 @@ class ServerConfig:
     proxy: ProxyConfig
     discovery: DiscoveryConfig
     tracing: TracingConfig | None
+    backup: BackupConfig | None
     notes: tuple[str, ...] = field(default=(), compare=False)
 
     @property
@@ -321,6 +323,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         proxy=_proxy_config(settings),
         discovery=_discovery_config(settings),
         tracing=_tracing_config(settings),
+        backup=_backup_config(settings),
         notes=tuple(notes),
     )
 
@@ -504,6 +507,13 @@ def _discovery_config(settings: Settings) -> DiscoveryConfig:
         password=settings.text("discovery-password") or password,
         secure=bool(cert or key or ca or trusts_all or not is_plain),
     )
+
+
+def _backup_config(settings: Settings) -> BackupConfig | None:
+    try:
+        return backup_config(settings.value, settings.given)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
 
 
 def _tracing_config(settings: Settings) -> TracingConfig | None:

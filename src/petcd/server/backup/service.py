@@ -1,0 +1,287 @@
+"""Runs a member's continuous backup: restarts failed streams, logs failures and provides metrics.
+
+This module implements the sink of `capture` with threads and files. Its methods run on the loop
+thread and never block, unless their docstring says otherwise.
+"""
+
+import asyncio
+import time
+from functools import partial
+
+from petcd.backup.directory import BackupDirectory
+from petcd.backup.encryption import Keys, load_keys
+from petcd.backup.errors import BackupError
+from petcd.backup.hook import Hook
+from petcd.backup.housekeeping import Housekeeper
+from petcd.cluster import format_id
+from petcd.mvcc.hashing import HashKV
+from petcd.prometheus import Family
+from petcd.server.backup.batches import Base, Batch
+from petcd.server.backup.capture import Capture
+from petcd.server.backup.stream import Destination, Item, Stream
+from petcd.server.backup.verifier import Verifier
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig
+from petcd.server.engine import Engine
+from petcd.server.log import LogLines
+from petcd.server.loop_and_clocks import Environment, Loop
+
+RETRY_S_MIN = 0.5
+RETRY_S_MAX = 15.0
+# The member warns if the last restorable point is older than this, and repeats a warning or an
+# unchanged error at most once per `REPEAT_S`.
+STALE_S = 15.0
+REPEAT_S = 60.0
+# How long a shutdown waits for the last files, and then for the hook command.
+STOP_WAIT_S = 2.0
+
+
+def _keys(path: str) -> Keys | None:
+    try:
+        return load_keys(path) if path else None
+    except BackupError as error:
+        raise ConfigError(f"--backup-key-file: {error}") from None
+
+
+class _LoopLog:
+    """Lets other threads write to the member's log, through the event loop."""
+
+    def __init__(self, loop: Loop, log: LogLines) -> None:
+        self._loop = loop
+        self._log = log
+
+    def debug(self, message: str, **fields: object) -> None:
+        self._loop.call_soon_threadsafe(lambda: self._log.debug(message, **fields))
+
+    def info(self, message: str, **fields: object) -> None:
+        self._loop.call_soon_threadsafe(lambda: self._log.info(message, **fields))
+
+    def warn(self, message: str, **fields: object) -> None:
+        self._loop.call_soon_threadsafe(lambda: self._log.warn(message, **fields))
+
+    def error(self, message: str, **fields: object) -> None:
+        self._loop.call_soon_threadsafe(lambda: self._log.error(message, **fields))
+
+    def fatal(self, message: str, **fields: object) -> None:
+        self._loop.call_soon_threadsafe(lambda: self._log.fatal(message, **fields))
+
+
+class BackupService:
+    """The continuous backup of one member. Create it before `Engine.start`."""
+
+    def __init__(
+        self, engine: Engine, environment: Environment, config: ServerConfig, log: LogLines
+    ) -> None:
+        """Raises ConfigError if the key file is unusable. The directory never fails a start."""
+        backup = config.backup
+        assert backup is not None
+        keys = _keys(backup.key_file)
+        self._loop, self._log = environment.loop, log
+        self._failures = 0
+        self._logged: dict[str, tuple[str, float]] = {}  # by message: the last error, and when
+        self._stream: Stream | None = None
+        self._retry_s, self._retry_at_s = RETRY_S_MIN, 0.0
+        self._restorable_ms = 0
+        self._started_s = time.time()
+        self._is_interrupted = False
+        thread_log = _LoopLog(self._loop, log)
+        self._hook = self._verifier = None
+        if backup.hook:
+            report = partial(self._report_from_thread, "the backup hook command failed")
+            self._hook = Hook(backup.hook, timeout_s=backup.hook_timeout_s, report=report)
+        if backup.verify_interval_s:
+            self._verifier = Verifier(backup, self._restorable_timeline, thread_log)
+        directory = BackupDirectory(backup.directory, (config.data_dir, config.wal_dir))
+        self._housekeeper = Housekeeper(
+            directory.path,
+            retention_s=backup.retention_s,
+            retention_count=backup.retention_count,
+            finished=self._finished,
+            report=partial(self._failed, "cannot merge or delete old backup files"),
+            check=directory.check,
+        )
+        self._destination = Destination(
+            directory=directory,
+            writer=format_id(engine.member.id),
+            keys=keys,
+            snapshot_interval_s=backup.snapshot_interval_s,
+            housekeeper=self._housekeeper,
+            log=thread_log,
+            finished=self._finished,
+            failed=self._failed,
+            diverged=set(),
+        )
+        self._capture = Capture(engine, environment, self)
+        # The entries that --force-new-cluster replays may never have been committed before.
+        self._capture.start(before_replay=not config.force_new_cluster)
+        self._watchdog = self._loop.call_later(1.0, self._watch)
+
+    # -- the sink -----------------------------------------------------------------------------
+
+    def is_ready(self) -> bool:
+        """Return whether the previous stream's threads have exited and a retry is due."""
+        stream = self._stream
+        if stream is not None and not stream.is_running:
+            self._note_progress()
+            self._stream = None
+            self._retry_at_s = self._loop.time() + self._retry_s * stream.has_failed
+            if stream.has_failed:
+                self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
+                self._housekeeper.run_soon()  # Retention may free a full disk.
+        return self._stream is None and self._loop.time() >= self._retry_at_s
+
+    def is_open(self) -> bool:
+        """Return whether the current stream accepts batches."""
+        return self._stream is not None and self._stream.is_open
+
+    def wants_snapshot(self) -> bool:
+        """Return whether the current stream is due for a periodic snapshot."""
+        return self._stream is not None and self._stream.wants_snapshot
+
+    def begin(self, base: Base) -> None:
+        """Start a stream and its thread."""
+        self._stream = Stream(self._destination, base)
+        self._stream.start()
+
+    def add(self, item: Batch | Base | HashKV) -> None:
+        """Queue an item for the current stream."""
+        self._queue(item)
+
+    def confirm(self, current_ms: int) -> None:
+        """Queue the confirmation that the stream is complete up to `current_ms`."""
+        self._queue(current_ms)
+
+    def end(self) -> None:
+        """Let the current stream write its queued items and exit."""
+        if self._stream is not None:
+            self._stream.end()
+
+    def _queue(self, item: Item) -> None:
+        stream = self._stream
+        if stream is not None and stream.is_open and not stream.add(item):
+            self._count_failure(
+                "the backup directory is too slow; the backup continues when it has caught up",
+                "too many changes are waiting to be written",
+            )
+
+    # -- reports ------------------------------------------------------------------------------
+
+    def _finished(self, path: str) -> None:
+        """Pass a finished file to the hook command. Runs on any thread."""
+        if self._hook is not None:
+            self._hook.submit(path)
+
+    def _failed(self, message: str, error: Exception | str) -> None:
+        """Count and log a failure. Runs on any thread."""
+        self._loop.call_soon_threadsafe(self._count_failure, message, str(error) or repr(error))
+
+    def _report_from_thread(self, message: str, error: str) -> None:
+        self._loop.call_soon_threadsafe(self._report, message, error)
+
+    def _count_failure(self, message: str, error: str) -> None:
+        self._failures += 1
+        self._is_interrupted = self._is_interrupted or not self.is_open()
+        self._report(message, error)
+
+    def _report(self, message: str, error: str) -> None:
+        now_s = self._loop.time()
+        last_error, last_s = self._logged.get(message, ("", 0.0))
+        if error != last_error or now_s - last_s >= REPEAT_S:
+            self._logged[message] = (error, now_s)
+            self._log.warn(message, error=error, backup_dir=self._destination.directory.path)
+
+    def _watch(self) -> None:
+        """Warn about an old restorable point, because a hanging directory raises no error."""
+        self._watchdog = self._loop.call_later(1.0, self._watch)
+        self._note_progress()
+        stream = self._stream
+        if self._age_s() > STALE_S:
+            self._is_interrupted = True
+            reason = "the directory is unusable or hangs, or the member has no quorum"
+            if stream is not None and stream.is_writing_base and not stream.restorable_ms:
+                reason = "the member is still writing a snapshot or the missing revisions"
+            self._report("the backup is not up to date", reason)
+        elif self._is_interrupted and self.is_open() and self._restorable_timeline():
+            self._is_interrupted, self._retry_s = False, RETRY_S_MIN
+            self._logged.clear()
+            self._log.info("the backup is up to date again")
+
+    def _note_progress(self) -> None:
+        if self._stream is not None:
+            self._restorable_ms = self._stream.restorable_ms or self._restorable_ms
+
+    def _restorable_timeline(self) -> str:
+        stream = self._stream
+        return stream.timeline if stream is not None and stream.restorable_ms else ""
+
+    def _age_s(self) -> float:
+        return max(0.0, time.time() - (self._restorable_ms / 1000 or self._started_s))
+
+    def families(self) -> list[Family]:
+        """Return the backup's metrics."""
+        self._note_progress()
+        families = [
+            _family(
+                "restorable_age_seconds",
+                "The age of the newest state that the backup can restore. Until there is such a "
+                "state, the time since the member started.",
+                self._age_s(),
+            ),
+            _family(
+                "last_snapshot_timestamp_seconds",
+                "The Unix time of the newest backup snapshot, or 0 if it is unknown.",
+                0 if self._stream is None else self._stream.snapshot_ms / 1000,
+            ),
+            _family("failures_total", "The total number of failed backup writes.", self._failures),
+        ]
+        if (hook := self._hook) is not None:
+            families += [
+                _family("hook_failures_total", "The total number of failed hooks.", hook.failures),
+                _family("hook_pending_files", "The files that wait for the hook.", hook.pending),
+            ]
+        if (verifier := self._verifier) is not None:
+            families += [
+                _family(
+                    "last_verification_timestamp_seconds",
+                    "The Unix time of the last successful verification, or 0 if there was none.",
+                    verifier.verified_s,
+                ),
+                _family(
+                    "verification_failed",
+                    "1 if the last verification failed, and 0 otherwise.",
+                    int(verifier.is_failing),
+                ),
+            ]
+        return families
+
+    # -- shutdown -----------------------------------------------------------------------------
+
+    async def finish(self) -> None:
+        """Write the remaining changes, but wait only briefly. Call this after `Engine.stop`."""
+        self._watchdog.cancel()
+        self._capture.stop()
+        until_s = time.monotonic() + STOP_WAIT_S
+        while self._stream is not None and self._stream.is_running:
+            if time.monotonic() > until_s:
+                self._log.warn("stopping without waiting for the backup directory")
+                break
+            await asyncio.sleep(0.005)
+        if self._hook is not None:
+            await asyncio.to_thread(self._hook.close, STOP_WAIT_S)
+            if self._hook.pending:
+                self._log.warn("the backup hook has skipped some files", count=self._hook.pending)
+
+    def close(self) -> None:
+        """Stop all work. Call this before the backend is closed. May block for a moment."""
+        self._capture.close_views()
+        self.end()
+        self._housekeeper.close()
+        if self._hook is not None:
+            self._hook.close(0.0)
+        if self._verifier is not None:
+            self._verifier.close()
+
+
+def _family(name: str, description: str, value: float) -> Family:
+    kind = "counter" if name.endswith("_total") else "gauge"
+    return Family(f"petcd_backup_{name}", description, kind, (), [((), value)])

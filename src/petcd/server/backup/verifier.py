@@ -1,0 +1,81 @@
+"""Periodic verification: runs `petcd backup verify` for the member's current timeline.
+
+The command runs as a separate process with low priority. In a thread, its restore would compete
+with the event loop for the GIL, and its memory would count against the member's memory budget.
+"""
+
+import os
+import shutil
+import sys
+import threading
+import time
+from collections.abc import Callable
+from tempfile import TemporaryDirectory
+
+from petcd.backup.hook import run_command
+from petcd.server.config.backup_flags import BackupConfig
+from petcd.server.log import LogLines
+
+TIMEOUT_S = 3600.0
+# The first verification starts after at most this time, so that a member that restarts more often
+# than the interval still verifies its backup.
+FIRST_S_MAX = 600.0
+
+
+class Verifier:
+    """Verifies the backup on its own thread until `close`.
+
+    `timeline` returns the name of the timeline to verify, or "" if none is restorable.
+    `verified_s` is the Unix time of the last success, or 0. `is_failing` tells the last result.
+    """
+
+    def __init__(self, config: BackupConfig, timeline: Callable[[], str], log: LogLines) -> None:
+        self.verified_s = 0.0
+        self.is_failing = False
+        self._config = config
+        self._timeline = timeline
+        self._log = log
+        self._closed = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="backup-verify", daemon=True)
+        self._thread.start()
+
+    def close(self) -> None:
+        """Kill a running verification, and wait briefly for that."""
+        self._closed.set()
+        self._thread.join(0.5)
+
+    def _run(self) -> None:
+        pause_s = min(self._config.verify_interval_s, FIRST_S_MAX)
+        while not self._closed.wait(pause_s):
+            if timeline := self._timeline():
+                pause_s = self._config.verify_interval_s
+                self._verify(timeline)
+
+    def _verify(self, timeline: str) -> None:
+        try:
+            # The member removes the scratch directory, because a killed command cannot.
+            parent = self._config.verify_directory or None
+            with TemporaryDirectory(prefix="petcd-verify-", dir=parent) as scratch:
+                command = self._command(timeline, scratch)
+                failure = run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
+        except OSError as error:
+            failure = f"cannot use the scratch directory: {error}"
+        if self._closed.is_set():
+            return
+        self.is_failing = failure is not None
+        if failure is None:
+            self.verified_s = time.time()
+            self._log.info("verified the backup", timeline=timeline)
+        else:
+            self._log.error("backup verification failed", timeline=timeline, error=failure)
+
+    def _command(self, timeline: str, scratch: str) -> list[str]:
+        config = self._config
+        nice = shutil.which("nice")
+        return [
+            *([nice] if nice else []),
+            *(sys.executable, "-P", "-m", "petcd.cli.petcd", "backup", "verify"),
+            *(f"--timeline={timeline}", f"--scratch-dir={scratch}"),
+            *([f"--key-file={config.key_file}"] if config.key_file else []),
+            os.path.abspath(config.directory),
+        ]

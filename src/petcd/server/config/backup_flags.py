@@ -1,0 +1,126 @@
+"""The flags for continuous backup, and their typed values.
+
+The `flag_table` module includes these flags and explains the fields of each declaration.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from petcd.backup.hook import parse_command
+from petcd.server.config.flag import Flag, Kind
+
+_INTERVAL_S_MIN = 1.0
+
+
+def _flag(name: str, kind: Kind, default: str, text: str) -> Flag:
+    return Flag(name, kind, default, text, note="petcd only")
+
+
+BACKUP = (
+    _flag(
+        "backup-dir",
+        Kind.TEXT,
+        "",
+        "Directory for continuous backup: periodic snapshots, and every change in between.",
+    ),
+    _flag(
+        "backup-snapshot-interval",
+        Kind.DURATION,
+        "12h",
+        "Time between two full snapshots in the backup directory.",
+    ),
+    _flag(
+        "backup-retention",
+        Kind.DURATION,
+        "72h",
+        "How far back the backup stays restorable. Older backup files are deleted.",
+    ),
+    _flag(
+        "backup-retention-count",
+        Kind.UINT,
+        "2",
+        "Minimum number of backup snapshots to retain with all later changes, regardless of age.",
+    ),
+    _flag(
+        "backup-hook",
+        Kind.TEXT,
+        "",
+        "Command to run for each finished backup file, without a shell. The file's path is "
+        "appended as the last argument.",
+    ),
+    _flag(
+        "backup-hook-timeout",
+        Kind.DURATION,
+        "5m",
+        "Time after which the --backup-hook command is killed and retried.",
+    ),
+    _flag(
+        "backup-key-file",
+        Kind.TEXT,
+        "",
+        "Encrypt backup files with the key in this file. Create it with 'petcd backup keygen'.",
+    ),
+    _flag(
+        "backup-verify-interval",
+        Kind.DURATION,
+        "0s",
+        "Time between two test restores of the backup. 0 disables periodic verification.",
+    ),
+    _flag(
+        "backup-verify-dir",
+        Kind.TEXT,
+        "",
+        "Scratch directory for periodic backup verification. The default is the system's "
+        "temporary directory.",
+    ),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupConfig:
+    """The continuous backup settings. `hook` is a command with its arguments, or empty."""
+
+    directory: str
+    snapshot_interval_s: float
+    retention_s: float
+    retention_count: int
+    hook: tuple[str, ...]
+    hook_timeout_s: float
+    key_file: str
+    verify_interval_s: float
+    verify_directory: str
+
+
+def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig | None:
+    """Return the backup settings, or None without --backup-dir.
+
+    `value` returns a flag's parsed value, and `given` names the flags that were set. Raises
+    ValueError with a message for the user.
+    """
+    if not value("backup-dir"):
+        for flag in BACKUP:
+            if flag.name in given and value(flag.name) and "backup-dir" not in given:
+                raise ValueError(f"--{flag.name} requires --backup-dir")
+        return None
+    for name in ("snapshot-interval", "retention", "hook-timeout", "verify-interval"):
+        time_s = value(f"backup-{name}")
+        if time_s < _INTERVAL_S_MIN and (time_s or name != "verify-interval"):
+            raise ValueError(f"--backup-{name} must be at least 1s")
+    if value("backup-retention-count") < 1:
+        raise ValueError("--backup-retention-count must be at least 1")
+    try:
+        hook = parse_command(value("backup-hook"))
+    except ValueError as error:
+        raise ValueError(f"--backup-hook: {error}") from None
+    return BackupConfig(
+        directory=value("backup-dir"),
+        snapshot_interval_s=value("backup-snapshot-interval"),
+        retention_s=value("backup-retention"),
+        retention_count=value("backup-retention-count"),
+        hook=hook,
+        hook_timeout_s=value("backup-hook-timeout"),
+        key_file=value("backup-key-file"),
+        verify_interval_s=value("backup-verify-interval"),
+        verify_directory=value("backup-verify-dir"),
+    )
