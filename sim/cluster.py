@@ -46,6 +46,7 @@ from petcd.storage.wal_reader import valid_snapshots
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.router import Router
 from petcd.wire.internal import Metadata
+from sim.backup import BackupRecord, start_backup
 from sim.check.alarms import AlarmRecord
 from sim.check.durable import RecordingWal
 from sim.check.invariants import Invariants
@@ -184,6 +185,8 @@ class Run:
             clock_ns=self._wall_ns,
         )
         engine.removed = self._removed
+        if slot.backups is not None:
+            start_backup(engine, environment, slot.backups, slot.random)
         engine.start(self._published, slot.hosts)
         self._prepare_segment()
 
@@ -376,6 +379,8 @@ class Slot:
         self.users: UsersRecord | None = None
         # Whether the member requests the other members' versions, or assumes that all run 3.5.
         self.asks_versions = False
+        # What the members' continuous backups contain; None if the members make no backups.
+        self.backups: BackupRecord | None = None
         self.drift = 0.0
         # Whether it asks the others for their hashes before it serves.
         self.compares_first = False

@@ -1,5 +1,6 @@
 """Optional features of a simulation run, chosen by the seed or by the options.
 
+    backup          members that capture a continuous backup; only on request
     quota           a backend that reaches its quota, and an operator who frees space
     refused-ports   exited processes and firewalls that refuse connections, and so fast failovers
     slow-watchers   watch clients that temporarily stop reading
@@ -31,6 +32,7 @@ REFUSED_PORTS_CHANCE = 0.6
 USERS = "users"
 USERS_CHANCE = 0.35
 VERSIONS = "versions"
+BACKUP = "backup"
 NONE = "none"
 # What a usual load fills in some ten seconds, or in half a minute.
 QUOTA_BYTES = (8_000, 15_000, 30_000)
@@ -49,6 +51,7 @@ class Features(NamedTuple):
     small_steps: bool = False
     versions: bool = False
     refused_ports: bool = False
+    backup: bool = False
 
     def text(self) -> str:
         """For the story of a world."""
@@ -67,6 +70,8 @@ class Features(NamedTuple):
             parts.append("cluster version changes")
         if self.refused_ports:
             parts.append("ports that refuse connections")
+        if self.backup:
+            parts.append("continuous backup")
         return ", ".join(parts)
 
 
@@ -84,7 +89,7 @@ def features_of(options: Options) -> Features:
         drawn.add(REFUSED_PORTS)
     if options.features:
         drawn = set() if options.features == NONE else set(options.features.split(","))
-    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, VERSIONS})
+    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, VERSIONS, BACKUP})
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if drawn >= {"v2", USERS}:
@@ -98,4 +103,5 @@ def features_of(options: Options) -> Features:
         SMALL_STEPS in drawn,
         VERSIONS in drawn,
         REFUSED_PORTS in drawn,
+        BACKUP in drawn,
     )

@@ -20,6 +20,7 @@ from petcd.server.config.auth_token import AuthConfig
 from petcd.server.config.settings import default_config
 from sim.admin import NUMBER as ADMIN
 from sim.admin import Admin
+from sim.backup import BackupRecord
 from sim.calls import Connection
 from sim.check import history as h
 from sim.check.alarms import AlarmRecord
@@ -89,6 +90,7 @@ class World:
         quota_bytes = self.features.quota_bytes
         self.alarm_record = AlarmRecord(quota_bytes) if quota_bytes else None
         self.users = Users() if self.features.users else None
+        self.backups = BackupRecord(self.history) if self.features.backup else None
         self.errors: dict[str, int] = {}
         self.written: dict[bytes, int] = {}
         self.random = Random(f"world {options.seed}")
@@ -155,6 +157,7 @@ class World:
             options.segment_bytes, self.invariants,
         )  # fmt: skip
         slot.users = None if self.users is None else self.users.record
+        slot.backups = self.backups
         slot.asks_versions = self.features.versions
         slot.fragment_bytes = FRAGMENT_BYTES if self.features.slow_watchers else 0
         return slot

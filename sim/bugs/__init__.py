@@ -16,6 +16,7 @@ Jepsen reports, or from the issue trackers of Raft implementations.
 
 from sim.bugs import (
     applying,
+    backup,
     damage,
     large_entries,
     membership,
@@ -36,7 +37,7 @@ __all__ = ["EXHIBITS", "Exhibit", "Rotten", "expected", "names", "switched"]
 
 _ROOMS = (
     *(voting, reading, storing, damage, applying, watching, snapshots, membership),
-    *(quotas, slow_watching, v2, rights, large_entries),
+    *(quotas, slow_watching, v2, rights, large_entries, backup),
 )
 EXHIBITS: dict[str, Exhibit] = {
     exhibit.name: exhibit for room in _ROOMS for exhibit in room.EXHIBITS
