@@ -13,6 +13,7 @@ from pathlib import Path
 
 import uvloop
 
+from bench.backup import command as backup
 from bench.connection import GrpcError
 from bench.disk import fsync_times
 from bench.disturbance import Disturbance
@@ -33,6 +34,7 @@ SUITES = {
     "loads": (loads.options, loads.run),
     "overload": (overload.options, overload.run),
     "failover": (failover.options, failover.run),
+    "backup": (backup.options, backup.run),
 }
 
 
