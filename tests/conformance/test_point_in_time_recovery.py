@@ -1,0 +1,114 @@
+"""The stored format 1 backup restores into petcd and etcd, and the manual's examples work."""
+
+import asyncio
+import contextlib
+import json
+import subprocess
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from bench.ports import free_port
+from bench.servers import Server, real_etcd
+from petcd.cli import etcdctl, petcd_runner
+from tests.support.commands import run
+from tests.support.doc_examples import DOCS, Shell
+from tests.support.member_content import ask, describe
+from tests.support.stored_data import unpack
+
+pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture
+def stored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[dict[str, Any]]:
+    """Unpack `backups` and `backup.key`, and return what clients saw at some revisions."""
+    points: list[dict[str, Any]] = unpack("backup-format-1", tmp_path / "stored")["points"]
+    monkeypatch.chdir(tmp_path / "stored")
+    return points
+
+
+def backup(command: str, *flags: object) -> str:
+    ran = run(petcd_runner, "backup", command, "backups", "--key-file", "backup.key", *flags)
+    assert ran.code == 0, ran
+    return ran.out
+
+
+def cluster_flags(server: Server) -> list[str]:
+    return [
+        *("--data-dir", str(server.folder / "data"), "--name", server.name),
+        *("--initial-cluster", server.initial_cluster),
+        *("--initial-advertise-peer-urls", server.peer_url),
+    ]
+
+
+def ctl(server: Server, *words: object) -> tuple[int, str]:
+    ran = run(etcdctl, "--endpoints", f"127.0.0.1:{server.port}", "--command-timeout=60s", *words)
+    return ran.code, ran.out + ran.err
+
+
+def content(server: Server) -> dict[str, Any]:
+    found = ask(server.port, describe)
+    users = ctl(server, "user", "list")[1].split()
+    return {
+        **{name: found[name] for name in ("revision", "hashes", "keys", "leases")},
+        "users": [ctl(server, "user", "get", name, "--detail")[1] for name in users],
+    }
+
+
+def v2_tree(server: Server) -> Any:
+    url = f"http://127.0.0.1:{server.port}/v2/keys/v2?recursive=true&sorted=true"
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url) as response:
+        return json.load(response)
+
+
+@contextlib.contextmanager
+def restored_by_etcd(*flags: object) -> Iterator[Server]:
+    with contextlib.closing(Server("etcd")) as server:
+        file = server.folder / "restored.db"
+        backup("restore", "--snapshot", file, *flags)
+        command = [real_etcd() / "etcdutl", "snapshot", "restore", file, *cluster_flags(server)]
+        subprocess.run(command, check=True, capture_output=True)
+        asyncio.run(server.start())
+        yield server
+
+
+def test_the_stored_backup_verifies_and_restores_as_it_was(stored: list[dict[str, Any]]) -> None:
+    assert "matches" in backup("verify")
+    for point in stored:
+        with contextlib.closing(Server("petcd", "--enable-v2")) as server:
+            target = point["target"]
+            backup("restore", *target, "--bump-revision", 0, *cluster_flags(server))
+            asyncio.run(server.start())
+            assert content(server) == point["content"], target
+            assert v2_tree(server) == point["v2"], target
+
+
+@pytest.mark.real_etcd
+def test_etcd_restores_a_snapshot_file_to_the_same_hash(stored: list[dict[str, Any]]) -> None:
+    with restored_by_etcd("--bump-revision", 0) as server:
+        found = content(server)
+    for name in ("revision", "hashes", "leases", "users"):  # etcd also lists v2 directory keys.
+        assert found[name] == stored[-1]["content"][name]
+
+
+@pytest.mark.real_etcd
+def test_etcd_continues_at_the_bumped_revision(stored: list[dict[str, Any]]) -> None:
+    with restored_by_etcd() as server:
+        assert ctl(server, "get", "key/29", "--keys-only") == (0, "key/29\n\n")
+        assert '"Revision" : 2000000001' in ctl(server, "put", "a", "b", "-w", "fields")[1]
+        assert "has been compacted" in ctl(server, "get", "a", "--rev", 1_999_999_999)[1]
+
+
+def test_the_examples_in_the_manual_work_while_a_member_writes_the_backup(tmp_path: Path) -> None:
+    with Shell(tmp_path) as shell:
+        client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+        shell.run(
+            f"etcd --backup-dir backups --listen-client-urls {client} --listen-peer-urls {peer} "
+            f"--advertise-client-urls {client} >etcd.log 2>&1 &"
+        )
+        shell.run(f"until etcdctl --endpoints {client} put a b; do sleep 0.5; done")
+        shell.run("until petcd backup verify backups | grep matches; do sleep 0.5; done")
+        shell.check((DOCS / "operating" / "restore.md").read_text())
