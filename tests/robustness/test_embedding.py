@@ -79,6 +79,7 @@ def test_three_programs_of_ten_lines_form_a_durable_cluster(launch, tmp_path):
 
     for name, program in zip(names, programs, strict=True):
         member_pid = int((tmp_path / f"{name}.etcd/member/lock").read_text())
+        os.kill(member_pid, signal.SIGSTOP)  # The member must get no time for a clean shutdown.
         program.kill()
         os.kill(member_pid, signal.SIGKILL)
     programs = [launch(code, name) for name in names]
@@ -86,6 +87,10 @@ def test_three_programs_of_ten_lines_form_a_durable_cluster(launch, tmp_path):
 
     programs[0].kill()  # The successor must wait for the member of the killed program.
     assert starts_of([launch(code, "m1")]) == [7]
+
+    joining = on_loopback(EXAMPLES[1], ports)
+    report = "with server, server.client() as c: print(c.counter('starts').add(1), flush=True)"
+    assert starts_of([launch(f"import petcd\n{joining}{report}")]) == [8]
 
 
 FORKING = """
@@ -121,7 +126,7 @@ def test_the_member_stops_after_kill_9_of_the_application_although_a_fork_lives(
 
 
 INTERRUPTED = """
-import sys, petcd
+import signal, sys, petcd
 
 with petcd.Server(data_dir="m1", listen_client_urls=sys.argv[1], listen_peer_urls=sys.argv[2]) as s:
     pid = s.pid
@@ -134,10 +139,14 @@ with petcd.Server(data_dir="m1", listen_client_urls=sys.argv[1], listen_peer_url
         with s.client() as client:
             client["last"] = "write"
         print(s.pid == pid)
+    signal.signal(signal.SIGALRM, lambda *_: s.close())
+    signal.setitimer(signal.ITIMER_REAL, 0.1)
+    while not s.wait(0.05):
+        pass
 """
 
 
-def test_ctrl_c_leaves_the_member_running_for_the_cleanup_of_the_application(launch):
+def test_ctrl_c_leaves_the_member_running_and_a_signal_handler_can_close_the_server(launch):
     program = launch(INTERRUPTED, *[f"http://127.0.0.1:{port}" for port in free_ports(2)])
     assert program.stdout.readline() == "ready\n"
     os.killpg(program.pid, signal.SIGINT)

@@ -62,7 +62,10 @@ class Supervisor:
         self._child: ChildProcess | None = None
         self._stop = asyncio.Event()
         self._start_ended = asyncio.Event()
-        self._ended = threading.Event()
+        # Held until the supervision ends. Setting an Event instead could block the event loop on
+        # a waiting thread whose signal handler is closing the server.
+        self._running = threading.Lock()
+        self._running.acquire()
         self._serving_since_s: float | None = None
         self._failure = Exit(Kind.PERMANENT, "")
         self._is_reported = False
@@ -110,7 +113,10 @@ class Supervisor:
     def wait_blocking(self, timeout_s: float | None) -> bool:
         """Block until the end of the supervision. Returns False after a timeout."""
         self._check_waitable()
-        has_ended = self._ended.wait(timeout_s)
+        limit_s = -1.0 if timeout_s is None else min(max(timeout_s, 0.0), threading.TIMEOUT_MAX)
+        if self._running.acquire(timeout=limit_s):
+            self._running.release()
+        has_ended = self._state in (State.CLOSED, State.FAILED)
         self._raise_failure()
         return has_ended
 
@@ -157,7 +163,7 @@ class Supervisor:
         finally:
             self._state = state
             self._start_ended.set()
-            self._ended.set()
+            self._running.release()
 
     async def _run_until_failure(self) -> Exit | None:
         """Run the member repeatedly. Return the permanent failure, or None after `close`."""
