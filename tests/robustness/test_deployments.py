@@ -57,6 +57,11 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(read, t
     deployment = read()
     first, second, third = members = deployment.members
     with contextlib.closing(Engine(deployment, tmp_path)) as engine:
+        # An operator starts a member before the bootstrap.
+        engine.start(first)
+        until(lambda: WAITING in engine.log(first), lambda: engine.log(first))
+        engine.kill(first)
+
         assert engine.start(deployment.bootstrap).wait() == 0, engine.log(deployment.bootstrap)
         for member in members:
             engine.start(member)

@@ -80,8 +80,6 @@ def production_options(
         )
     else:
         settings = {**settings, **_default_advertised(settings), "data_dir": data_dir}
-    if settings.get("bootstrap_only"):
-        raise ServerError("bootstrap_only cannot be set for a server: run `etcd --bootstrap-only`")
     arguments = as_flags(settings)
     config = loaded(arguments)
     _check(config)
@@ -108,6 +106,8 @@ def _check(config: ServerConfig) -> None:
     """Reject the settings that a supervised member cannot honor. Raises ServerError."""
     if config.proxy.mode != "off":
         raise ServerError("proxy cannot be set for a production member: run `etcd --proxy`")
+    if config.bootstrap_only:
+        raise ServerError("bootstrap_only cannot be set for a server: run `etcd --bootstrap-only`")
     if config.force_new_cluster:
         raise ServerError(
             "force_new_cluster cannot be set for a production member, because every restart would "
