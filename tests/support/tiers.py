@@ -71,6 +71,7 @@ LONG_FIRST = (
     "simulation/test_museum.py",
     "robustness/test_migration.py",
     "robustness/test_hazards.py",
+    "robustness/test_deployments.py",
     "robustness/test_cluster.py",
     "smoke/test_apis.py",  # short, because the worker that runs the simulation is given this next
     "conformance/test_article.py",
