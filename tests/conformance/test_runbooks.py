@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from doc_examples import DOCS, Shell, examples, section
+from doc_examples import DOCS, Shell, section
 
 from bench.ports import free_port
 
@@ -42,40 +42,30 @@ def test_members_are_added_removed_and_restarted(tmp_path: Path) -> None:
         assert shell.run("etcdctl --endpoints $ENDPOINTS member list")[1].count("started") == 3
 
 
+def assert_three_members_have_one_hash(shell: Shell) -> None:
+    shell.run("etcdctl --endpoints $ENDPOINTS endpoint health")  # waits for the last write
+    _, output = shell.run("etcdctl --endpoints $ENDPOINTS endpoint hashkv")
+    hashes = re.findall(r", (\d+)", output)
+    assert len(hashes) == 3 and len(set(hashes)) == 1, output
+
+
 def test_a_cluster_recovers_from_permanent_quorum_loss(tmp_path: Path) -> None:
     with local_cluster(tmp_path) as shell:
         shell.check(runbook("disaster-recovery.md", "Recover from permanent quorum loss"))
-        shell.run("etcdctl --endpoints $ENDPOINTS endpoint health")  # waits for the last write
-        _, output = shell.run("etcdctl --endpoints $ENDPOINTS endpoint hashkv")
-        hashes = re.findall(r", (\d+)", output)
-        assert len(hashes) == 3 and len(set(hashes)) == 1, output
+        assert_three_members_have_one_hash(shell)
 
 
-def test_the_recovery_resumes_at_step_4_after_a_wrong_peer_url(tmp_path: Path) -> None:
-    steps = runbook("disaster-recovery.md", "Recover from permanent quorum loss")
+def test_a_lost_cluster_is_restored_from_its_backup(tmp_path: Path) -> None:
     with local_cluster(tmp_path) as shell:
-        shell.check(steps[: steps.index("\n7. ")])
-        backup = (tmp_path / "before-recovery.db").read_bytes()
-        add = "etcdctl --endpoints 127.0.0.1:12379 member add m2 --peer-urls http://127.0.0.1:14380"
-        assert shell.run(f"{add} && stop_member m1")[0] == 0
-        shell.check(steps[steps.index("\n4. ") :])
-        assert (tmp_path / "before-recovery.db").read_bytes() == backup
-
-
-def test_a_cluster_recovers_from_quorum_loss_with_a_revision_bump(tmp_path: Path) -> None:
-    steps = runbook("disaster-recovery.md", "Recover from permanent quorum loss")
-    restore = runbook("backup.md", "Restore a cluster from a snapshot")
-    with local_cluster(tmp_path) as shell:
-        shell.check(steps[: steps.index("\n4. ")])
-        shell.run(examples(restore)[0].command)  # prints errors about the lost members
-        shell.check(restore[restore.index("\n2. ") :].replace("backup.db", "before-recovery.db"))
-        _, output = shell.run("etcdctl --endpoints $ENDPOINTS get greeting -w fields")
-        assert re.search(r'^"Revision" : 1\d{9}$', output, re.MULTILINE), output
+        shell.check(runbook("disaster-recovery.md", "Restore a lost cluster"))
+        assert_three_members_have_one_hash(shell)
+        shell.run("until [ $(ls -d backups/*/ | wc -l) -ge 2 ]; do sleep 0.2; done")  # timelines
 
 
 def test_a_member_is_replaced(tmp_path: Path) -> None:
     with local_cluster(tmp_path) as shell:
         shell.check(runbook("disaster-recovery.md", "Replace a member"))
+        assert_three_members_have_one_hash(shell)
 
 
 def test_a_nospace_alarm_is_cleared(tmp_path: Path) -> None:

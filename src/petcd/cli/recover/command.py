@@ -165,7 +165,9 @@ def _print_members(session: Session, survivor: Survivor, peers: Sequence[Peer]) 
 def _print_plan(session: Session, survivor: Survivor, peers: Sequence[Peer]) -> None:
     line, member = session.console.line, survivor.member
     revision = member.store.revision
-    line(f"\nKept:     keys, leases, users and v2 data as of revision {revision}")
+    local = survivor.local
+    line(f"\nMember:   only {name_of(local)}, with peer URL {', '.join(local.peer_urls)}")
+    line(f"Kept:     keys, leases, users and v2 data as of revision {revision}")
     if survivor.uncommitted:
         line(f"          (including log entries not known to be committed: {survivor.uncommitted})")
     line(f"Revision: {revision + REVISION_BUMP}, with all earlier revisions compacted")
