@@ -10,11 +10,11 @@ from certificates import Authority
 from secure_members import AUTH, SecureMember
 
 from bench.clusters import call
-from bench.requests import PUT, RANGE, one_put, one_range
+from bench.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
 from bench.servers import Server
 from faults.stand import serves
 from petcd.wire import auth
-from petcd.wire.cluster import MemberListRequest, MemberListResponse
+from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
 from petcd.wire.kv import RangeResponse
 
 TIMEOUT_S = 90.0
@@ -147,3 +147,22 @@ async def wait_for_etcd(servers):
 @pytest.mark.timeout(300)
 def test_a_joining_member_never_bootstraps_and_can_join_an_etcd_cluster(servers):
     asyncio.run(wait_for_etcd(servers))
+
+
+async def keep_a_learner(servers):
+    timers = ("--heartbeat-interval=50", "--election-timeout=500", "--log-level=info")
+    first = Server("petcd", *timers, name="m1")
+    learner = Server("petcd", *timers, f"--join=http://127.0.0.1:{first.port}", name="m2")
+    servers += [first, learner]
+    first.spawn()
+    await ready(first)
+    request = MemberAddRequest(peerURLs=[learner.peer_url], isLearner=True)
+    await call(first, MEMBER_ADD, request.encode(), TIMEOUT_S)
+    learner.spawn()
+    await logged(learner, "ready to serve client requests")  # would follow a promotion
+    assert (await listed(first))["m2"].isLearner
+
+
+@pytest.mark.timeout(300)
+def test_a_learner_that_an_operator_added_is_not_promoted(servers):
+    asyncio.run(keep_a_learner(servers))

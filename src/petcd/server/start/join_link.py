@@ -152,12 +152,13 @@ def _password(join: JoinConfig) -> str:
     try:
         with open(join.password_file, "rb") as file:
             data = file.read(PASSWORD_BYTES_MAX + 1)
-        password = decode(data).strip("\n") if len(data) <= PASSWORD_BYTES_MAX else ""
+        text = decode(data) if len(data) <= PASSWORD_BYTES_MAX else ""
     except (OSError, UnreadableText) as error:
         why = error.strerror if isinstance(error, OSError) else error
         raise ConfigError(f"cannot read --join-password-file {join.password_file}: {why}") from None
-    if not password or "\n" in password:
+    lines = [line for line in text.split("\n") if line.strip()]
+    if len(lines) != 1:
         raise ConfigError(
             f"--join-password-file {join.password_file} must contain only the password, on one line"
         )
-    return password
+    return lines[0]

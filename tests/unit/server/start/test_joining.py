@@ -195,7 +195,7 @@ def password_in(path):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-@pytest.mark.parametrize("end", ["", "\n", "\r\n"])
+@pytest.mark.parametrize("end", ["", "\n", "\r\n", "\n \n"])
 def test_a_password_file_may_come_from_any_editor(tmp_path, encoding, end):
     (tmp_path / "password").write_bytes(f"s\xe9c ret {end}".encode(encoding))
     assert password_in(tmp_path / "password") == "s\xe9c ret "
