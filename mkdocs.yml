@@ -82,6 +82,7 @@ nav:
       - Maintenance: operating/maintenance.md
       - Backup and restore: operating/backup.md
       - Point-in-time recovery: operating/restore.md
+      - Undo a wrong delete: operating/undo.md
       - Disaster recovery: operating/disaster-recovery.md
       - Troubleshooting: operating/troubleshooting.md
       - Upgrading: operating/upgrading.md

@@ -59,6 +59,7 @@ ROOT = Group(
             "backup",
             "Back up continuously, and restore to a point in time",
             (
+                Entry("run", "Back up a cluster through its client API", _BACKUP + "run:RUN"),
                 _local("list", "List the restorable revisions and times", _BACKUP + "listing:LIST"),
                 _local("verify", "Check a backup's files and hashes", _BACKUP + "verify:VERIFY"),
                 Entry("restore", "Restore a revision or time", _BACKUP + "restore:RESTORE"),

@@ -37,6 +37,7 @@ EXIT_2_FOR_BAD_FLAGS = {
 """The other subcommands exit with 1, like etcdctl. Scripts depend on these codes."""
 ARGUMENTS = {
     "load": "dump.jsonl",
+    "backup restore": "x --prefix=a",
     "diff": "127.0.0.1:1 127.0.0.1:1",
     "config render": "--confdir=.",
     "register": "web 127.0.0.1:1",

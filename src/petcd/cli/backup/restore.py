@@ -11,6 +11,7 @@ from typing import Final
 from petcd.backup.names import format_time
 from petcd.backup.planning import Target
 from petcd.backup.replay import State, open_state
+from petcd.cli.backup import undo
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
@@ -35,7 +36,7 @@ from petcd.storage.snapshot_file import save_buckets
 # By default, the store continues at a multiple of this step that is more than one step above the
 # backup's highest revision. Rounding gives members the same revision while the backup still grows.
 BUMP_STEP: Final = 1_000_000_000
-_DESTINATIONS: Final = ("data-dir", "snapshot")
+_DESTINATIONS: Final = ("data-dir", "snapshot", "prefix")
 
 
 def run(session: Session) -> None:
@@ -43,7 +44,7 @@ def run(session: Session) -> None:
     target = _target_of(flags)
     _check_flags(flags)
     with reported_errors(), _rejections(), closing(ReadProgress(console)) as progress:
-        _check_destination(flags)
+        _check_destination(session)
         keys, scratch = keys_of(session), scratch_of(session)
         with open_state(directory, target, keys, scratch, progress.show) as state:
             progress.close()
@@ -54,10 +55,12 @@ def run(session: Session) -> None:
                 f"recorded at {format_time(state.time_ms)}"
             )
             _print_warnings(session, state)
+            if "prefix" in flags.given:
+                undo.run_undo(session, state, lambda: _finish_reading(session, state, progress))
+                return
             bumped = _bumped_revision(flags, state)
             _write(flags, state, bumped)
-            progress.close()
-            _print_warnings(session, state)
+            _finish_reading(session, state, progress)
             _print_result(session, target, state, bumped)
 
 
@@ -75,11 +78,16 @@ def _target_of(flags: FlagSet) -> Target:
 
 def _check_flags(flags: FlagSet) -> None:
     given = [name for name in _DESTINATIONS if name in flags.given]
-    if len(given) != 1 or not flags.string(given[0]):
+    if len(given) != 1 or not (flags.string(given[0]) or given == ["prefix"]):
         raise UsageError(f"pass exactly one of {', '.join(f'--{name}' for name in _DESTINATIONS)}")
     for flag in CLUSTER_FLAGS:
         if flag.name in flags.given and given != ["data-dir"]:
             raise UsageError(f"--{flag.name} applies only with --data-dir")
+    for name in ("endpoints", *(flag.name for flag in undo.FLAGS)):
+        if name in flags.given and given != ["prefix"]:
+            raise UsageError(f"--{name} applies only with --prefix")
+    if given == ["prefix"] and flags.given & {"bump-revision", "mark-compacted"}:
+        raise UsageError("--bump-revision and --mark-compacted do not apply with --prefix")
     is_bumped = "bump-revision" not in flags.given or flags.integer("bump-revision") > 0
     if "mark-compacted" in flags.given and flags.boolean("mark-compacted") != is_bumped:
         raise UsageError(
@@ -88,9 +96,12 @@ def _check_flags(flags: FlagSet) -> None:
         )
 
 
-def _check_destination(flags: FlagSet) -> None:
+def _check_destination(session: Session) -> None:
     """Fail before the backup is read, which can take a while."""
-    if flags.string("data-dir"):
+    flags = session.flags
+    if "prefix" in flags.given:
+        session.log_in()
+    elif flags.string("data-dir"):
         check_target(restored_config(flags))
     elif path := flags.string("snapshot"):
         if os.path.lexists(path) or is_stream(path):
@@ -129,6 +140,11 @@ def _write(flags: FlagSet, state: State, bumped: int) -> None:
             with suppress(OSError):
                 os.rmdir(data_dir)
         raise
+
+
+def _finish_reading(session: Session, state: State, progress: ReadProgress) -> None:
+    progress.close()
+    _print_warnings(session, state)
 
 
 def _print_warnings(session: Session, state: State) -> None:
@@ -173,7 +189,11 @@ Restores keys, leases, users and v2 data as of a revision or time, by default th
 
 The restored store continues at a revision far above all revisions in the backup, and the earlier
 revisions are marked as compacted. Clients that cache by revision, such as Kubernetes, then reload
-their data. --bump-revision 0 preserves the revision and the history instead.""",
+their data. --bump-revision 0 preserves the revision and the history instead.
+
+--prefix undoes changes in the running cluster at --endpoints: the command shows how the keys with
+that prefix differ, asks for confirmation, and writes the old values as new revisions. It skips keys
+that change in the meantime, and keys whose lease has expired.""",
     (
         ("% backup restore /var/backups/etcd --data-dir new.etcd", "restore the latest state"),
         (
@@ -184,6 +204,10 @@ their data. --bump-revision 0 preserves the revision and the history instead."""
             "% backup restore /var/backups/etcd --to-revision 1234 --snapshot restored.db",
             "write a snapshot file of revision 1234",
         ),
+        (
+            '% backup restore /var/backups/etcd --to-time "10m ago" --prefix /app/',
+            "undo the last ten minutes under /app/ in the running cluster",
+        ),
     ),
     (
         Flag("to-revision", UINT, 0, "revision to restore (default: the latest)"),
@@ -193,6 +217,7 @@ their data. --bump-revision 0 preserves the revision and the history instead."""
         Flag("bump-revision", UINT, 0, "amount to add to the revision, 0 for none (default: auto)"),
         Flag("mark-compacted", BOOL, False, "no effect; a bump always implies this flag"),
         *CLUSTER_FLAGS,
+        *undo.FLAGS,
         KEY_FILE,
         SCRATCH_DIR,
     ),

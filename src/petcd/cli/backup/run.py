@@ -1,0 +1,176 @@
+"""`petcd backup run`: backs up a petcd or etcd cluster continuously, through its client API.
+
+This module handles flags, signals and the lock on the directory. `run_loop` does the work.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Final
+
+from petcd.backup.hook import Hook, parse_command
+from petcd.backup.housekeeping import Housekeeper
+from petcd.cli.backup.arguments import (
+    KEY_FILE,
+    SCRATCH_DIR,
+    directory_of,
+    keys_of,
+    reported_errors,
+    scratch_of,
+)
+from petcd.cli.backup.run_loop import BackupLoop, Log, Settings
+from petcd.cli.backup.run_source import Source
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import DURATION, STRING, UINT, Flag, FlagSet
+from petcd.client.errors import ClientError, PermissionDenied
+from petcd.go_text.units import SECOND
+
+CALLER: Final = "backup/run.py"
+LOCK_FILE: Final = ".run.lock"
+HOOK_DRAIN_S: Final = 30.0
+"""After a request to stop, the command waits this long for the hook to handle the last files."""
+_MINUTE: Final = 60 * SECOND
+_HOUR: Final = 60 * _MINUTE
+
+
+def run(session: Session) -> None:
+    directory, flags = directory_of(session), session.flags
+    hook_command = _check_flags(flags)
+    write_line = session.log()
+
+    def log(level: str, message: str, **fields: str | int) -> None:
+        write_line(level, CALLER, message, fields)
+
+    with reported_errors(), ExitStack() as stack:
+        keys = keys_of(session)
+        source = Source(session.channel, session.timeout_s)
+        stack.enter_context(_locked(directory))
+        stop = stack.enter_context(_stop_on_signal())
+        finished = stack.enter_context(_hook(hook_command, flags.seconds("hook-timeout"), log))
+        housekeeper = Housekeeper(
+            directory,
+            retention_s=flags.seconds("retention"),
+            retention_count=flags.integer("retention-count"),
+            finished=finished,
+            report=lambda message: log("error", message),
+        )
+        stack.callback(housekeeper.close)
+        settings = Settings(
+            directory=directory,
+            # The disk of an encrypted backup must not receive the unencrypted download.
+            scratch=scratch_of(session) or (None if keys else directory),
+            keys=keys,
+            snapshot_interval_s=flags.seconds("snapshot-interval"),
+            hash_interval_s=flags.seconds("hash-interval"),
+            finished=finished,
+        )
+        try:
+            BackupLoop(source, settings, housekeeper, log=log, stop=stop).run()
+        except ClientError as error:  # Some client errors are also instances of OSError.
+            hint = "; use a user with the root role" if isinstance(error, PermissionDenied) else ""
+            where = ",".join(session.endpoint_texts)
+            raise CommandError(ERROR, f"cannot back up {where}: {error.explain()}{hint}") from None
+
+
+def _check_flags(flags: FlagSet) -> tuple[str, ...]:
+    """Validate the flags, and return the words of `--hook`. Raises UsageError."""
+    for name in ("snapshot-interval", "hash-interval", "hook-timeout", "retention-count"):
+        if flags.integer(name) <= 0:
+            raise UsageError(f"--{name} must be greater than 0")
+    if flags.integer("retention") < 0:
+        raise UsageError("--retention must not be negative")
+    try:
+        return parse_command(flags.string("hook")) if flags.string("hook") else ()
+    except ValueError as error:
+        raise UsageError(f"invalid --hook: {error}") from None
+
+
+@contextmanager
+def _locked(directory: str) -> Iterator[None]:
+    """Create `directory` if necessary, and keep other `backup run` processes out of it."""
+    os.makedirs(directory, 0o700, exist_ok=True)
+    fd = os.open(os.path.join(directory, LOCK_FILE), os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            text = f"another `petcd backup run` is writing to {directory}"
+            raise CommandError(ERROR, f"{text}; stop it, or use another directory") from None
+        yield
+    finally:
+        os.close(fd)
+
+
+@contextmanager
+def _stop_on_signal() -> Iterator[threading.Event]:
+    """Yield an event that SIGTERM or SIGINT sets. A second signal interrupts the command."""
+    stop = threading.Event()
+
+    def handle(*_: object) -> None:
+        for number in before:
+            signal.signal(number, signal.default_int_handler)
+        # The interrupted code may hold the event's lock, so another thread must set the event.
+        threading.Thread(target=stop.set).start()
+
+    before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+    for number in before:
+        signal.signal(number, handle)
+    try:
+        yield stop
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+@contextmanager
+def _hook(command: tuple[str, ...], timeout_s: float, log: Log) -> Iterator[Callable[[str], None]]:
+    """Yield a function that passes a finished file to the hook command, if there is one."""
+    if not command:
+        yield lambda path: None
+        return
+    hook = Hook(command, timeout_s=timeout_s, report=lambda message: log("error", message))
+    try:
+        yield hook.submit
+    finally:
+        hook.close(HOOK_DRAIN_S)
+
+
+RUN = Command(
+    "run <directory>",
+    run,
+    """
+Backs up the petcd or etcd cluster at --endpoints to <directory> until SIGTERM or Ctrl-C: periodic
+snapshots, and every change of a key in between. If authentication is enabled, the user needs the
+root role. A restarted command continues where it stopped.
+
+Between snapshots, the client API does not report:
+
+  - changes of users, roles and members
+  - leases without keys, and lease revocations (the deletes of their keys are recorded)
+  - v2 directories and v2 TTLs on petcd (v2 files are recorded as keys)
+
+etcd's v2 data is never backed up. If the cluster compacts changes before this command has read
+them, the command logs the gap and takes a snapshot. A petcd member with --backup-dir has none of
+these limits.""",
+    (
+        ("% backup run --endpoints 10.0.0.1:2379,10.0.0.2:2379 /backup", "back up a cluster"),
+        ("% backup run --key-file backup.key --retention 168h /backup", "encrypt; keep a week"),
+    ),
+    (
+        Flag("snapshot-interval", DURATION, 12 * _HOUR, "time between full snapshots"),
+        Flag("hash-interval", DURATION, 10 * _MINUTE, "time between hashes for `backup verify`"),
+        Flag("retention", DURATION, 72 * _HOUR, "keep every state of this period restorable"),
+        Flag("retention-count", UINT, 2, "keep at least this many snapshots, however old"),
+        Flag("hook", STRING, "", "command to run with the path of each finished file"),
+        Flag("hook-timeout", DURATION, 5 * _MINUTE, "time limit for one run of --hook"),
+        KEY_FILE,
+        SCRATCH_DIR,
+    ),
+)

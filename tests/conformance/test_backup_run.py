@@ -1,0 +1,261 @@
+"""`petcd backup run` against petcd and etcd: what it stores restores to the cluster's history."""
+
+import asyncio
+import contextlib
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from backup_runs import TIMEOUT_S, backing_up
+from commands import Ran, run
+from secure_servers import SecureServer
+
+import petcd
+from bench.servers import Server, binaries_of
+from petcd.backup.planning import Target
+from petcd.backup.replay import open_state
+from petcd.cli import petcd_runner as program
+from petcd.wire.hot import decode_kv
+from petcd.wire.internal import StoredLease
+
+KINDS = ["petcd", pytest.param("etcd", marks=pytest.mark.real_etcd)]
+Content = list[tuple[bytes, int, int, int, bytes, int]]
+
+
+@contextlib.contextmanager
+def serving(server: Server) -> Iterator[petcd.Client]:
+    try:
+        asyncio.run(server.start())
+        with petcd.Client(endpoint_of(server), timeout=TIMEOUT_S) as client:
+            yield client
+    finally:
+        server.close()
+
+
+def endpoint_of(server: Server) -> str:
+    return f"127.0.0.1:{server.port}"
+
+
+def petcd_command(*words: object) -> Ran:
+    return run(program, *words)
+
+
+def content(client: petcd.Client, revision: int = 0) -> Content:
+    return [
+        (kv.raw_key, kv.create_revision, kv.revision, kv.version, kv.raw_value, kv.lease)
+        for kv in client.range(prefix="", revision=revision)
+    ]
+
+
+def stored(directory: Path, revision: int) -> Content:
+    with open_state(str(directory), Target(revision=revision), None) as state:
+        assert state.revision == revision
+        return sorted(map(decode_kv, state.keys(b"", b"")))
+
+
+def write_randomly(client: petcd.Client, chance: random.Random, seen: dict[int, Content]) -> int:
+    """Make 25 changes, record the keys after each in `seen`, and return the last revision."""
+    for _ in range(25):
+        one, other = (f"k/{number}" for number in chance.sample(range(30), 2))
+        match chance.randrange(5):
+            case 0:
+                client.delete(prefix=one[:3])
+            case 1:
+                client.transaction(then=[petcd.Put(other, ""), petcd.Delete(one)])
+            case 2:
+                lease = client.lease(900, renew=False)
+                client.transaction(then=[petcd.Put(key, "", lease=lease) for key in (one, other)])
+                if chance.random() < 0.5:
+                    lease.revoke()
+            case _:
+                client.put(one, str(chance.random()))
+        revision = client.range(prefix="", limit=1).revision
+        seen[revision] = content(client, revision)
+    return max(seen)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_every_revision_is_restored_across_kills_and_compactions(kind: str, tmp_path: Path) -> None:
+    print("seed", seed := random.randrange(1 << 30))
+    chance, directory, seen = random.Random(seed), tmp_path / "backup", {}
+    server = Server(kind, "--max-request-bytes=100000")
+    flags = ("--endpoints", endpoint_of(server), "--snapshot-interval=2s", "--hash-interval=0.2s")
+    with serving(server) as client, backing_up(directory, *flags) as backup:
+        backup.wait_for_revision(write_randomly(client, chance, seen))
+        client.compact(chance.choice(list(seen)))
+        write_randomly(client, chance, seen)
+        backup.kill()
+        write_randomly(client, chance, seen)
+        # The watch catches up with these revisions in fragments, which end inside a revision.
+        for number in range(12):
+            client.transaction(then=[petcd.Put(f"big/{n}", str(number) * 9000) for n in range(5)])
+        client.delete(prefix="big/")
+        backup.start()
+        server.kill()
+        asyncio.run(server.start())
+        client.get("any")  # A read is retried if it finds the old connection broken.
+        backup.wait_for_revision(write_randomly(client, chance, seen))
+        backup.wait_until(lambda: len(backup.logged("saved a snapshot")) > 1)
+        client.put("leased", "", lease=(lease := client.lease(777, renew=False)))
+        backup.wait_for_revision(last := write_randomly(client, chance, seen))
+        backup.stop()
+        assert backup.ranges() == [[(1, last)]], backup.log()
+        for revision in chance.sample(list(seen), 30):
+            assert stored(directory, revision) == seen[revision], revision
+        assert petcd_command("backup", "verify", directory).code == 0
+        wanted = client.maintenance.hash(revision=last)
+    restored = Server(kind, folder=tmp_path)
+    cluster_flags = ("--name=bench", "--initial-cluster", restored.initial_cluster)
+    cluster_flags += ("--initial-advertise-peer-urls", restored.peer_url)
+    snapshot = tmp_path / "snapshot"
+    ran = petcd_command("backup", "restore", directory, "--snapshot", snapshot, "--bump-revision=0")
+    assert ran.code == 0, ran
+    restore_snapshot(kind, snapshot, "--data-dir", str(tmp_path / "data"), *cluster_flags)
+    with serving(restored) as client:
+        assert content(client) == seen[last] and client.leases.status(lease.id).ttl == 777
+        with contextlib.suppress(petcd.errors.Compacted):
+            client.compact(wanted.compact_revision, physical=True)
+        assert client.maintenance.hash(revision=last).hash == wanted.hash
+
+
+def restore_snapshot(kind: str, snapshot: Path, *flags: str) -> None:
+    command = [*program_of(kind), "snapshot", "restore", str(snapshot), *flags]
+    subprocess.run(command, check=True, capture_output=True)
+
+
+def program_of(kind: str) -> list[str]:
+    if kind == "petcd":
+        return [sys.executable, "-m", "petcd.cli.etcdutl"]
+    return [str(binaries_of(kind) / "etcdutl")]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_gaps_are_reported_and_histories_do_not_mix(kind: str, tmp_path: Path) -> None:
+    directory, server = tmp_path / "backup", Server(kind)
+    endpoints = ("--endpoints", endpoint_of(server))
+    with serving(server) as client, backing_up(directory, *endpoints) as backup:
+        backup.wait_for_revision(client.put("a", "1").revision)
+        backup.stop()
+        client.put("a", "2")
+        client.compact(client.delete("a").revision, physical=True)
+        backup.start()
+        backup.wait_for_revision(client.put("b", "old").revision)
+        assert backup.ranges() == [[(1, 2), (4, 5)]]
+        assert [(gap["after"], gap["before"]) for gap in backup.logged("gap")] == [(2, 4)]
+        # The re-created cluster has the old ID, and has passed the old revision and Raft index
+        # by the time that the command sees it.
+        backup.process.send_signal(signal.SIGSTOP)
+        server.kill()
+        shutil.rmtree(server.folder / "data")
+        asyncio.run(server.start())
+        client.get("b")
+        revision = max(client.put("b", "new").revision for _ in range(20))
+        backup.process.send_signal(signal.SIGCONT)
+        backup.wait_for_revision(revision, timelines=2)
+        assert backup.ranges() == [[(1, 2), (4, 5)], [(revision, revision)]]
+        assert backup.logged("new timeline")[0]["reason"] == "revision 5 differs from the backup"
+        backup.stop()
+        assert petcd_command("backup", "verify", directory).code == 0
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_wrong_delete_is_undone_with_tls_authentication_and_encryption(
+    kind: str, tmp_path: Path
+) -> None:
+    secure, directory, key = SecureServer(kind, tmp_path), tmp_path / "backup", tmp_path / "key"
+    assert petcd_command("backup", "keygen", key).code == 0
+    flags = ["--endpoints", f"https://{secure.secure}", "--cacert", secure.authority.ca]
+    flags += ["--cert", secure.client.cert, "--key", secure.client.key, "--key-file", str(key)]
+    flags += ["--command-timeout=60s", "--dial-timeout=60s"]
+    (shipped := tmp_path / "shipped").mkdir()
+    hook = f"--hook=cp -t {shipped}"
+    with serving(secure.server) as plain:
+        for user in ("root", "app"):
+            plain.users.add(user, "secret")
+        plain.roles.add("root")
+        plain.users.grant("root", "root")
+        plain.users.enable()
+        ran = petcd_command("backup", "run", *flags, "--user=app:secret", directory)
+        assert ran.code == 1 and "use a user with the root role" in ran.err
+        flags.append("--user=root:secret")
+        root = petcd.Client(plain.endpoints, user="root", password="secret", timeout=TIMEOUT_S)
+        with root, backing_up(directory, *flags, hook) as backup:
+            root.transaction(then=[petcd.Put(f"/app/{n}", "classified") for n in range(100)])
+            revision = root.put("/app/leased", "", lease=root.lease(900, renew=False)).revision
+            before = [(kv[0], kv[4:]) for kv in content(root)]
+            root.delete(prefix="/app/")
+            backup.stop()
+            undo = ("--to-revision", revision, "--prefix=/app/", "--yes")
+            ran = petcd_command("backup", "restore", directory, *flags, *undo)
+            assert ran.out.endswith("101 recreated, 0 reverted, 0 deleted, 0 skipped\n"), ran
+            assert [(kv[0], kv[4:]) for kv in content(root)] == before
+    files = list(directory.glob("*/*.backup"))
+    assert {file.name for file in files} == {file.name for file in shipped.iterdir()}
+    assert not any(b"classified" in file.read_bytes() for file in files)
+
+
+def test_changes_that_are_read_late_are_not_dated_earlier_or_exactly(tmp_path: Path) -> None:
+    server = Server("petcd")
+    endpoints = ("--endpoints", endpoint_of(server))
+    with serving(server) as client, backing_up(tmp_path / "backup", *endpoints) as backup:
+        backup.wait_for_revision(client.put("a", "1").revision)
+        backup.stop()
+        client.put("a", "2", lease=(lease := client.lease(900, renew=False)))
+        lease.revoke()
+        time.sleep(1.1)
+        during_outage_ms = time.time_ns() // 1_000_000
+        backup.start()
+        backup.wait_for_revision(4)
+        backup.stop()
+    with open_state(str(backup.directory), Target(time_ms=during_outage_ms), None) as state:
+        assert state.revision == 2 and state.warnings
+    with open_state(str(backup.directory), Target(revision=3), None) as state:
+        assert [StoredLease.decode(row).ID for _, row in state.rows(b"lease")] == [lease.id]
+
+
+def test_the_backup_follows_leader_changes_and_v2_writes(tmp_path: Path) -> None:
+    directory = tmp_path / "backup"
+    with (
+        petcd.Server(members=3) as cluster,
+        petcd.Client(cluster.endpoints, timeout=TIMEOUT_S) as client,
+    ):
+        endpoints = ("--endpoints", ",".join(cluster.endpoints))
+        with backing_up(directory, *endpoints, "--hash-interval=0.1s") as backup:
+            dump = b'{"dump":1,"api":2,"revision":1,"time":""}\n{"key":"/dir","dir":true}\n'
+            dump += b'{"key":"/dir/sub/file","value":"1","ttl":900}\n{"end":true}\n'
+            assert run(program, "load", *endpoints, "-", stdin=dump).code == 0
+            for member in cluster.members:
+                cluster.kill(member)
+                revision = put_through_failover(client, member)
+                backup.wait_for_revision(revision)
+                cluster.restart(member)
+            backup.stop()
+        assert backup.ranges() == [[(1, revision)]]
+        assert stored(directory, revision) == content(client)
+    assert stored(directory, 2) == [] and petcd_command("backup", "verify", directory).code == 0
+
+
+def put_through_failover(client: petcd.Client, key: str) -> int:
+    while True:
+        with contextlib.suppress(petcd.errors.OutcomeUnknown):
+            return client.put(key, "").revision
+
+
+def test_failures_end_the_command_with_an_error(tmp_path: Path) -> None:
+    directory, server = tmp_path / "backup", Server("petcd")
+    endpoints = ("--endpoints", endpoint_of(server))
+    ran = petcd_command("backup", "run", *endpoints, "--command-timeout=0.2s", directory)
+    assert ran.code == 1 and f"cannot back up {endpoints[1]}: timed out" in ran.err
+    with serving(server) as client, backing_up(directory, *endpoints) as backup:
+        ran = petcd_command("backup", "run", *endpoints, directory)
+        assert ran.code == 1 and "another `petcd backup run` is writing" in ran.err
+        directory.rename(tmp_path / "unmounted")
+        client.put("a", "1")
+        assert backup.process.wait(TIMEOUT_S) == 1
+        assert f"Error: {directory}" in backup.log() and "Traceback" not in backup.log()
