@@ -1,9 +1,10 @@
-"""The stored format 1 backup restores into petcd and etcd, and the manual's examples work."""
+"""Restores into real petcd and etcd members, from a stored format 1 backup and from new backups."""
 
 import asyncio
 import contextlib
 import json
 import subprocess
+import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,10 +14,14 @@ import pytest
 
 from bench.ports import free_port
 from bench.servers import Server, real_etcd
+from petcd.backup.planning import Target
+from petcd.backup.replay import open_state
 from petcd.cli import etcdctl, petcd_runner
+from petcd.client import methods
+from petcd.wire.kv import PutRequest, PutResponse
 from tests.support.commands import run
 from tests.support.doc_examples import DOCS, Shell
-from tests.support.member_content import ask, describe
+from tests.support.member_content import Call, ask, describe
 from tests.support.stored_data import unpack
 
 pytestmark = pytest.mark.timeout(300)
@@ -100,6 +105,31 @@ def test_etcd_continues_at_the_bumped_revision(stored: list[dict[str, Any]]) -> 
         assert ctl(server, "get", "key/29", "--keys-only") == (0, "key/29\n\n")
         assert '"Revision" : 2000000001' in ctl(server, "put", "a", "b", "-w", "fields")[1]
         assert "has been compacted" in ctl(server, "get", "a", "--rev", 1_999_999_999)[1]
+
+
+def test_a_restore_by_time_is_within_a_second_of_the_requested_time(tmp_path: Path) -> None:
+    directory = str(tmp_path / "backups")
+    puts: list[tuple[int, float, float]] = []  # revision, sent, acknowledged
+
+    def write(call: Call) -> None:
+        for pause_s in [0.02] * 100 + [1.5] + [0.02] * 50:
+            sent_s = time.time()
+            header = call(methods.PUT, PutRequest(key=b"k"), PutResponse).header
+            puts.append((header.revision, sent_s, time.time()))
+            time.sleep(pause_s)
+
+    with contextlib.closing(Server("petcd", "--backup-dir", directory)) as server:
+        asyncio.run(server.start())
+        while run(petcd_runner, "backup", "list", directory).code:
+            time.sleep(0.1)
+        ask(server.port, write)
+    for _, _, acknowledged_s in puts[::10]:
+        when_s = acknowledged_s + 0.5
+        with open_state(directory, Target(time_ms=int(when_s * 1000)), None) as state:
+            assert all(revision > state.revision for revision, sent, _ in puts if sent > when_s)
+            # A member that was stalled by the machine's load admits that its times are imprecise.
+            if not any("at unknown times" in text for text in state.warnings):
+                assert all(rev <= state.revision for rev, _, done in puts if done < when_s - 1)
 
 
 def test_the_examples_in_the_manual_work_while_a_member_writes_the_backup(tmp_path: Path) -> None:

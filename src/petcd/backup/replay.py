@@ -9,6 +9,7 @@ later pass streams its rows from the backup, and omits the rows that a compactio
 from __future__ import annotations
 
 import os
+import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -17,13 +18,13 @@ from typing import Final
 
 import lmdb
 
-from petcd.backup.catalog import read_timeline, require_catalog
+from petcd.backup.catalog import Timeline, last_time_ms, read_timeline, require_catalog
 from petcd.backup.encryption import Keys
 from petcd.backup.errors import BackupError, CorruptFile, NotRestorable
 from petcd.backup.framing import is_encrypted
 from petcd.backup.links import missing_at_gaps
-from petcd.backup.names import BackupFile, is_covered
-from petcd.backup.planning import Plan, Step, Target, choose_timeline, plan_restore
+from petcd.backup.names import BackupFile, format_time, is_covered
+from petcd.backup.planning import PRECISION_MS, Plan, Step, Target, choose_timeline, plan_restore
 from petcd.backup.reading import read_records
 from petcd.backup.records import Change, Changes, Mark, Record, Rows
 from petcd.backup.superseded import LastWrites
@@ -228,8 +229,8 @@ class State:
                     yield kept
         if lease_count:
             self.warnings.append(
-                f"the backup lacks the TTL of {lease_count} leases at this revision; these leases "
-                f"were restored with a TTL of {UNKNOWN_LEASE_TTL_S} s"
+                f"the backup lacks the TTL of some leases at this revision ({lease_count} in all); "
+                f"these leases were restored with a TTL of {UNKNOWN_LEASE_TTL_S} s"
             )
         # A store starts at the revision of its last row or compaction. An empty placeholder row
         # sets a higher revision (see `server.start.revision_bump`).
@@ -305,6 +306,7 @@ def open_state(
     with ExitStack() as stack:
         while True:
             timelines = require_catalog(directory, target.timeline)
+            _reject_future(target, timelines[-1])
             timeline = choose_timeline(timelines, target).without(corrupt)
             try:
                 plan = plan_restore(timeline, target, keys)
@@ -323,6 +325,19 @@ def open_state(
         files = (file for one in require_catalog(directory) for file in one.files + one.latest)
         state.highest_revision = max(file.end.revision for file in files)
         yield state
+
+
+def _reject_future(target: Target, newest: Timeline) -> None:
+    """Reject a mistyped time, which would otherwise select the latest state.
+
+    The backup's own times are accepted even if this machine's clock is behind.
+    """
+    now_ms = max(time.time_ns() // 1_000_000, last_time_ms(newest))
+    if target.time_ms is not None and target.time_ms > now_ms + PRECISION_MS:
+        raise NotRestorable(
+            f"cannot restore the state at {format_time(target.time_ms)}, which is in the future; "
+            "check the date and the time zone"
+        )
 
 
 def _between(rows: list[Row], low: bytes, high: bytes) -> list[Row]:

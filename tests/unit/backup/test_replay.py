@@ -88,6 +88,14 @@ def test_the_time_of_the_latest_state_selects_that_state_despite_clock_skew(tmp_
         assert_restores(tmp_path, Target(time_ms=state.time_ms), HISTORY[40])
 
 
+def test_a_time_in_the_backup_is_accepted_on_a_machine_whose_clock_is_behind(
+    tmp_path: Path,
+) -> None:
+    backup = Backup(tmp_path, HISTORY, delay_ms=10**13)
+    backup.snapshot(20)
+    assert_restores(tmp_path, Target(time_ms=backup.mark(20).time_ms), HISTORY[20])
+
+
 def test_a_time_in_a_gap_is_rejected_and_a_time_after_the_end_is_flagged(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     backup.snapshot(5)
@@ -215,4 +223,4 @@ def test_unknown_leases_expire_and_revisions_without_rows_are_restored(tmp_path:
     lease = StoredLease(ID=-3, TTL=UNKNOWN_LEASE_TTL_S).encode()
     assert list(found.buckets[b"lease"].values()) == [lease]
     assert (found.buckets[b"authUsers"], found.buckets[b"alarm"]) == ({b"new": b""}, {})
-    assert "lacks the TTL of 1 leases" in state.warnings[0]
+    assert "lacks the TTL of some leases" in state.warnings[0]

@@ -161,6 +161,7 @@ def test_an_encrypted_backup_needs_its_key(tmp_path: Path) -> None:
         ("restore backups --data-dir x --to-revision 999", 1, "only revisions 1 to"),
         ("restore backups --data-dir x --to-time 2020-01-01", 1, "only revisions 1 to"),
         (f"restore backups --data-dir x --bump-revision {1 << 63}", 1, "a smaller --bump"),
+        ("restore backups --data-dir x --to-time 2999-01-01", 1, "in the future"),
         ("restore backups --data-dir backups", 1, "not empty"),
         ("restore backups --data-dir x --name a", 1, "in the initial cluster configuration"),
         ("restore backups --snapshot no/x", 1, "does not exist"),
@@ -203,7 +204,6 @@ def test_times_may_be_rfc_3339_local_or_relative(
     [
         *((text, "not a valid time") for text in ("10m", "3 months ago", "01/02/2023", "1:", "9")),
         *((text, "not a valid time") for text in ("9999w ago", "0001-01-01", "1700000000")),
-        ("23:30", "in the future"),
         ("2023-10-29 02:30", "ambiguous"),
         ("2023-03-26 02:30", "ambiguous"),
     ],

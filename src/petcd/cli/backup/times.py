@@ -6,7 +6,7 @@ import re
 from datetime import datetime, time
 from typing import Final
 
-from petcd.backup.names import format_time, milliseconds_of
+from petcd.backup.names import milliseconds_of
 from petcd.cli.commands import UsageError
 
 _UNITS_MS: Final = {
@@ -23,8 +23,6 @@ _UNITS_MS: Final = {
 }
 _AMOUNT: Final = r"(\d{1,9}(?:\.\d+)?) ?([a-z]+) ?"
 _FORMS: Final = '"2030-01-31T14:05:00Z", "2030-01-31 15:05" or "15:05" (local time), or "10m ago"'
-# The backup's writers may have clocks that are ahead of this machine's clock.
-_FUTURE_MS_MAX: Final = 60_000
 
 
 def parse_time(text: str, now_ms: int) -> int:
@@ -36,11 +34,6 @@ def parse_time(text: str, now_ms: int) -> int:
         time_ms = -1
     if time_ms < 0:
         raise UsageError(f"--to-time {text!r} is not a valid time; use a form such as {_FORMS}")
-    if time_ms > now_ms + _FUTURE_MS_MAX:
-        raise UsageError(
-            f"--to-time {text!r} is {format_time(time_ms)}, which is in the future; check the date "
-            "and the time zone"
-        )
     return time_ms
 
 
