@@ -13,7 +13,7 @@ never mistaken for corruption.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from struct import Struct
 from typing import BinaryIO, Final
 
@@ -58,7 +58,7 @@ class FrameWriter:
         self.size += self._file.write(payload)
 
 
-def read_messages(path: str, keys: Keys | None) -> Iterator[bytes]:
+def read_messages(path: str, keys: Keys | None) -> Generator[bytes, None, None]:
     """Yield the messages of a file, each only after it has been checked.
 
     Raises CorruptFile, KeyRejected, BackupError for a newer format, and OSError.

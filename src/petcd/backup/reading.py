@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
+from contextlib import closing
 
 from petcd.backup import records
 from petcd.backup.encryption import Keys
@@ -19,7 +20,7 @@ def read_records(
     *,
     with_rows: bool = True,
     on_read: Callable[[int], None] = lambda size: None,
-) -> Iterator[Record]:
+) -> Generator[Record, None, None]:
     """Yield the records of a backup file. The file is only known to be intact after the last one.
 
     Args:
@@ -32,13 +33,14 @@ def read_records(
     """
     record: Record | None = None
     try:
-        for message in read_messages(path, keys):
-            on_read(len(message))
-            if isinstance(record, End):
-                raise CorruptFile(path, "there are records after the end record")
-            if with_rows or not records.is_rows(message):
-                record = _decode(path, message)
-                yield record
+        with closing(read_messages(path, keys)) as messages:
+            for message in messages:
+                on_read(len(message))
+                if isinstance(record, End):
+                    raise CorruptFile(path, "there are records after the end record")
+                if with_rows or not records.is_rows(message):
+                    record = _decode(path, message)
+                    yield record
     except OSError as error:
         if error.errno != errno.EIO:
             raise
