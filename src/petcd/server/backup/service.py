@@ -259,6 +259,7 @@ class BackupService:
     async def finish(self) -> None:
         """Write the remaining changes, but wait only briefly. Call this after `Engine.stop`."""
         self._watchdog.cancel()
+        self._housekeeper.close()
         self._capture.stop()
         until_s = time.monotonic() + STOP_WAIT_S
         while self._stream is not None and self._stream.is_running:

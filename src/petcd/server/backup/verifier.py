@@ -20,6 +20,8 @@ TIMEOUT_S = 3600.0
 # The first verification starts after at most this time, so that a member that restarts more often
 # than the interval still verifies its backup.
 FIRST_S_MAX = 600.0
+# A failed verification is repeated once, because another member may have been closing a gap.
+RETRY_S = 30.0
 
 
 class Verifier:
@@ -49,19 +51,24 @@ class Verifier:
         while not self._closed.wait(pause_s):
             if timeline := self._timeline():
                 pause_s = self._config.verify_interval_s
-                self._verify(timeline)
+                failure = self._verify(timeline)
+                if failure is not None and not self._closed.wait(min(pause_s, RETRY_S)):
+                    failure = self._verify(timeline)
+                if not self._closed.is_set():
+                    self._report(timeline, failure)
 
-    def _verify(self, timeline: str) -> None:
+    def _verify(self, timeline: str) -> str | None:
+        """Return why the verification failed, or None if it succeeded."""
         try:
             # The member removes the scratch directory, because a killed command cannot.
             parent = self._config.verify_directory or None
             with TemporaryDirectory(prefix="petcd-verify-", dir=parent) as scratch:
                 command = self._command(timeline, scratch)
-                failure = run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
+                return run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
         except OSError as error:
-            failure = f"cannot use the scratch directory: {error}"
-        if self._closed.is_set():
-            return
+            return f"cannot use the scratch directory: {error}"
+
+    def _report(self, timeline: str, failure: str | None) -> None:
         self.is_failing = failure is not None
         if failure is None:
             self.verified_s = time.time()
