@@ -87,7 +87,7 @@ TESTED_ELSEWHERE = (
     "server/lease_renewal",  # server/test_step_bounds.py
     "server/pending_requests",  # server/test_pending_requests.py
     "server/read_serving",  # server/test_linear_reads.py
-    "backup/",  # never runs on the event loop: its generators read files
+    *("backup/", "cli/backup/"),  # never on the event loop: these generators read files
 )
 # Bytes of a value, and how many are written; every key is written twice.
 LENGTHS = {1_000: 2_400, 100_000: 60, 1_000_000: 12}

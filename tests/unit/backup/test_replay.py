@@ -173,6 +173,20 @@ def test_a_bump_preserves_only_the_existing_keys(tmp_path: Path) -> None:
     assert len(found.buckets[b"key"]) == len(found.keys) + 1
 
 
+def test_a_compaction_retains_only_a_tombstone_at_its_own_revision(tmp_path: Path) -> None:
+    backup = Backup(tmp_path, HISTORY)
+    backup.snapshot(0)
+    backup.segment(0, 40)
+    rows = {row for applied in HISTORY[:41] for row in applied.buckets[b"key"]}
+    tombstone = max(row for row in rows if row.endswith(b"t"))
+    revision = int.from_bytes(tombstone[:8], "big")
+    with open_state(str(tmp_path), Target(), None) as state:
+        for compacted in (revision, revision + 1):
+            chunks = dict(state.buckets(compact_revision=compacted))[b"key"]
+            kept = [row for chunk in chunks for row, _ in chunk]
+            assert (tombstone in kept) == (compacted == revision)
+
+
 def test_segments_may_be_merged_during_a_restore(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     backup.snapshot(0)
