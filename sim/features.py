@@ -1,6 +1,7 @@
 """Optional features of a simulation run, chosen by the seed or by the options.
 
     backup          members that capture a continuous backup; only on request
+    priorities      members with random leader priorities, and disks that stay slow for seconds
     quota           a backend that reaches its quota, and an operator who frees space
     refused-ports   exited processes and firewalls that refuse connections, and so fast failovers
     slow-watchers   watch clients that temporarily stop reading
@@ -29,6 +30,8 @@ SMALL_STEPS = "small-steps"
 SMALL_STEPS_CHANCE = 0.5
 REFUSED_PORTS = "refused-ports"
 REFUSED_PORTS_CHANCE = 0.6
+PRIORITIES = "priorities"
+PRIORITIES_CHANCE = 0.25
 USERS = "users"
 USERS_CHANCE = 0.35
 VERSIONS = "versions"
@@ -52,6 +55,7 @@ class Features(NamedTuple):
     versions: bool = False
     refused_ports: bool = False
     backup: bool = False
+    priorities: bool = False
 
     def text(self) -> str:
         """For the story of a world."""
@@ -72,6 +76,8 @@ class Features(NamedTuple):
             parts.append("ports that refuse connections")
         if self.backup:
             parts.append("continuous backup")
+        if self.priorities:
+            parts.append("leader priorities")
         return ", ".join(parts)
 
 
@@ -87,9 +93,12 @@ def features_of(options: Options) -> Features:
         drawn.add(SMALL_STEPS)
     if Random(f"refused ports {options.seed}").random() < REFUSED_PORTS_CHANCE:
         drawn.add(REFUSED_PORTS)
+    if Random(f"priorities {options.seed}").random() < PRIORITIES_CHANCE:
+        drawn.add(PRIORITIES)
     if options.features:
         drawn = set() if options.features == NONE else set(options.features.split(","))
-    unknown = sorted(drawn - {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, VERSIONS, BACKUP})
+    known = {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, PRIORITIES, VERSIONS, BACKUP}
+    unknown = sorted(drawn - known)
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if drawn >= {"v2", USERS}:
@@ -104,4 +113,5 @@ def features_of(options: Options) -> Features:
         VERSIONS in drawn,
         REFUSED_PORTS in drawn,
         BACKUP in drawn,
+        PRIORITIES in drawn,
     )

@@ -33,6 +33,7 @@ from sim.cluster import BCRYPT_COST, Slot, leader_of, running, state_of
 from sim.faults import RESTART_S, Nemesis
 from sim.features import features_of
 from sim.keeper import Keeper
+from sim.leadership import DegradingDisks, with_priority
 from sim.loop import Process, Schedule
 from sim.network import Wires
 from sim.options import Options
@@ -105,6 +106,7 @@ class World:
         self.keeper: Keeper | None = None
         self.warden: Warden | None = None
         self.version_operator: VersionOperator | None = None
+        self.degrading_disks: DegradingDisks | None = None
         self.watchings: list[Watching] = []
         self.v2_watchings: list[V2Watching] = []
         self.nemesis: Nemesis | None = None
@@ -151,6 +153,8 @@ class World:
             remove_dead_members_after_s=DEAD_AFTER_S if "member-died" in options.kinds else 0.0,
             auth=AuthConfig(BCRYPT_COST, TOKEN_TTL_S, None),
         )
+        if self.features.priorities:
+            config = with_priority(config, options.seed)
         random = Random(f"member {number} {options.seed}")
         slot = Slot(
             number, self.schedule, self.wires, random, info, cluster, founders, config,
@@ -242,6 +246,8 @@ class World:
         if options.faults:
             self.admin = Admin(self, Random(f"admin {options.seed}"))
             self.nemesis = Nemesis(self, Random(f"faults {options.seed}"))
+            if self.features.priorities:
+                self.degrading_disks = DegradingDisks(self, Random(f"disks {options.seed}"))
         self._sample()
         self.schedule.run(options.duration_s)
         if self.nemesis is not None:
@@ -299,6 +305,8 @@ class World:
         schedule = self.schedule
         if self.version_operator is not None:
             self.version_operator.stop()
+        if self.degrading_disks is not None:
+            self.degrading_disks.stop()
         for slot in self.slots:
             if slot.run is None:
                 slot.start()
@@ -318,6 +326,10 @@ class World:
         if self.version_operator is not None:
             is_settled = self.version_operator.is_settled
             self._until(schedule.now_s + LIVENESS_S, "the versions do not settle", is_settled)
+        if self.degrading_disks is not None:
+            if failure := self.degrading_disks.settle():
+                raise Failed(failure)
+            self.healed_s = schedule.now_s  # each leader change until now has extended the leases
         for client in self._everybody():
             client.stop()
         self._until(schedule.now_s + LIVENESS_S, "members do not agree in time", self._agree)

@@ -19,6 +19,7 @@ from sim.bugs import (
     backup,
     damage,
     large_entries,
+    leadership,
     membership,
     quotas,
     reading,
@@ -37,7 +38,7 @@ __all__ = ["EXHIBITS", "Exhibit", "Rotten", "expected", "names", "switched"]
 
 _ROOMS = (
     *(voting, reading, storing, damage, applying, watching, snapshots, membership),
-    *(quotas, slow_watching, v2, rights, large_entries, backup),
+    *(quotas, slow_watching, v2, rights, large_entries, backup, leadership),
 )
 EXHIBITS: dict[str, Exhibit] = {
     exhibit.name: exhibit for room in _ROOMS for exhibit in room.EXHIBITS

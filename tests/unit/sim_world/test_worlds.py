@@ -117,7 +117,7 @@ def test_the_seed_draws_members_and_features() -> None:
     for has in shares:
         assert 10 < sum(bool(has(each)) for each in drawn) < 90
     plain = features_of(Options(seed=1, members=4, features="none"))
-    assert plain == (4, 0, False, False, False, False, False, False)
+    assert plain.members == 4 and not any(plain[1:])
     chosen = features_of(Options(seed=1, features="v2,quota"))
     assert (chosen.quota_bytes > 0, chosen.slow_watchers, chosen.v2) == (True, False, True)
     with pytest.raises(ValueError, match="no such feature: v4"):

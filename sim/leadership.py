@@ -1,0 +1,101 @@
+"""The feature `priorities`: members with random leader priorities, and disks that degrade.
+
+While faults are injected, one disk at a time is slow for long enough to make a leader step down.
+After the faults, leadership must settle twice: first with healthy disks, and then with a slow disk
+on the member that leads. Each time, a healthy voter with the highest priority must become the
+leader and remain the leader.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from typing import TYPE_CHECKING
+
+from petcd.server.autopilot.hold_down import DOUBLINGS_MAX
+from petcd.server.config.settings import ServerConfig
+from sim.cluster import Slot, leader_of
+
+if TYPE_CHECKING:
+    from sim.world import World
+
+PRIORITIES = (0, 1, 1, 2, 5)
+HOLD_DOWN_S = 1.0
+SLOW_SYNCS_S = (0.15, 0.2, 0.4)
+PAUSE_S = 20.0
+SLOW_FOR_S = (1.0, 8.0)
+# Leadership must settle within the longest hold-down period plus a margin, and then stay.
+SETTLE_S = HOLD_DOWN_S * 2**DOUBLINGS_MAX + 30.0
+STAY_S = 8.0
+
+
+def with_priority(config: ServerConfig, seed: int) -> ServerConfig:
+    """Return a member's configuration with a priority that depends on the seed and the name."""
+    priority = Random(f"priority {config.name} {seed}").choice(PRIORITIES)
+    return replace(config, leader_priority=priority, leader_hold_down_s=HOLD_DOWN_S)
+
+
+class DegradingDisks:
+    """Slows down disks during a run, and checks at the end that leadership settles."""
+
+    def __init__(self, world: World, random: Random) -> None:
+        self._world = world
+        self._random = random
+        self._is_stopped = False
+        self._pause()
+
+    def _pause(self) -> None:
+        self._world.clients_process.call_later(self._random.uniform(0, PAUSE_S), self._degrade)
+
+    def _degrade(self) -> None:
+        if self._is_stopped:
+            return
+        world = self._world
+        slot = leader_of(world.slots) or self._random.choice(world.slots)
+        _set_sync(slot, self._random.choice(SLOW_SYNCS_S))
+        world.clients_process.call_later(self._random.uniform(*SLOW_FOR_S), self._restore, slot)
+
+    def _restore(self, slot: Slot) -> None:
+        if not self._is_stopped:
+            _set_sync(slot, 0.0)
+            self._pause()
+
+    def stop(self) -> None:
+        """Slow down no more disks. `Nemesis.heal` restores the disks."""
+        self._is_stopped = True
+
+    def settle(self) -> str:
+        """Run the healed cluster until leadership has settled. Return the failure, or ""."""
+        voters = [slot for slot in self._world.slots if _is_voter(slot)]
+        failure = self._settle_on(voters)
+        slow = leader_of(voters)
+        if failure or slow is None or len(voters) == 1:
+            return failure
+        _set_sync(slow, self._random.choice(SLOW_SYNCS_S))
+        failure = self._settle_on([slot for slot in voters if slot is not slow])
+        _set_sync(slow, 0.0)
+        return failure or self._settle_on(voters)
+
+    def _settle_on(self, healthy: list[Slot]) -> str:
+        schedule = self._world.schedule
+        highest = max(slot.config.leader_priority for slot in healthy)
+        until_s = schedule.now_s + SETTLE_S
+        while (leader := leader_of(healthy)) is None or leader.config.leader_priority < highest:
+            if schedule.now_s >= until_s:
+                return f"leadership does not settle: no healthy member of priority {highest} leads"
+            schedule.run(schedule.now_s + 0.25)
+        assert leader.engine is not None
+        member = leader.engine.member
+        term = member.term
+        schedule.run(schedule.now_s + STAY_S)
+        if member.term != term:
+            return f"leadership does not settle: {leader.info.name} lost it without a fault"
+        return ""
+
+
+def _is_voter(slot: Slot) -> bool:
+    return slot.engine is not None and not slot.engine.member.node.raft.is_learner
+
+
+def _set_sync(slot: Slot, sync_s: float) -> None:
+    slot.disk.sync_s = lambda: sync_s
