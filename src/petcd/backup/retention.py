@@ -26,13 +26,8 @@ def expire(directory: str, *, now_ms: int, age_ms: int, count: int) -> list[str]
     """
     removed: list[str] = []
     for timeline in read_catalog(directory):
-        # Snapshots of one state by several writers count as one.
-        indexes = sorted({file.end.index for file in timeline.snapshots})[-max(count, 1) :]
-        candidates = [
-            file
-            for file in timeline.snapshots
-            if file.end.index <= indexes[0] and file.end.time_ms <= now_ms - age_ms
-        ]
+        enough = timeline.snapshots[: max(len(timeline.snapshots) - max(count, 1) + 1, 0)]
+        candidates = [file for file in enough if file.end.time_ms <= now_ms - age_ms]
         for snapshot in reversed(candidates):
             if not any(is_expired(file, snapshot) for file in timeline.files):
                 break
@@ -44,7 +39,9 @@ def expire(directory: str, *, now_ms: int, age_ms: int, count: int) -> list[str]
 
 def is_expired(file: BackupFile, oldest: BackupFile) -> bool:
     """Return whether `file` is unnecessary for restoring the snapshot `oldest` and later states."""
-    return file.start.index < oldest.end.index and file.end.index <= oldest.end.index
+    if file.start.index == file.end.index:
+        return file.end < oldest.end  # An idle cluster's snapshots differ only in their time.
+    return file.end.index <= oldest.end.index
 
 
 def _is_intact(path: str) -> bool:

@@ -120,7 +120,7 @@ def test_a_backup_without_hashes_is_still_restored(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("age", "count", "oldest"), [(0, 1, 85), (0, 3, 45), (50, 1, 45), (56, 1, 25), (500, 1, 0)]
+    ("age", "count", "oldest"), [(0, 1, 85), (0, 4, 45), (50, 1, 45), (56, 1, 25), (500, 1, 0)]
 )
 def test_retention_preserves_every_state_within_the_age_and_the_count(
     tmp_path: Path, age: int, count: int, oldest: int
@@ -137,6 +137,12 @@ def test_retention_preserves_every_state_within_the_age_and_the_count(
     assert all(file.end.index > oldest for file in timeline.segments)
     assert verify(str(tmp_path), None).problems == []
     assert not expire_at(tmp_path, 100, age, count)
+
+
+def test_the_snapshots_of_an_idle_cluster_expire(tmp_path: Path) -> None:
+    paths = [Backup(tmp_path, HISTORY, delay_ms=n * 1000).snapshot(10) for n in range(5)]
+    assert expire_at(tmp_path, 1000, 0, 2) == list(map(str, paths[:3]))
+    assert verify(str(tmp_path), None).problems == []
 
 
 def test_retention_does_not_rely_on_a_corrupt_snapshot(tmp_path: Path) -> None:
