@@ -108,15 +108,11 @@ def test_every_revision_is_restored_across_kills_and_compactions(kind: str, tmp_
         assert backup.ranges() == [[(1, last)]], backup.log()
         for revision in chance.sample(list(seen), 30):
             assert stored(directory, revision) == seen[revision], revision
-        assert petcd_command("backup", "verify", directory).code == 0
         wanted = client.maintenance.hash(revision=last)
+        ran = petcd_command("backup", "verify", directory)
+        assert ran.code == 0 and f"HashKV {wanted.hash} matches" in ran.out, ran
     restored = Server(kind, folder=tmp_path)
-    cluster_flags = ("--name=bench", "--initial-cluster", restored.initial_cluster)
-    cluster_flags += ("--initial-advertise-peer-urls", restored.peer_url)
-    snapshot = tmp_path / "snapshot"
-    ran = petcd_command("backup", "restore", directory, "--snapshot", snapshot, "--bump-revision=0")
-    assert ran.code == 0, ran
-    restore_snapshot(kind, snapshot, "--data-dir", str(tmp_path / "data"), *cluster_flags)
+    restore(directory, restored, "--bump-revision=0")
     with serving(restored) as client:
         assert content(client) == seen[last] and client.leases.status(lease.id).ttl == 777
         with contextlib.suppress(petcd.errors.Compacted):
@@ -124,8 +120,15 @@ def test_every_revision_is_restored_across_kills_and_compactions(kind: str, tmp_
         assert client.maintenance.hash(revision=last).hash == wanted.hash
 
 
-def restore_snapshot(kind: str, snapshot: Path, *flags: str) -> None:
-    command = [*program_of(kind), "snapshot", "restore", str(snapshot), *flags]
+def restore(directory: Path, server: Server, *flags: str) -> None:
+    """Create the data directory of `server` from a backup, with the server's own etcdutl."""
+    snapshot = directory.with_suffix(".db")
+    ran = petcd_command("backup", "restore", directory, "--snapshot", snapshot, *flags)
+    assert ran.code == 0, ran
+    command = [*program_of(server.kind), "snapshot", "restore", str(snapshot)]
+    command += ["--data-dir", str(server.folder / "data"), "--name", server.name]
+    command += ["--initial-cluster", server.initial_cluster]
+    command += ["--initial-advertise-peer-urls", server.peer_url]
     subprocess.run(command, check=True, capture_output=True)
 
 
@@ -160,6 +163,15 @@ def test_gaps_are_reported_and_histories_do_not_mix(kind: str, tmp_path: Path) -
         backup.wait_for_revision(revision, timelines=2)
         assert backup.ranges() == [[(1, 2), (4, 5)], [(revision, revision)]]
         assert backup.logged("new timeline")[0]["reason"] == "revision 5 differs from the backup"
+        # A restored cluster has all stored changes, and differs only in its revision and index.
+        server.kill()
+        shutil.rmtree(server.folder / "data")
+        restore(directory, server)
+        asyncio.run(server.start())
+        backup.wait_for_revision(2_000_000_000, timelines=3)
+        client.get("b")
+        backup.wait_for_revision(client.put("b", "restored").revision, timelines=3)
+        assert backup.ranges()[1:] == [[(revision, revision)], [(2_000_000_000, 2_000_000_001)]]
         backup.stop()
         assert petcd_command("backup", "verify", directory).code == 0
 
@@ -239,6 +251,23 @@ def test_the_backup_follows_leader_changes_and_v2_writes(tmp_path: Path) -> None
         assert backup.ranges() == [[(1, revision)]]
         assert stored(directory, revision) == content(client)
     assert stored(directory, 2) == [] and petcd_command("backup", "verify", directory).code == 0
+
+
+def test_verify_accepts_a_backup_that_lacks_hidden_v2_directories(tmp_path: Path) -> None:
+    dump = b'{"dump":1,"api":2,"revision":1,"time":""}\n{"key":"/a/b","value":"1"}\n{"end":true}\n'
+    directory = tmp_path / "backup"
+    with petcd.Server() as server, backing_up(directory, "--endpoints", server.endpoint) as backup:
+        assert run(program, "load", "--endpoints", server.endpoint, "-", stdin=dump).code == 0
+        backup.wait_for_revision(2)
+        backup.stop()
+        assert petcd_command("backup", "verify", directory).code == 0
+        with backing_up(
+            directory, "--endpoints", server.endpoint, "--snapshot-interval=1s"
+        ) as again:
+            again.wait_until(lambda: len(again.logged("saved a snapshot")) > 1)
+            again.stop()
+    ran = petcd_command("backup", "verify", directory)
+    assert ran.code == 0 and "restored revision 2" in ran.out, ran
 
 
 def put_through_failover(client: petcd.Client, key: str) -> int:

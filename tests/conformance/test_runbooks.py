@@ -68,6 +68,13 @@ def test_a_member_is_replaced(tmp_path: Path) -> None:
         assert_three_members_have_one_hash(shell)
 
 
+def test_a_wrong_delete_is_undone(tmp_path: Path) -> None:
+    with local_cluster(tmp_path) as shell:
+        shell.check(runbook("undo.md", "Undo from a backup"))
+        shell.check(runbook("undo.md", "Undo from the key history"))
+        assert shell.run("etcdctl --endpoints $ENDPOINTS get greeting") == (0, "greeting\nhello\n")
+
+
 def test_a_nospace_alarm_is_cleared(tmp_path: Path) -> None:
     steps = runbook("maintenance.md", "Clear a NOSPACE alarm")
     (variable, quota), _ = re.findall(r"`export (\w+)=(\d+)`", steps)

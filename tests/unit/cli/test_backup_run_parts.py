@@ -3,10 +3,13 @@
 import pytest
 from commands import run
 
+from petcd.backup.records import Mark
+from petcd.backup.writing import TimelineWriter
 from petcd.cli import petcd_runner as program
 from petcd.cli.backup.run_clock import Interval, RevisionClock
 from petcd.cli.backup.run_events import RevisionAssembler
 from petcd.cli.backup.run_history import History, divergence
+from petcd.cli.backup.run_segments import Recorder
 from petcd.client.errors import COMPACTED, Compacted
 from petcd.mvcc.revision import parse_row_key, row_key, tombstone_value
 from petcd.wire.header import ResponseHeader
@@ -96,6 +99,17 @@ def test_a_cluster_with_another_history_is_recognized(source: FakeSource, reason
 def test_a_cluster_that_lacks_the_last_delete_has_another_history() -> None:
     history = History(revision=6, witness=(row_key(6, 0) + b"t", tombstone_value(b"k")))
     assert divergence(FakeSource(), history) and not divergence(FakeSource(kv=None), history)
+
+
+def test_a_revision_that_a_compaction_has_emptied_is_not_skipped_silently(tmp_path) -> None:
+    source = FakeSource(compacted=6)
+    source.granted_ttl = None
+    writer = TimelineWriter(str(tmp_path), timeline="test", writer="run")
+    start = {"history": History(revision=5), "start": Mark(5, 5, 1), "finished": print}
+    recorder = Recorder(source, RevisionClock(), writer, **start)
+    with pytest.raises(Compacted):
+        recorder.append(RevisionAssembler(after=5).add(response(7)), raft_index=1)
+    assert recorder.history.revision == 5 and recorder.segments.wait_s() is None
 
 
 @pytest.mark.parametrize(

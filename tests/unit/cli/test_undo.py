@@ -6,9 +6,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from backup_runs import wait_until
 from commands import Ran, run
 
 import petcd
+from petcd.backup.catalog import read_catalog
 from petcd.backup.writing import TimelineWriter
 from petcd.cli import petcd_runner as program
 from petcd.cli.backup.run_snapshots import download, store
@@ -196,6 +198,18 @@ def test_control_characters_do_not_reach_the_terminal(site: Site) -> None:
     site.client.delete(prefix="")
     out = site.undo("--values", "--dry-run").out
     assert '+ "/app/\\x1b[2J\\xff"' in out and out.replace("\n", "").isprintable()
+
+
+def test_a_delete_is_undone_from_the_backup_of_a_member(tmp_path: Path) -> None:
+    with petcd.Server(backup_dir=str(tmp_path)) as server:
+        site = Site(server, tmp_path)
+        with site.client:
+            wait_until(lambda: read_catalog(str(tmp_path)))
+            site.put(a="1")
+            deleted = site.client.delete(prefix="").revision
+            wait_until(lambda: read_catalog(str(tmp_path))[0].end.revision == deleted)
+            ran = site.undo("--yes", f"--to-revision={deleted - 1}")
+            assert (ran.code, ran.err, site.content()) == (0, "", {"a": "1"})
 
 
 def test_a_backup_of_another_cluster_causes_a_warning(damaged: Site) -> None:

@@ -127,7 +127,9 @@ class BackupLoop:
         try:
             self._follow(self._connect())
         except ClientError as error:
-            if time.monotonic() >= self._log_error_at:
+            if self._stop.is_set():
+                self._log("error", "cannot read the last changes", error=error.explain())
+            elif time.monotonic() >= self._log_error_at:
                 self._log_error_at = time.monotonic() + REPEAT_ERROR_S
                 self._log("error", "the backup is interrupted; retrying", error=error.explain())
             self._stop.wait(RETRY_PAUSE_S)
@@ -245,9 +247,17 @@ class BackupLoop:
             recorder.segments.finish_if_due()
             self._run_periodic_jobs(recorder)
         if not self._ended:
-            revision, until = self._source.header().revision, time.monotonic() + DRAIN_S
-            while recorder.history.revision < revision and time.monotonic() < until:
-                self._read_response(stream, assembler, recorder)
+            self._drain(stream, assembler, recorder)
+
+    def _drain(self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder) -> None:
+        """Record the changes up to the cluster's current revision, and a hash of the last state."""
+        revision, until = self._source.header().revision, time.monotonic() + DRAIN_S
+        while recorder.history.revision < revision and time.monotonic() < until:
+            self._read_response(stream, assembler, recorder)
+        recorder.segments.finish()
+        with suppress(ClientError):  # A large database takes too long to hash.
+            if hash := self._source.hash(recorder.history.revision, DRAIN_S):
+                recorder.add_hash(hash)
 
     def _read_response(
         self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder

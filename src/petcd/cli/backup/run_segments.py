@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import groupby
+from typing import Final
 
 from petcd.backup.records import Change, Hash, Mark, compaction
 from petcd.backup.rotation import SegmentRotation
@@ -19,6 +20,10 @@ from petcd.client.errors import COMPACTED, Compacted
 from petcd.lease.lessor import BUCKET as LEASE_BUCKET
 from petcd.member.meta import CONSISTENT_INDEX
 from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET
+from petcd.wire.hot import kv_key
+
+PARENTS_MAX: Final = 500
+"""The most keys that are checked for being v2 directories before a hash is recorded."""
 
 
 class Recorder:
@@ -45,6 +50,7 @@ class Recorder:
         self._clock = clock
         self._leases = LeaseRows(source.granted_ttl)
         self._compaction_to_write = 0
+        self._parents: set[bytes] = set()  # Possible v2 directories, to check before the next hash.
         clock.start_at(start.earliest_ms or start.time_ms)
 
     def append(self, revisions: list[Revision], raft_index: int) -> None:
@@ -60,13 +66,30 @@ class Recorder:
             self.segments.finish_if_due()
 
     def add_hash(self, hash: Hash) -> None:
-        """Record a hash that the cluster computed, and the compaction that the hash reveals."""
+        """Record a hash that the cluster computed, and the compaction that the hash reveals.
+
+        Raises ClientError.
+        """
         if self.history.compact_revision < hash.compact_revision:
             self.history.compact_revision = self._compaction_to_write = hash.compact_revision
         # Without the hidden rows, the restored keys have another hash than the cluster's keys.
-        if not self.history.has_hidden_rows and hash.revision <= self.history.revision:
+        if not self._has_hidden_rows() and hash.revision <= self.history.revision:
             self.segments.segment().add_hash(hash)
             self.segments.mark(self.segments.end._replace(earliest_ms=0))
+
+    def _has_hidden_rows(self) -> bool:
+        """Return whether the cluster has v2 directories, whose rows the watch does not report."""
+        if not self.history.has_hidden_rows:
+            self.history.has_hidden_rows = self._source.has_any(list(self._parents))
+        self._parents.clear()
+        return self.history.has_hidden_rows
+
+    def _note_parent(self, revision: Revision) -> None:
+        """A v2 write appears as one event, but may also have created the file's directories."""
+        if len(revision.rows) == 1 and len(self._parents) < PARENTS_MAX:
+            parent = kv_key(revision.rows[0][1]).rpartition(b"/")[0]
+            if parent.startswith(b"/"):
+                self._parents.add(parent + b"/")
 
     def _write(self, revisions: list[Revision], interval: Interval) -> None:
         self._check_skipped(revisions)
@@ -90,6 +113,8 @@ class Recorder:
         segment.add_changes(changes)
         self.segments.mark(Mark(last, last, time_ms, interval.earliest_ms))
         self.history.add(KEY_BUCKET, rows)
+        for revision in revisions:
+            self._note_parent(revision)
 
     def _check_skipped(self, revisions: list[Revision]) -> None:
         """Explain any revision for which the watch sent no events. Raises Compacted.

@@ -17,7 +17,15 @@ from petcd.client.blocking.connection import Stream
 from petcd.client.errors import Compacted, Internal, OutOfRange, Unavailable
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import KeyValue, RangeRequest, RangeResponse
+from petcd.wire.kv import (
+    Compare,
+    CompareTarget,
+    KeyValue,
+    RangeRequest,
+    RangeResponse,
+    TxnRequest,
+    TxnResponse,
+)
 from petcd.wire.lease import LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
 from petcd.wire.maintenance import (
     HashKVRequest,
@@ -34,6 +42,7 @@ SLOW_TIMEOUT_S: Final = 300.0
 POLL_S: Final = 0.2
 """The longest wait for a stream, after which the caller can check whether it must stop."""
 _ALL_KEYS: Final = b"\0"
+_COMPARES_MAX: Final = 16  # Well below any usual --max-txn-ops.
 
 
 class Source:
@@ -65,16 +74,27 @@ class Source:
             return True
         return False
 
+    def has_any(self, keys: list[bytes]) -> bool:
+        """Return whether one of `keys` exists, even as a v2 directory that reads do not show."""
+        for start in range(0, len(keys), _COMPARES_MAX):
+            absent = [
+                Compare(key=key, target=CompareTarget.VERSION, version=0)
+                for key in keys[start : start + _COMPARES_MAX]
+            ]
+            if not self._call(methods.TXN, TxnRequest(compare=absent), TxnResponse).succeeded:
+                return True
+        return False
+
     def granted_ttl(self, lease_id: int) -> int:
         """Return the TTL in seconds with which a lease was granted, or 0 if it no longer exists."""
         request = LeaseTimeToLiveRequest(ID=lease_id)
         return self._call(methods.LEASE_TIME_TO_LIVE, request, LeaseTimeToLiveResponse).grantedTTL
 
-    def hash(self, revision: int) -> Hash | None:
+    def hash(self, revision: int, timeout_s: float = SLOW_TIMEOUT_S) -> Hash | None:
         """Return the HashKV of `revision`, or None if the member does not have that revision."""
         request = HashKVRequest(revision=revision)
         try:
-            found = self._call(methods.HASH_KV, request, HashKVResponse, SLOW_TIMEOUT_S)
+            found = self._call(methods.HASH_KV, request, HashKVResponse, timeout_s)
         except OutOfRange:
             return None
         return Hash(revision, max(found.compact_revision, 0), found.hash)
