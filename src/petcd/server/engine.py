@@ -378,9 +378,12 @@ class Engine:
             actions=self.actions,
             log=self._log,
         )
-        changes = self.member_changes
         self.peer_requests = PeerRequests(
-            changes, self.leases, leadership, self.joins, self._status
+            member_changes=self.member_changes,
+            leases=self.leases,
+            leadership=leadership,
+            joins=self.joins,
+            status=self._status,
         )
 
     def _assemble_runtime(self, network: Network, passwords: PasswordHashing | None) -> None:

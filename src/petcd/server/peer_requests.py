@@ -40,6 +40,7 @@ class PeerRequests:
 
     def __init__(
         self,
+        *,
         member_changes: MemberChanges,
         leases: Leases,
         leadership: Leadership,
