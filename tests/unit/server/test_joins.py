@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.cluster import TooManyLearners
-from petcd.cluster.joining import is_meant_to_vote
+from petcd.cluster import MemberInfo, TooManyLearners
+from petcd.cluster.joining import are_others_a_quorum, is_meant_to_vote
 from petcd.server.autopilot.joins import REPLACE_PATH
 from petcd.wire.joining import JoinRequest
 
@@ -113,6 +113,12 @@ def test_nothing_is_replaced_without_a_quorum_of_the_others(trio):
     trio.start(other)
     trio.run(5.0)
     assert names(trio) == ["a", "b", "c"]
+
+
+def test_neither_the_removed_member_nor_a_learner_counts_toward_the_quorum():
+    members = [MemberInfo(number, (), is_learner=number == 5) for number in range(1, 6)]
+    assert are_others_a_quorum(members, 1, {2, 3, 4})
+    assert not are_others_a_quorum(members, 1, {1, 2, 3, 5})
 
 
 def test_nothing_is_replaced_while_another_member_runs_etcd(trio):
