@@ -38,6 +38,9 @@ def local_cluster(directory: Path, **environment: str) -> Iterator[Shell]:
 def test_members_are_added_removed_and_restarted(tmp_path: Path) -> None:
     with local_cluster(tmp_path) as shell:
         shell.check(runbook("cluster.md", "Change the membership"))
+        shell.run("stop_member m4; rm -r m4.etcd")
+        shell.check(runbook("cluster.md", "Change the membership by hand"))
+        shell.check(runbook("cluster.md", "Remove a member"))
         shell.check(runbook("cluster.md", "Rolling restart"))
         assert shell.run("etcdctl --endpoints $ENDPOINTS member list")[1].count("started") == 3
 
