@@ -56,9 +56,9 @@ async def preferred_member(setup: Setup) -> Result:
         raise Skipped("etcd has no leader priority")
     preferred = member(1, "--leader-priority=2")
     async with cluster_of([preferred, member(2), member(3)]) as cluster:
-        took_s, requests = await kill_and_return(cluster, preferred)
+        startup_s, took_s, requests = await kill_and_return(cluster, preferred)
     return Result(
-        f"leads {took_s:.1f} s after its process started, {requests.text()}",
+        f"leads after {took_s:.1f} s, including {startup_s:.1f} s of startup, {requests.text()}",
         {"leads within 5 s": took_s < TARGET_S, "no request fails": not requests.errors},
     )
 
@@ -87,15 +87,18 @@ async def slow_down_leader(cluster: Cluster) -> tuple[float, Requests]:
     return took_s, requests
 
 
-async def kill_and_return(cluster: Cluster, preferred: Server) -> tuple[float, Requests]:
-    """Kill the preferred leader and restart it under load. Return the seconds until it leads."""
+async def kill_and_return(cluster: Cluster, preferred: Server) -> tuple[float, float, Requests]:
+    """Kill the preferred leader, and restart it under load.
+
+    Return the seconds from the restart until the member serves, and until the member leads.
+    """
     await until_leader(cluster, lambda found: found is preferred)
     preferred.kill()
     await cluster.leader()
     async with load([one for one in cluster.members if one is not preferred]) as requests:
-        preferred.spawn()
-        took_s = await until_leader(cluster, lambda found: found is preferred)
-    return took_s, requests
+        startup_s = await preferred.start()
+        took_s = startup_s + await until_leader(cluster, lambda found: found is preferred)
+    return startup_s, took_s, requests
 
 
 async def until_leader(cluster: Cluster, is_wanted: Callable[[Server], bool]) -> float:

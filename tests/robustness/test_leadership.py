@@ -75,7 +75,7 @@ def test_the_preferred_member_leads_again_after_a_crash_and_no_request_fails() -
 
     async def run() -> None:
         async with cluster_of(members) as cluster:
-            _, requests = await kill_and_return(cluster, preferred)
+            _, _, requests = await kill_and_return(cluster, preferred)
             assert requests.succeeded and not requests.errors
             assert "petcd_leader_priority 2" in metrics(preferred)
             await move_leader(cluster, members[1])
