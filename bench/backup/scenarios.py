@@ -10,7 +10,7 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,15 +18,16 @@ from bench.closed_loop import Drive, drive, same_put
 from bench.clusters import UNREACHABLE, running_cluster
 from bench.connection import static_block
 from bench.h2load import LoadFailed
-from bench.million import probing
 from bench.requests import (
     DELETE_RANGE,
     MILLION_PREFIX,
     PUT,
+    RANGE,
     TXN,
     PutTxns,
     million_key,
     one_put,
+    one_range,
     prefix_end,
 )
 from bench.servers import Server, compiled, running, scratch_folder
@@ -100,19 +101,41 @@ async def stall(scale: float) -> Result:
             bodies = ((static_block(TXN), txns.body(n)) for n in range(txns.count))
             await drive(server, [bodies], Drive(txns.count, 1, 4))
             connection = await server.connect()
-            async with probing(server.port) as snapshot:
+            async with _read_times_ms(server) as snapshot:
                 revision = _revision_of(await connection.call(PUT, one_put()))
                 await _until_written(folder, f"*/snapshot-*-r{revision}-*.backup")
-            async with probing(server.port) as delete:
+            async with _read_times_ms(server) as delete:
                 end = prefix_end(MILLION_PREFIX)
                 request = DeleteRangeRequest(key=MILLION_PREFIX, range_end=end)
                 await connection.call(DELETE_RANGE, request.encode())
                 await _until_written(folder, f"*/segment-*-r{revision}-{revision + 1}-*.backup")
             connection.close()
     return Result(
-        f"snapshot: {snapshot['max_ms']:.0f} ms; delete: {delete['max_ms']:.0f} ms",
-        max(snapshot["max_ms"], delete["max_ms"]) < STALL_MAX_S * 1e3,
+        f"snapshot: {max(snapshot):.0f} ms; delete: {max(delete):.0f} ms",
+        max(snapshot + delete) < STALL_MAX_S * 1e3,
     )
+
+
+@contextlib.asynccontextmanager
+async def _read_times_ms(server: Server) -> AsyncIterator[list[float]]:
+    """Time serializable reads meanwhile. A linearizable read would wait for a whole delete."""
+    times_ms: list[float] = []
+    connection, is_over = await server.connect(), False
+
+    async def read() -> None:
+        while not (is_over and times_ms):
+            sent_s = time.perf_counter()
+            await connection.call(RANGE, one_range(serializable=True))
+            times_ms.append((time.perf_counter() - sent_s) * 1e3)
+            await asyncio.sleep(0.001)
+
+    reading = asyncio.create_task(read())
+    try:
+        yield times_ms
+    finally:
+        is_over = True
+        await reading
+        connection.close()
 
 
 async def _until_written(folder: Path, pattern: str) -> None:

@@ -97,6 +97,13 @@ def test_a_nospace_alarm_is_cleared_by_raising_the_quota(tmp_path: Path) -> None
         shell.check(steps[steps.index("\n5. ") :])
 
 
+def test_continuous_backup_is_enabled(tmp_path: Path) -> None:
+    with local_cluster(tmp_path) as shell:
+        shell.check(runbook("backup.md", "Enable continuous backup"))
+        _, metrics = shell.run("curl -s 127.0.0.1:12379/metrics")
+        assert re.search(r"^petcd_backup_restorable_age_seconds \d", metrics, re.MULTILINE)
+
+
 def test_a_snapshot_is_saved_and_restored(tmp_path: Path) -> None:
     with local_cluster(tmp_path) as shell:
         shell.check(runbook("backup.md", "Save a snapshot"))

@@ -82,6 +82,23 @@ def test_members_pause_and_crash_in_the_middle_of_entries() -> None:
     assert any(slot.run is not None and slot.run.number > 1 for slot in world.slots)
 
 
+@pytest.mark.parametrize("clients", ["v2", "users"])
+def test_backups_match_the_cluster_across_crashes_and_snapshots(clients: str) -> None:
+    options = SHORT._replace(
+        members=3,
+        features=f"backup,small-steps,{clients}",
+        kinds="crash-while-applying,isolated-while-applying,power-cut",
+        interval_s=3.0,
+        snapshot_count=10,
+        catchup_entries=2,
+        duration_s=20.0,
+    )
+    world = World(options)
+    world.run()
+    assert world.backups is not None and world.backups.snapshots > 5
+    assert any(slot.runs > 1 for slot in world.slots)
+
+
 def test_the_cluster_version_rises_and_falls_under_faults() -> None:
     world = World(SHORT._replace(features="versions", duration_s=40.0))
     world.run()

@@ -7,6 +7,7 @@ thread and never block, unless their docstring says otherwise.
 import asyncio
 import time
 from functools import partial
+from random import random
 
 from petcd.backup.directory import BackupDirectory
 from petcd.backup.encryption import Keys, load_keys
@@ -32,6 +33,9 @@ RETRY_S_MAX = 15.0
 # unchanged error at most once per `REPEAT_S`.
 STALE_S = 15.0
 REPEAT_S = 60.0
+# Each member lengthens the snapshot interval by up to this fraction. In a shared directory, the
+# other members then find the first member's snapshot and skip their own.
+SNAPSHOT_JITTER = 0.05
 # How long a shutdown waits for the last files, and then for the hook command.
 STOP_WAIT_S = 2.0
 
@@ -104,7 +108,7 @@ class BackupService:
             directory=directory,
             writer=format_id(engine.member.id),
             keys=keys,
-            snapshot_interval_s=backup.snapshot_interval_s,
+            snapshot_interval_s=backup.snapshot_interval_s * (1 + SNAPSHOT_JITTER * random()),
             housekeeper=self._housekeeper,
             log=thread_log,
             finished=self._finished,
