@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from petcd.backup.records import Mark
-from petcd.server.backup.batches import Moment
+from petcd.server.backup.capture import Capture
 from petcd.server.backup.recorder import Recorder
-from sim import backup
 from sim.backup import LAW, TIME_LAW
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
+
+_cut = Capture._cut
 
 
 def _half_an_entry_is_backed_up() -> list[Patch]:
@@ -20,10 +20,11 @@ def _half_an_entry_is_backed_up() -> list[Patch]:
 
 
 def _late_entries_get_the_current_time() -> list[Patch]:
-    def next_mark(previous: Mark, moment: Moment) -> Mark:
-        return Mark(moment.index, moment.revision, moment.applied_ms, moment.applied_ms)
+    def cut(self: Capture) -> None:
+        self._current_ms = self._now_ms()  # assumes that the member is up to date
+        _cut(self)
 
-    return [Patch(backup, "next_mark", next_mark)]
+    return [Patch(Capture, "_cut", cut)]
 
 
 EXHIBITS = (

@@ -13,9 +13,11 @@ import pytest
 from bench.clusters import UNREACHABLE, Cluster, call, fresh_members
 from bench.requests import COMPACT, DELETE_RANGE, HASH_KV, PUT, RANGE, compact, one_range
 from petcd.backup.catalog import read_catalog
+from petcd.backup.housekeeping import merge_segments
 from petcd.backup.planning import Target
 from petcd.backup.replay import open_state
 from petcd.backup.verification import verify
+from petcd.backup.writing import TimelineWriter
 from petcd.lease import Lessor
 from petcd.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
@@ -143,7 +145,13 @@ def test_100_random_revisions_are_restored_across_compactions_elections_and_kill
     cluster.close()
     [timeline] = read_catalog(str(tmp_path))
     assert len(timeline.ranges()) == 1 and len(samples) == 100
-    for revision, expected in samples.items():
+    for number, (revision, expected) in enumerate(rng.sample(list(samples.items()), 100)):
+        if number == 50:  # Restore the other half from merged segments.
+            assert not verify(str(tmp_path), None).problems
+            name = timeline.segments[0].writer
+            merger = TimelineWriter(str(tmp_path), timeline=timeline.name, writer=name)
+            merge_segments(merger, timeline.end.time_ms + 10**7, lambda path: None)
+            assert len(read_catalog(str(tmp_path))[0].segments) < len(timeline.segments)
         assert restored(tmp_path, revision, expected[2]) == expected, revision
     report = verify(str(tmp_path), None)
     assert not report.problems and report.checks[0].hash is not None
