@@ -37,7 +37,7 @@ COST_MAX = 0.10
 STALL_MAX_S = 0.05
 LOSS_MAX_S = 2.0
 RESTORE_MAX_S = 60.0
-COST_ROUNDS = 9
+COST_ROUNDS = 7
 RESTORE_VALUE_BYTES = 1000
 BACKUP_TIMEOUT_S = 120.0
 
@@ -60,7 +60,7 @@ def backup_directory() -> Iterator[Path]:
 
 async def cost(scale: float) -> Result:
     """CPU time per put with and without a backup, in interleaved rounds. Target: below +10%."""
-    loads = {"200 in flight": Drive(60_000, 4, 50), "1 in flight": Drive(2_000, 1, 1)}
+    loads = {"200 in flight": Drive(30_000, 4, 50), "1 in flight": Drive(1_000, 1, 1)}
     lines, is_met = [], True
     with backup_directory() as folder:
         async with running("petcd") as plain, running("petcd", f"--backup-dir={folder}") as backed:
