@@ -164,6 +164,20 @@ def test_small_requests_overtake_busy_connections_even_beyond_their_fair_share(
     assert bench.ran.count("busy") >= 3000
 
 
+def test_a_burst_of_new_connections_does_not_overtake_a_cheap_connection(bench: Bench) -> None:
+    client = bench.connection()
+    for _ in range(50):
+        client.share.input_arrived(100)
+        bench.run("warm-up", 1, 0.0002, caller=client)
+        bench.iterate()
+    for new in [bench.connection() for _ in range(200)]:
+        bench.run("list", 1, caller=new)
+    client.share.input_arrived(100)
+    bench.run("get", 1, 0.0002, caller=client)
+    bench.iterate(3)
+    assert "get" in bench.outcomes
+
+
 def test_a_series_of_new_connections_does_not_starve_an_old_connection(bench: Bench) -> None:
     bench.run("old", caller=bench.connection())
     lane = bench.scheduler.common_share(CLIENT).lane
