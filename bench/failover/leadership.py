@@ -93,6 +93,7 @@ async def kill_and_return(cluster: Cluster, preferred: Server) -> tuple[float, f
     Return the seconds from the restart until the member serves, and until the member leads.
     """
     await until_leader(cluster, lambda found: found is preferred)
+    await asyncio.sleep(AFTERMATH_S)  # a kill during the transfer would count as a failed transfer
     preferred.kill()
     await cluster.leader()
     async with load([one for one in cluster.members if one is not preferred]) as requests:
