@@ -5,6 +5,7 @@ compiled or must stay open to subclassing and patching:
 
     raft/errors.py     a compiled class cannot derive from AssertionError, as its exceptions do
     raft/logger.py     the server's logger derives from its class
+    api/v3/lease.py    its handlers also get the JSON gateway's calls, which are not of type `Call`
 
 A module with a class that derives from a compiled class must be compiled too.
 """
@@ -33,7 +34,6 @@ HOT: dict[str, tuple[str, ...]] = {
         "journal",
     ),
     "server/backup": ("recorder",),
-    "lease": ("lessor",),
     "scheduling": ("scheduler",),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",
@@ -55,14 +55,14 @@ HOT: dict[str, tuple[str, ...]] = {
     "member": ("apply", "member", "meta", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
     "api": ("http",),
-    "api/v3": ("kv", "proposing", "lease", "keep_alive"),
+    "api/v3": ("kv", "proposing"),
     "api/v2": (
         "keys", "responses", "go_json", "keys_request", "form", "endpoints",
         "listing_chunks", "listing", "listings",
     ),
     "server": (
         "applying", "change_listeners", "cycle_trigger", "effects", "linear_reads", "long_steps",
-        "mailbox", "pending_requests", "proposal_queue", "proposals", "raft_cycles",
+        "pending_requests", "proposal_queue", "proposals", "raft_cycles",
         "read_serving", "request_gate", "request_ids", "runtime", "wal_thread", "wal_writer",
     ),
 }  # fmt: skip
