@@ -6,26 +6,21 @@ from collections.abc import Callable
 from bench.backup.scenarios import SCENARIOS
 from bench.connection import GrpcError
 from bench.h2load import LoadFailed
+from bench.scenario_options import scenario_options
 from bench.servers import ServerFailed
 
 QUICK_SCALE = 0.05
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(
-        prog="./dev bench backup",
-        description="Measures petcd with --backup-dir. Exits with 1 if petcd misses a target.",
-        epilog="scenarios:\n"
-        + "\n".join(f"  {name:9}{run.__doc__}" for name, run in SCENARIOS.items()),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
+    return scenario_options(
+        arguments,
+        name="backup",
+        description="Measures petcd with --backup-dir.",
+        scenarios=SCENARIOS,
+        servers=(),
+        quick_help="use a twentieth of the load",
     )
-    parser.add_argument("names", nargs="*", metavar="SCENARIO", help="run only these scenarios")
-    parser.add_argument("--quick", action="store_true", help="use a twentieth of the load")
-    chosen = parser.parse_args(arguments)
-    for name in chosen.names:
-        if name not in SCENARIOS:
-            parser.error(f"no scenario {name!r}; --help lists the scenarios")
-    return chosen
 
 
 async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:

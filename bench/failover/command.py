@@ -7,6 +7,7 @@ from bench.connection import GrpcError
 from bench.failover import busy_host, joining, leader_kills, leadership
 from bench.failover.scenario import Scenario, Setup, Skipped
 from bench.h2load import LoadFailed
+from bench.scenario_options import scenario_options
 from bench.servers import ServerFailed
 
 SCENARIOS: dict[str, Scenario] = {
@@ -21,22 +22,15 @@ SERVERS = {"petcd": "petcd", "etcd": "etcd-3.7"}
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(
-        prog="./dev bench failover",
+    return scenario_options(
+        arguments,
+        name="failover",
         description="Causes failures in a cluster of petcd and then of etcd 3.7, both with the "
-        "default timers, and measures the recovery. Exits with 1 if petcd misses a target.",
-        epilog="scenarios:\n"
-        + "\n".join(f"  {name:21}{run.__doc__}" for name, run in SCENARIOS.items()),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
+        "default timers, and measures the recovery.",
+        scenarios=SCENARIOS,
+        servers=SERVERS,
+        quick_help="use less data and fewer rounds",
     )
-    parser.add_argument("names", nargs="*", metavar="SCENARIO", help="run only these scenarios")
-    parser.add_argument("--server", choices=SERVERS, help="benchmark only this server")
-    parser.add_argument("--quick", action="store_true", help="use less data and fewer rounds")
-    chosen = parser.parse_args(arguments)
-    for name in chosen.names:
-        if name not in SCENARIOS:
-            parser.error(f"no scenario {name!r}; --help lists the scenarios")
-    return chosen
 
 
 async def run_one(name: str, setup: Setup) -> tuple[str, list[str]]:

@@ -9,6 +9,7 @@ from bench.overload import tenants
 from bench.overload.floods import FLOODS
 from bench.overload.scenarios import REQUESTS
 from bench.overload.trial import Skipped, Trial
+from bench.scenario_options import scenario_options
 from bench.servers import ServerFailed
 
 SCENARIOS = REQUESTS | FLOODS | {"tenant": tenants.tenant}
@@ -25,22 +26,15 @@ HEADING = (
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(
-        prog="./dev bench overload",
+    return scenario_options(
+        arguments,
+        name="overload",
         description="Overloads a three-member cluster of petcd and then of etcd 3.7, and measures "
-        "what other clients experience. Exits with 1 if petcd misses a target.",
-        epilog="scenarios:\n"
-        + "\n".join(f"  {name:21}{run.__doc__}" for name, run in SCENARIOS.items()),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
+        "what other clients experience.",
+        scenarios=SCENARIOS,
+        servers=SERVERS,
+        quick_help="use a twentieth of the load",
     )
-    parser.add_argument("names", nargs="*", metavar="SCENARIO", help="run only these scenarios")
-    parser.add_argument("--server", choices=SERVERS, help="benchmark only this server")
-    parser.add_argument("--quick", action="store_true", help="use a twentieth of the load")
-    chosen = parser.parse_args(arguments)
-    for name in chosen.names:
-        if name not in SCENARIOS:
-            parser.error(f"no scenario {name!r}; --help lists the scenarios")
-    return chosen
 
 
 def misses(name: str, trial: Trial) -> list[str]:

@@ -1,4 +1,4 @@
-"""Runs the promotion of a member that joined with `--join` on the process's event loop."""
+"""Requests the promotion of a learner that joined with `--join`. Runs on the event loop."""
 
 import asyncio
 from collections.abc import Callable

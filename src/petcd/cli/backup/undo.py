@@ -30,7 +30,7 @@ from petcd.mvcc.revision import row_key
 from petcd.wire.hot import decode_kv_key_meta
 
 CACHED_LEASES: Final = 100_000
-"""The number of leases for which the preview remembers whether they exist."""
+"""The maximum number of lease lookups that the preview caches."""
 _SIGNS: Final = {Action.CREATE: "+", Action.REPLACE: "!", Action.DELETE: "-"}
 _REASONS: Final = {
     Action.SKIP_EXPIRED: "its lease has expired",
