@@ -5,6 +5,7 @@
 
 import { endOf, fromBase64, toBase64 } from "./bytes.js";
 import { isChange, mode } from "./mode.js";
+import { may, setPermissions } from "./permissions.js";
 import { t } from "./words.js";
 
 const ROOT = new URL("../", import.meta.url);
@@ -261,21 +262,27 @@ export const grant = async (seconds) => (await call("v3/lease/grant", { TTL: sec
 
 // -- permissions ----------------------------------------------------------------------------------
 
-/** Return the ranges that the user can read: all keys for root or without authentication. */
-export async function readable() {
-  const everything = [{ key: "", start: "\0", end: "\0" }];
-  if (!session.user) return everything;
+/** Return a role's permissions as a list of {kind, key, end}. */
+export async function permissionsOf(role) {
+  const { perm = [] } = await call("v3/auth/role/get", { role });
+  return perm.map(({ permType = "READ", key, range_end }) => ({ kind: permType, key: fromBase64(key), end: fromBase64(range_end) }));
+}
+
+/** Return the permissions of all the user's roles, or null for root or without authentication. */
+async function ownPermissions() {
+  if (!session.user) return null;
+  const { enabled } = await call("v3/auth/status").catch(() => ({ enabled: true })); // before etcd 3.7, only root may ask
+  if (!enabled) return null;
   const { roles = [] } = await call("v3/auth/user/get", { name: session.user });
-  if (roles.includes("root")) return everything;
-  const found = [];
-  for (const role of roles) {
-    for (const { permType = "READ", key, range_end } of (await call("v3/auth/role/get", { role })).perm ?? []) {
-      if (permType === "WRITE") continue;
-      const [start, end] = [fromBase64(key), fromBase64(range_end)];
-      const isPrefix = end === endOf(start);
-      if (start === "\0" && end === "\0") return everything;
-      found.push({ key: isPrefix ? start : "", start, end, isSingle: !end });
-    }
-  }
-  return found.sort((a, b) => (a.start < b.start ? -1 : 1));
+  return roles.includes("root") ? null : (await Promise.all(roles.map(permissionsOf))).flat();
+}
+
+/** Load the user's permissions into `may`, and return the ranges that the user can read. */
+export async function readable() {
+  const permissions = await ownPermissions();
+  setPermissions(permissions);
+  if (may.read("\0", "\0")) return [{ key: "", start: "\0", end: "\0" }];
+  const ranges = permissions.filter(({ kind }) => kind !== "WRITE")
+    .map(({ key: start, end }) => ({ key: end === endOf(start) ? start : "", start, end, isSingle: !end }));
+  return ranges.sort((a, b) => (a.start < b.start ? -1 : 1));
 }

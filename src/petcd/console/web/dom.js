@@ -1,5 +1,6 @@
 // Elements, dialogs and notifications. Strings are always inserted as text, never parsed as HTML.
 
+import { saveFocus } from "./focus.js";
 import { t } from "./words.js";
 
 /** Create an element: h("a", {class: "x", onclick: f}, "text", child, ...). */
@@ -16,9 +17,13 @@ export function h(tag, attributes = {}, ...children) {
 }
 const PROPERTIES = { value: 0, checked: 0, disabled: 0, hidden: 0, selected: 0 };
 
-/** Replace an element's children. */
+/** Replace an element's children. If the keyboard focus was on a child, it moves to the equivalent new child. */
 export function fill(element, ...children) {
-  element.replaceChildren(...children.flat(9).filter((child) => child != null && child !== false));
+  const nodes = children.flat(9).filter((child) => child != null && child !== false);
+  if (nodes.length === element.childNodes.length && nodes.every((node, at) => node === element.childNodes[at])) return element;
+  const restoreFocus = saveFocus(element);
+  element.replaceChildren(...nodes);
+  restoreFocus();
   return element;
 }
 
@@ -27,6 +32,8 @@ const PATHS = {
   cluster: "M12 4a2 2 0 1 0 0 4 2 2 0 0 0 0-4ZM6 16a2 2 0 1 0 0 4 2 2 0 0 0 0-4ZM18 16a2 2 0 1 0 0 4 2 2 0 0 0 0-4ZM11 8l-4 8M13 8l4 8M8 18h8",
   watch: "M3 12h4l3-7 4 14 3-7h4",
   leases: "M12 7v5l3 2M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18Z",
+  recipes: "M4 7h10M4 12h10M4 17h10M17 9l3 3-3 3",
+  overview: "M4 20V10M10 20V4M16 20v-7M21 20H3",
   users: "M12 4a4 4 0 1 0 0 8 4 4 0 0 0 0-8ZM4 20c1-4 4-5 8-5s7 1 8 5",
   audit: "M6 3h9l4 4v14H6ZM9 11h7M9 15h7",
   transfer: "M8 4v14M4 14l4 4 4-4M16 20V6M12 10l4-4 4 4",
@@ -59,6 +66,9 @@ export const button = (text, onclick, kind = "", more = {}) =>
 /** A button that modifies the cluster. It is hidden in read-only mode. */
 export const changeButton = (text, onclick, kind = "", more = {}) => button(text, onclick, `${kind} change`, more);
 
+/** A button that modifies the cluster and needs the root role. It is also hidden from other users. */
+export const adminButton = (text, onclick, kind = "", more = {}) => changeButton(text, onclick, `${kind} admin`, more);
+
 export const iconButton = (name, title, onclick, more = {}) =>
   h("button", { type: "button", class: "plain", title, "aria-label": title, onclick, ...more }, icon(name));
 
@@ -79,9 +89,11 @@ export const select = (options, value, onchange, more = {}) =>
 export function ask(title, body, answers, { wide = false } = {}) {
   return new Promise((resolve) => {
     const fault = h("p", { class: "fault", role: "alert", hidden: true });
+    const restoreFocus = saveFocus(document.body); // the page can be redrawn while the dialog is open
     const end = (value) => {
       dialog.close();
       dialog.remove();
+      restoreFocus();
       resolve(value);
     };
     const choose = async (value) => {
