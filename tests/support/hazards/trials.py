@@ -205,8 +205,18 @@ class Trials:
         return result
 
     async def cancellation(self, name):
+        def then_close(work, _, number):
+            """Closing the client must not abandon the cleanup of the cancelled work."""
+
+            async def with_own_client(_):
+                async with self.connect() as own:
+                    await work(own)
+
+            return next(iter(runtime.CANCELLATIONS.values()))(with_own_client, None, number)
+
         trials = (self.interrupt_use, self.interrupt_follow)
-        for trial, (how, cancel) in itertools.product(trials, runtime.CANCELLATIONS.items()):
+        cancellations = runtime.CANCELLATIONS | {"before a close": then_close}
+        for trial, (how, cancel) in itertools.product(trials, cancellations.items()):
             for number in itertools.count():
                 try:
                     if not await trial(name, lambda work: cancel(work, self.client, number)):  # noqa: B023

@@ -258,6 +258,29 @@ def test_a_singleton_resigns_only_after_its_task_has_ended(petcd_client: petcd.C
     assert task.join(20) and petcd_client.election("cron").leader() is None
 
 
+def test_closing_the_client_waits_for_a_singleton_whose_stop_was_cancelled(
+    petcd_server: petcd.Server, petcd_client: petcd.Client
+) -> None:
+    async def main() -> None:
+        is_running, caller = asyncio.Event(), asyncio.current_task()
+
+        async def task(leadership) -> None:
+            is_running.set()
+            try:
+                await asyncio.Future()
+            finally:
+                caller.cancel()
+                await asyncio.sleep(0.05)
+
+        client = petcd.AsyncClient(petcd_server.endpoint)
+        async with client, client.singleton("cron", task, ttl=300):
+            await is_running.wait()
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(main())
+    assert petcd_client.election("cron").leader() is None
+
+
 def test_a_singleton_can_be_stopped_by_its_own_task(petcd_client: petcd.Client) -> None:
     task = petcd_client.singleton("cron", lambda leadership: task.stop())
     task.start()

@@ -110,6 +110,11 @@ class _Candidacy:
         if leadership := self.leadership:
             leadership._ownership.over.set()
 
+    async def end(self, until: float) -> None:
+        """Stop the job, and wait until the job has resigned or the deadline `until` has passed."""
+        self.stop()
+        await self._context.wait(self.finished, until)
+
     async def run(self) -> None:
         """Campaign and lead, again and again."""
         try:
@@ -241,14 +246,16 @@ class Singleton:
             ClientError: The process had stopped campaigning because of a permanent error.
         """
         if candidacy := self._own():
+            io, until = self._context.io, self._context.until(timeout)
             try:
                 candidacy.stop()
-            except BaseException:  # A signal handler raised an exception.
-                candidacy.stop()
+                if candidacy.runner is not None and candidacy.runner == io.caller():
+                    return False
+                await self._context.wait(candidacy.finished, until)
+            except BaseException:  # The client waits for this cleanup before it closes.
+                io.finish_later(partial(candidacy.end, until))
                 raise
-            if candidacy.runner is not None and candidacy.runner == self._context.io.caller():
-                return False
-        return await self.join(timeout)
+        return await self.join(0)
 
     async def join(self, timeout: float | None = None) -> bool:
         """Wait until the singleton is stopped or the client is closed.
@@ -272,7 +279,7 @@ class Singleton:
 
     async def _abandon(self, before: _Candidacy | None) -> None:
         if (candidacy := self._own()) and candidacy is not before:
-            candidacy.stop()
+            await candidacy.end(self._context.deadline(None))
 
     async def __aenter__(self) -> Self:
         guard_block(self, self._context.io, partial(self._abandon, self._candidacy))
