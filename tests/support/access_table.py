@@ -19,7 +19,13 @@ from petcd.wire import cluster as c
 from petcd.wire import election as e
 from petcd.wire import maintenance as m
 from petcd.wire.codec import Message
-from petcd.wire.console import AuditLogRequest, ChildrenRequest, MembersRequest, SearchRequest
+from petcd.wire.console import (
+    AuditLogRequest,
+    ChildrenRequest,
+    MembersRequest,
+    SamplesRequest,
+    SearchRequest,
+)
 from petcd.wire.health import HealthCheckRequest
 from petcd.wire.kv import (
     CompactionRequest,
@@ -231,6 +237,8 @@ CONSOLE = (
     Row("Console/Search", SearchRequest(key=b"a", in_values=True), (READER, ROOT)),
     Row("Console/AuditLog", AuditLogRequest(), ONLY_ROOT),
     Row("Console/Members", MembersRequest(), USERS),
+    Row("Console/Samples", SamplesRequest(), USERS),
+    Row("Console/MoveLeader", m.MoveLeaderRequest(targetID=1), ONLY_ROOT, "bad leader"),
 )
 # By path of the JSON gateway: the rows of a method hold for its paths, too.
 JSON_PATHS = {
@@ -242,6 +250,7 @@ JSON_PATHS = {
     for path, name in (
         *(("children", "Children"), ("search", "Search")),
         *(("audit-log", "AuditLog"), ("members", "Members")),
+        *(("samples", "Samples"), ("move-leader", "MoveLeader")),
     )
 }
 

@@ -9,6 +9,7 @@
     /v2/...              the v2 API, if enabled
     /v3/...              the JSON gateway to the v3 API, if enabled
     /console/...         the web console, if enabled
+    /                    redirects a browser to the web console; other clients get etcd's 404
 
 Response bodies and status codes match etcd 3.5.
 """
@@ -35,6 +36,7 @@ _JSON = (b"content-type", b"application/json")
 _NOSNIFF = (b"x-content-type-options", b"nosniff")
 _CONDITIONS: Header = (b"access-control-allow-headers", b"if-match, if-none-match")
 _METRICS = (b"content-type", b"text/plain; version=0.0.4; charset=utf-8")
+_TO_CONSOLE = [(b"location", CONSOLE_PREFIX.encode() + b"/"), (b"cache-control", b"no-store")]
 LIVEZ = ("serializable_read",)
 READYZ = ("data_corruption", "serializable_read", "linearizable_read", "non_learner")
 # The health checks that each path runs.
@@ -148,7 +150,9 @@ class HttpEndpoints:
             self._console.handle(request, respond)
             return
         more = self._origins.headers(request)
-        if request.method == "OPTIONS":
+        if self._console is not None and request.target == "/" and _is_navigation(request):
+            respond.send(307, _TO_CONSOLE, b"")
+        elif request.method == "OPTIONS":
             respond.send(200, more, b"")
         elif self._v3 is not None and request.target.startswith(V3_PREFIXES):
             self._v3.handle(request, respond, more)
@@ -333,6 +337,18 @@ def cors_headers(origin: str) -> list[Header]:
         (b"access-control-allow-origin", origin.encode("latin-1")),
         (b"access-control-allow-headers", b"accept, content-type, authorization"),
     ]
+
+
+def _is_navigation(request: HttpRequest) -> bool:
+    """Whether a browser sent the request to load a page.
+
+    The Accept header alone is not enough: Java's HttpURLConnection also asks for text/html.
+    """
+    return (
+        request.method == "GET"
+        and b"text/html" in (request.header(b"accept") or b"")
+        and (request.header(b"user-agent") or b"").startswith(b"Mozilla/")
+    )
 
 
 def _has_too_many_parts(target: str) -> bool:

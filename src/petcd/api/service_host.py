@@ -137,6 +137,10 @@ class MemberChanges(Protocol):
         """Transfer leadership to another member. The outcome is None."""
         ...
 
+    def request_leader(self, to: int, finish: Done[ContextT, None], context: ContextT) -> None:
+        """Transfer leadership to a member, even if this member is not the leader."""
+        ...
+
 
 class Joins(Protocol):
     """Adds the members that were started with `--join`."""

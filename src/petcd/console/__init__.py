@@ -5,7 +5,8 @@
     walks         algorithms that list one level of the key tree and search keys, without I/O
     lookups       runs those algorithms on a member's store, with permission checks
     audit_page    serves a member's audit log
-    members       collects the status of all members
+    members       collects the status of all members, and transfers leadership
+    samples       keeps the last hour of a member's rates, latencies and sizes
     routes        the HTTP routes under /console
     forwarding    forwards console and v3 requests to a remote cluster, for `petcd console`
     read_only     rejects writes, for `petcd console --read-only`

@@ -17,7 +17,7 @@ from typing import Any, Final
 from petcd.api.v3.inner_calls import CallError, InnerCall, Resume, Waits, handler_of, inner_call
 from petcd.console.audit_page import AUDIT_LOG
 from petcd.console.lookups import CHILDREN, SEARCH
-from petcd.console.members import DEFRAGMENT, MEMBERS
+from petcd.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
 from petcd.console.walks import Read, Walk, children, search
 from petcd.json_gateway.routes import TABLE
 from petcd.proxy.grpc_forwarding import GrpcForwarding
@@ -37,6 +37,8 @@ from petcd.wire.kv import RangeResponse
 from petcd.wire.maintenance import (
     DefragmentRequest,
     DefragmentResponse,
+    MoveLeaderRequest,
+    MoveLeaderResponse,
     StatusRequest,
     StatusResponse,
 )
@@ -44,6 +46,7 @@ from petcd.wire.maintenance import (
 _RANGE: Final = b"/etcdserverpb.KV/Range"
 _STATUS: Final = b"/etcdserverpb.Maintenance/Status"
 _DEFRAGMENT: Final = b"/etcdserverpb.Maintenance/Defragment"
+_MOVE_LEADER: Final = b"/etcdserverpb.Maintenance/MoveLeader"
 STATUS_TIMEOUT_S: Final = 4.0
 """How long a member has to accept a connection and return its status. This is slightly longer than
 the console's dial timeout (`standalone.DIAL_TIMEOUT_S`)."""
@@ -68,7 +71,7 @@ def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]
     """Return a router for the console-only methods, which are not part of the v3 API.
 
     `forwarding` sends calls to any available member, and serves key listings and searches. `each`
-    holds one forwarder per member, for status and defragment requests.
+    holds one forwarder per member, for requests to a particular member.
     """
     read = partial(_pass_on, forwarding, _RANGE)
     router = Router()
@@ -80,6 +83,8 @@ def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]
         router.add(Method(path, UNARY, handler_of(kind, steps)))
     router.add(Method(AUDIT_LOG, UNARY, _has_no_audit_log))
     router.add(Method(MEMBERS, UNARY, handler_of(MembersRequest, partial(_show_members, each))))
+    move_leader = handler_of(MoveLeaderRequest, partial(_move_leader, each))
+    router.add(Method(MOVE_LEADER, UNARY, move_leader))
     defragment = handler_of(DefragmentMemberRequest, partial(_defragment, each))
     router.add(Method(DEFRAGMENT, UNARY, defragment))
     return router
@@ -118,6 +123,20 @@ def _read_all(
 def _show_members(each: Sequence[GrpcForwarding], call: Any, _: MembersRequest) -> Waits:
     found = yield partial(_query_statuses, each, call)
     return MembersResponse(takes_work=True, statuses=[status for _, status in found])
+
+
+def _move_leader(each: Sequence[GrpcForwarding], call: Any, wanted: MoveLeaderRequest) -> Waits:
+    found = yield partial(_query_statuses, each, call)
+    # A partitioned member may still believe that it leads, so prefer the highest term.
+    for forwarder, status in sorted(found, key=lambda pair: -pair[1].raftTerm):
+        if status.header is not None and status.header.member_id == status.leader:
+            yield inner_call(call, partial(_pass_on, forwarder, _MOVE_LEADER), wanted)
+            return MoveLeaderResponse()
+    raise CallError(
+        UNAVAILABLE,
+        "cannot transfer leadership: no member in --endpoints is the leader; "
+        "restart petcd console with the endpoints of all members",
+    )
 
 
 def _defragment(

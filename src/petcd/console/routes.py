@@ -5,6 +5,8 @@
     POST /console/api/children   lists one level of the key tree
     POST /console/api/search     searches keys or values for a text
     POST /console/api/members    returns the status of all members
+    POST /console/api/move-leader transfers leadership, also through a follower
+    POST /console/api/samples    returns the last hour of samples for the charts (members only)
     POST /console/api/defragment defragments one member (`petcd console` only)
     POST /console/api/audit-log  returns the latest audit records
 
@@ -20,7 +22,8 @@ from typing import Final
 from petcd.console.audit_page import AUDIT_LOG
 from petcd.console.files import INDEX, PROTECTION, READ_ONLY_INDEX, files
 from petcd.console.lookups import CHILDREN, SEARCH
-from petcd.console.members import DEFRAGMENT, MEMBERS
+from petcd.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
+from petcd.console.samples import SAMPLES
 from petcd.json_gateway.calls import JsonCall
 from petcd.json_gateway.origin_policy import OriginError, OriginPolicy
 from petcd.json_gateway.responses import JSON, error_body, send_status
@@ -39,10 +42,12 @@ from petcd.wire.console import (
     DefragmentMemberRequest,
     MembersRequest,
     MembersResponse,
+    SamplesRequest,
+    SamplesResponse,
     SearchRequest,
     SearchResponse,
 )
-from petcd.wire.maintenance import DefragmentResponse
+from petcd.wire.maintenance import DefragmentResponse, MoveLeaderRequest, MoveLeaderResponse
 
 PREFIX: Final = "/console"
 _PAGE: Final = PREFIX + "/"
@@ -50,6 +55,8 @@ _OWN_REQUESTS: Final[dict[str, tuple[bytes, type[Message], type[Message]]]] = {
     PREFIX + "/api/children": (CHILDREN, ChildrenRequest, ChildrenResponse),
     PREFIX + "/api/search": (SEARCH, SearchRequest, SearchResponse),
     PREFIX + "/api/members": (MEMBERS, MembersRequest, MembersResponse),
+    PREFIX + "/api/move-leader": (MOVE_LEADER, MoveLeaderRequest, MoveLeaderResponse),
+    PREFIX + "/api/samples": (SAMPLES, SamplesRequest, SamplesResponse),
     PREFIX + "/api/defragment": (DEFRAGMENT, DefragmentMemberRequest, DefragmentResponse),
     PREFIX + "/api/audit-log": (AUDIT_LOG, AuditLogRequest, AuditLogResponse),
 }

@@ -78,6 +78,10 @@ class NetworkCounters:
             counters = self._peers[member_id] = PeerCounters()
         return counters
 
+    def round_trips(self) -> list[Histogram]:
+        """Return each peer's histogram of round-trip times."""
+        return [counters.round_trips for counters in self._peers.values()]
+
     def append_numbers(self, now_s: float) -> dict[str, object]:
         """Return this member's append statistics for /v2/stats/self."""
         received = self.received_appends.numbers("recv", now_s)

@@ -345,8 +345,15 @@ class MemberChanges:
         On success, `finish` is called with the outcome None once the member `to` has become the
         leader.
         """
-        if not self._member.is_leader:
+        if self._member.is_leader:
+            self.request_leader(to, finish, context)
+        else:
             finish(context, NotLeader())
+
+    def request_leader(self, to: int, finish: Done[ContextT, None], context: ContextT) -> None:
+        """Like `move_leader`, but on any member: Raft forwards the request to the leader."""
+        if not self._member.leader_id:
+            finish(context, NoLeader())
             return
         target = self._membership.get(to)
         if target is None or target.is_learner:

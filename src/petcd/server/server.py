@@ -40,9 +40,6 @@ from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.observation import Observations
 from petcd.api.v3.watch import WatchService
 from petcd.cluster import format_id
-from petcd.console.audit_page import AuditPage
-from petcd.console.lookups import Lookups
-from petcd.console.members import OtherMembers
 from petcd.console.routes import ConsoleRoutes
 from petcd.json_gateway.calls import json_bytes_max
 from petcd.json_gateway.endpoints import JsonGateway
@@ -58,6 +55,7 @@ from petcd.server.certificates import check_own_certificates, peer_tls_for, tls_
 from petcd.server.compaction_check import CompactionCheck
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
+from petcd.server.console_methods import console_methods
 from petcd.server.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.corruption_check import CorruptionCheck
 from petcd.server.engine import GRPC_OVERHEAD_BYTES, Engine
@@ -73,7 +71,6 @@ from petcd.server.memory_limits import MemoryMonitor
 from petcd.server.metrics.collection import observe_clients, observe_member
 from petcd.server.metrics.overload_samples import memory_families, tenant_families
 from petcd.server.peer_port import PeerPort
-from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.request_gate import gated
 from petcd.server.start.bootstrap import describe
 from petcd.server.start.opening import DataUnusable, Opened
@@ -92,8 +89,6 @@ if TYPE_CHECKING:
 
 # How long in-flight calls may take to finish during a graceful shutdown.
 STOP_GRACE_S = 1.0
-# How long the console waits for the status of another member.
-STATUS_TIMEOUT_S = 1.0
 
 
 class MemberRemoved(Exception):
@@ -347,9 +342,8 @@ class Server:
             )
             if config.console:
                 pages = OriginPolicy(hosts=config.pages.hosts)
-                console = ConsoleRoutes(
-                    self._lookups(engine), loop, limits.max_message_bytes, pages
-                )
+                methods = self._console_methods(engine, router)
+                console = ConsoleRoutes(methods, loop, limits.max_message_bytes, pages)
         self._endpoints = HttpEndpoints(
             host=runtime,
             metrics=self._metrics.render,
@@ -392,21 +386,18 @@ class Server:
         self._metrics.add(lambda: tenant_families(limits))
         return limits
 
-    def _lookups(self, engine: Engine) -> Router:
-        """Return the router for the console's own methods, which gRPC clients cannot call."""
-        router = Router()
-        Lookups(engine.runtime).register(router)
-        read_back = None if self._audit is None else self._audit.read
-        AuditPage(engine.runtime, read_back).register(router)
-        calls = self._calls
-
-        def ask(member_id: int, done: Callable[[int, bytes], None]) -> None:
-            calls.ask(member_id, STATUS_PATH, b"", STATUS_TIMEOUT_S, done)
-
-        OtherMembers(engine.runtime, ask).register(router)
-        if self._audit is None:
-            return router
-        return audited(router, self._audit, engine.member.lessor.keys_if_any)
+    def _console_methods(self, engine: Engine, services: Router) -> Router:
+        assert self._peer_port is not None and self._member_loop is not None
+        return console_methods(
+            engine=engine,
+            config=self.config,
+            calls=self._calls,
+            audit=self._audit,
+            metrics=self._metrics,
+            peers=self._peer_port.network.counters,
+            services=services,
+            loop=self._member_loop,
+        )
 
     def _plain_mode(self, router: Router) -> PlainMode | None:
         """Return the handler for /v3/ paths, which wraps the JSON gateway; None if disabled."""

@@ -136,3 +136,38 @@ class DefragmentMemberRequest(Message):
     """Defragment the member with this ID."""
 
     ID: int = field(1, UINT64)
+
+
+class SamplesRequest(Message):
+    """Get the member's samples whose ``time_ms`` is greater than ``after_ms``."""
+
+    after_ms: int = field(1, INT64)
+
+
+class Sample(Message):
+    """What a member did in the ``span_ms`` before ``time_ms``, which is a monotonic time.
+
+    ``writes`` and ``reads`` are counts. ``wal_sync_us`` and ``round_trip_us`` are means, or 0 if
+    nothing was measured. ``db_bytes`` and ``watchers`` are the values at the end of the interval.
+    """
+
+    time_ms: int = field(1, INT64)
+    span_ms: int = field(2, INT64)
+    writes: int = field(3, INT64)
+    reads: int = field(4, INT64)
+    wal_sync_us: int = field(5, INT64)
+    round_trip_us: int = field(6, INT64)
+    db_bytes: int = field(7, INT64)
+    watchers: int = field(8, INT64)
+
+
+class SamplesResponse(Message):
+    """Samples, oldest first, with the member's current monotonic time and the settings from which
+    the charts derive their thresholds."""
+
+    header: ResponseHeader | None = field(1, ResponseHeader)
+    now_ms: int = field(2, INT64)
+    heartbeat_ms: int = field(3, INT64)
+    election_ms: int = field(4, INT64)
+    quota_bytes: int = field(5, INT64)
+    samples: list[Sample] = field(6, Sample, REPEATED)

@@ -1,14 +1,19 @@
 """What is served below /console, by a server in this process."""
 
 import json
+import time
 from base64 import b64decode, b64encode
+from collections.abc import Callable
 from http.client import HTTPConnection, HTTPResponse
 
 import pytest
 
 import petcd
+from petcd.console import samples
 from petcd.console.files import files
+from petcd.server import chart_samples
 
+BROWSER = {"accept": "text/html,*/*;q=0.8", "user-agent": "Mozilla/5.0 (X11; Linux x86_64)"}
 WHOLE = {"range_end": "AA=="}
 
 
@@ -121,3 +126,47 @@ def test_a_search_needs_the_right_to_the_whole_range(petcd_server: petcd.Server)
 def test_it_can_be_turned_off(petcd_server: petcd.Server) -> None:
     answer, _ = ask(petcd_server, "GET", "/console/")
     assert answer.status == 404
+    assert ask(petcd_server, "GET", "/", **BROWSER)[0].status == 404
+
+
+def test_the_root_path_leads_only_browsers_to_the_console(petcd_server: petcd.Server) -> None:
+    answer, _ = ask(petcd_server, "GET", "/", **BROWSER)
+    assert (answer.status, answer.headers["location"]) == (307, "/console/")
+    java = {"accept": "text/html, image/gif, image/jpeg, */*", "user-agent": "Java/17.0.2"}
+    for method, headers in (
+        *(("GET", {}), ("GET", java), ("POST", BROWSER)),
+        ("GET", BROWSER | {"accept": "*/*"}),
+    ):
+        answer, data = ask(petcd_server, method, "/", **headers)
+        assert (answer.status, data) == (404, b"404 page not found\n")
+
+
+def test_a_member_samples_its_work_and_keeps_a_bounded_number_of_samples(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def wait_for(is_enough: Callable[[list[dict]], bool], after_ms: str = "0") -> list[dict]:
+        until_s = time.monotonic() + 60
+        while True:
+            _, data = ask(server, "POST", "/console/api/samples", {"after_ms": after_ms})
+            found = json.loads(data).get("samples", [])
+            if is_enough(found):
+                return found
+            assert time.monotonic() < until_s, found
+            time.sleep(0.02)
+
+    def total(found: list[dict], name: str) -> int:
+        return sum(int(sample.get(name, 0)) for sample in found)
+
+    monkeypatch.setattr(chart_samples, "INTERVAL_S", 0.05)
+    with petcd.Server() as server, server.client() as client:
+        for number in range(7):
+            client[f"k{number}"] = "1"
+        client.get("k1")
+        found = wait_for(lambda found: total(found, "reads") and total(found, "db_bytes"))
+        assert (total(found, "writes"), total(found, "reads")) == (7, 1)
+        assert total(found, "wal_sync_us")
+        assert total(wait_for(bool, found[-1]["time_ms"]), "writes") == 0
+    monkeypatch.setattr(samples, "KEPT_S", 3 * samples.INTERVAL_S)
+    with petcd.Server() as server:
+        first = wait_for(bool)[0]
+        assert len(wait_for(lambda found: first not in found)) == 3

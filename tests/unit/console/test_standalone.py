@@ -17,6 +17,7 @@ from petcd.cli.petcd_commands import ROOT
 from petcd.cli.petcd_runner import PetcdSession
 from petcd.console import forwarding
 
+MEMBER_LIST = "/v3/cluster/member/list"
 WHOLE = {"range_end": "AA==", "separator": "Lw==", "text": "YQ=="}
 
 
@@ -112,6 +113,31 @@ def test_all_members_are_shown_and_each_can_be_defragmented(petcd_cluster: petcd
     asyncio.run(use())
     petcd_cluster.kill(next(name for name in petcd_cluster.members[1:]))
     assert len(asked(here, "members", {})[1]) == 2
+
+
+def test_leadership_is_moved_through_a_follower(petcd_cluster: petcd.Server) -> None:
+    path, endpoints = "/console/api/move-leader", petcd_cluster.endpoints
+    ids = {one["name"]: one["ID"] for one in ask(endpoints[0], MEMBER_LIST, {})[1]["members"]}
+    leader = petcd_cluster.leader()
+    here, other = (name for name in petcd_cluster.members if name != leader)
+    endpoint = endpoints[petcd_cluster.members.index(here)]
+    assert ask(endpoint, path, {"targetID": ids[other]}) == (200, {})
+    assert petcd_cluster.leader() == other
+
+    async def move(*endpoints: str) -> tuple[int, dict]:
+        served = console_of("--endpoints", ",".join(endpoints), "--listen-addr=:0")
+        await served.start()
+        key = {"x-console-key": served.address.partition("#key=")[2]}
+        try:
+            wanted = {"targetID": ids[leader]}
+            return await asyncio.to_thread(ask, served.address, path, wanted, **key)
+        finally:
+            await served.stop()
+
+    status, answer = asyncio.run(move(endpoint))
+    assert status == 503 and "no member in --endpoints is the leader" in answer["message"]
+    assert asyncio.run(move(endpoint, *endpoints)) == (200, {})
+    assert petcd_cluster.leader() == leader
 
 
 def test_a_member_that_hangs_is_left_out(petcd_server: petcd.Server, monkeypatch) -> None:

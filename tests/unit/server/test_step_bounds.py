@@ -34,6 +34,7 @@ from petcd.wire import console, kv, lease
 from petcd.wire.codec import Message
 from petcd.wire.election import LeaderRequest
 from petcd.wire.lock import LockRequest
+from petcd.wire.maintenance import MoveLeaderRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_cases
 from tests.support.step_meter import StepMeter
@@ -103,6 +104,8 @@ CONSOLE: dict[str, type[Message]] = {
     "/console/api/children": console.ChildrenRequest,
     "/console/api/search": console.SearchRequest,
     "/console/api/members": console.MembersRequest,
+    "/console/api/samples": console.SamplesRequest,
+    "/console/api/move-leader": MoveLeaderRequest,
     "/console/api/audit-log": console.AuditLogRequest,
 }
 EVERY_KEY = b'"key":"AA==","range_end":"AA=="'

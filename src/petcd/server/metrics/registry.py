@@ -29,12 +29,12 @@ class Durations:
     def __init__(self, *, name: str, text: str, bounds: list[float]) -> None:
         self._name = name
         self._text = text
-        self._histogram = Histogram(bounds)
-        self.observe = self._histogram.observe
+        self.histogram = Histogram(bounds)
+        self.observe = self.histogram.observe
 
     def family(self) -> Family:
         """Return the histogram as a metric family."""
-        return Family(self._name, self._text, "histogram", (), [((), self._histogram)])
+        return Family(self._name, self._text, "histogram", (), [((), self.histogram)])
 
 
 class Metrics:

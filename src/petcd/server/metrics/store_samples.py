@@ -128,11 +128,16 @@ def store_counters(engine: Engine) -> list[Sample]:
     ]
 
 
-def range_families(engine: Engine, router: Router) -> list[Family]:
-    """Return the range counters: successful Range calls plus the ranges inside transactions."""
+def range_count(engine: Engine, router: Router) -> int:
+    """Count the successful Range calls plus the ranges inside transactions."""
     method = router.find(_RANGE)
     assert method is not None
-    count = method.handled[0] + engine.member.store.counts.ranges
+    return method.handled[0] + engine.member.store.counts.ranges
+
+
+def range_families(engine: Engine, router: Router) -> list[Family]:
+    """Return the range counters."""
+    count = range_count(engine, router)
     text = "Total number of ranges seen by this member."
     return [
         Family(f"etcd{debugging}_mvcc_range_total", text, "counter", (), [((), count)])
