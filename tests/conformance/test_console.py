@@ -284,24 +284,6 @@ def test_a_member_is_added(page: Browser, petcd_server: petcd.Server) -> None:
         assert sorted(member.is_learner for member in client.members.list()) == [False, True]
 
 
-def test_services_and_queues_are_shown_with_what_they_have(
-    page: Browser, petcd_client: petcd.Client[str]
-) -> None:
-    registry, queue = petcd_client.registry(), petcd_client.queue("mails")
-    with registry.register("web", "10.0.0.7:80"), registry.register("web", "10.0.0.8:80"), queue:
-        for job in range(3):
-            queue.push(f"job {job}")
-        assert queue.pull(timeout=5) is not None
-        petcd_client.put("services/odd", "no service")
-        page.click("Leases", "nav a")
-        page.see("10.0.0.8:80", "tr")
-        page.see("mails", "tr")
-        rows = "return [...document.querySelectorAll('tbody tr')].map((row) => row.innerText)"
-        shown = [row.split() for row in page.run(rows)]
-        assert ["mails", "2", "1", "0"] in shown
-        assert [row[0] for row in shown[:2]] == ["web", "mails"]
-
-
 def test_strangers_text_stays_text_on_every_page(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:

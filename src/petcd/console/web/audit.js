@@ -3,6 +3,7 @@
 import { call } from "./api.js";
 import { bytesOf, fromBase64, show, toPath } from "./bytes.js";
 import { button, fill, h, select } from "./dom.js";
+import { may } from "./permissions.js";
 import { rangeName } from "./users.js";
 import { language, t } from "./words.js";
 
@@ -38,7 +39,8 @@ export class AuditPage {
     this.table.hidden = false;
     this.none.hidden = true;
     fill(this.#rows);
-    await this.#more(0);
+    if (!may.administer) return this.#explain("denied");
+    return this.#more(0);
   }
 
   /** Load another page of records. Each request scans a bounded part of the file. */
@@ -67,13 +69,14 @@ export class AuditPage {
   /** Explain why no audit log is available, and how to enable it. */
   #explain(place) {
     const texts = {
+      denied: t("Only users with the root role can read the audit log."),
       off: t("Audit logging is disabled on this member. To record client requests, start the member with this flag:"),
       stdout: t("This member writes its audit log to standard output, which the console cannot read. To view the log here, write it to a file:"),
       elsewhere: t("Each member shows its audit log in its own console, at /console on its client port. To enable audit logging, start the member with this flag:"),
     };
     this.table.hidden = true;
     this.none.hidden = false;
-    fill(this.none, h("p", {}, texts[place]), h("pre", {}, "etcd --audit-log audit.log"));
+    fill(this.none, h("p", {}, texts[place]), place !== "denied" && h("pre", {}, "etcd --audit-log audit.log"));
   }
 }
 

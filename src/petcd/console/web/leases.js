@@ -1,85 +1,73 @@
-// The leases page: leases and their TTLs, the holders of locks and elections, services and job queues.
-//
-// A lock or election is a queue of keys NAME/LEASE, each attached to that lease. The oldest key holds
-// the lock.
+// The leases page: each lease with its TTL and its keys.
 
-import { call, get, timeToLive } from "./api.js";
+import { call, timeToLive } from "./api.js";
 import { fromBase64, show, toPath } from "./bytes.js";
 import { ask, attempt, button, changeButton, fill, h } from "./dom.js";
-import { jobQueues, services } from "./recipes.js";
+import { Listing } from "./listing.js";
+import { may } from "./permissions.js";
 import { count, t } from "./words.js";
 
-const LEASES_MAX = 200;
 const KEYS_SHOWN = 5;
-const seconds = (number) => count(number, "{n} second", "{n} seconds");
-const idOf = (lease) => BigInt(lease).toString(16);
-const linkTo = (key) => h("a", { href: `#/keys/${toPath(key)}` }, h("code", {}, show(key)));
+const PERMISSION_DENIED = 7;
+const seconds = (number) => count(Number(number), "{n} second", "{n} seconds");
+
+/** Format a lease ID in hexadecimal, as etcdctl does. */
+export const idOf = (lease) => BigInt(lease).toString(16);
+
+function keyList(keys) {
+  const more = keys.length - KEYS_SHOWN;
+  return [keys.slice(0, KEYS_SHOWN).map((key) => h("div", {}, h("a", { href: `#/keys/${toPath(key)}` }, h("code", {}, show(key))))), more > 0 && t("and {n} more", { n: more.toLocaleString() })];
+}
+
+/** Return a button that revokes a lease and then calls `done`, or null if the user cannot delete the lease's keys. */
+export function revokeButton(text, ID, keys, done) {
+  return keys.every((key) => may.write(key)) ? changeButton(text, () => attempt(async () => (await revoke(ID)) && done()), "danger") : null;
+}
+
+async function revoke(ID) {
+  const keys = ((await timeToLive(ID, true)).keys ?? []).map(fromBase64).sort(); // keys may have been attached since the page was drawn
+  const text = t("Revoking the lease deletes {number} and releases any lock that is held with the lease.", { number: count(keys.length, "{n} key", "{n} keys") });
+  return ask(t("Revoke this lease?"), h("div", {}, h("p", {}, text), h("div", { class: "affected" }, keyList(keys))), [[t("Revoke"), "danger", () => call("v3/lease/revoke", { ID })]]);
+}
 
 export class LeasesPage {
-  #statusLine = h("p", { class: "quiet" });
-  #queues = h("tbody", {});
-  #services = h("tbody", {});
-  #jobs = h("tbody", {});
-  #leases = h("tbody", {});
+  #ids = [];
+  #status = h("p", { class: "quiet", role: "status" });
 
   constructor() {
-    const table = (title, heads, rows) =>
-      h("section", { class: "card" }, h("h2", {}, title), h("div", { class: "scroll" }, h("table", {}, h("thead", {}, h("tr", {}, heads.map((text) => h("th", {}, text)))), rows)));
+    this.filter = h("input", { type: "search", placeholder: t("Filter by lease ID"), "aria-label": t("Filter by lease ID"), autocomplete: "off", spellcheck: "false", oninput: () => attempt(() => this.#draw()) });
+    this.list = new Listing({ title: t("Leases"), heads: [t("Lease"), t("Remaining TTL"), t("Keys"), ""], row: (ID) => this.#row(ID) });
     this.element = h("div", { class: "page" },
-      h("header", { class: "bar" }, h("h1", {}, t("Leases")), button(t("Refresh"), () => this.show())), this.#statusLine,
-      table(t("Locks and elections"), [t("Name"), t("Held by"), t("Since revision"), t("Waiting")], this.#queues),
-      table(t("Services"), [t("Name"), t("Addresses"), t("Since revision")], this.#services),
-      table(t("Queues"), [t("Name"), t("Waiting"), t("In progress"), t("Dead-lettered")], this.#jobs),
-      table(t("Leases"), [t("Lease"), t("Remaining TTL"), t("Keys"), ""], this.#leases));
+      h("header", { class: "bar" }, h("h1", {}, t("Leases")), this.filter, button(t("Refresh"), () => this.show())), this.#status, this.list.element);
   }
 
   async show() {
-    await attempt(async () => {
+    try {
       const { leases = [] } = await call("v3/lease/leases");
-      const told = await Promise.all(leases.slice(0, LEASES_MAX).map(({ ID }) => timeToLive(ID, true)));
-      const alive = told.filter(({ TTL }) => Number(TTL ?? -1) >= 0).map((one) => ({ ...one, keys: (one.keys ?? []).map(fromBase64) }));
-      alive.sort((a, b) => Number(a.TTL ?? 0) - Number(b.TTL ?? 0));
-      this.#statusLine.textContent = leases.length > LEASES_MAX ? t("{n} leases; showing the first {most}", { n: leases.length, most: LEASES_MAX }) : count(leases.length, "{n} lease", "{n} leases");
-      fill(this.#leases, alive.map((lease) => this.#row(lease)));
-      const keys = alive.flatMap((lease) => lease.keys);
-      const rows = await Promise.all([queues(alive), services(), jobQueues(keys)]);
-      [this.#queues, this.#services, this.#jobs].forEach((body, at) => fill(body, rows[at]));
-    });
-  }
-
-  #row({ ID, TTL = 0, grantedTTL, keys }) {
-    const more = keys.length - KEYS_SHOWN;
-    return h("tr", {}, h("td", {}, h("code", {}, idOf(ID))),
-      h("td", {}, t("{left} of {granted}", { left: seconds(Number(TTL)), granted: seconds(Number(grantedTTL)) })),
-      h("td", {}, keys.slice(0, KEYS_SHOWN).map((key) => h("div", {}, linkTo(key))), more > 0 && t("and {n} more", { n: more })),
-      h("td", { class: "end" }, changeButton(t("Revoke"), () => this.#revoke(ID, keys), "danger")));
-  }
-
-  async #revoke(ID, keys) {
-    const text = t("Revoking the lease deletes {number} and releases any lock that is held with the lease.", { number: count(keys.length, "{n} key", "{n} keys") });
-    if (await ask(t("Revoke this lease?"), h("p", {}, text), [[t("Revoke"), "danger", () => call("v3/lease/revoke", { ID })]])) await this.show();
-  }
-}
-
-/** Whether a key is a counter that petcd's recipes use to detect a lost write, and not a waiter. */
-const isCount = (name, { value }) => name.endsWith("/writers") && /^\d+$/.test(value);
-
-/** Return the table rows for all lock and election queues that these leases are in. */
-async function queues(leases) {
-  const found = new Map();
-  for (const { ID, keys } of leases) {
-    const end = `/${idOf(ID)}`;
-    for (const key of keys.filter((each) => each.endsWith(end))) {
-      const name = key.slice(0, -end.length);
-      found.set(name, [...(found.get(name) ?? []), key]);
+      this.#ids = leases.map(({ ID }) => ID).sort((a, b) => (BigInt(a) < BigInt(b) ? -1 : 1));
+      await this.#draw();
+      this.list.element.hidden = false;
+      fill(this.#status);
+    } catch (error) {
+      const isDenied = error.code === PERMISSION_DENIED;
+      this.list.element.hidden = true;
+      fill(this.#status, isDenied ? t("To list the leases, you need read permission for every key that is attached to a lease.") : h("span", { class: "fault" }, error.message));
     }
   }
-  return Promise.all([...found].sort().map(async ([name, keys]) => {
-    const found = (await Promise.all(keys.map((key) => get(key)))).filter(Boolean);
-    const waiters = found.filter((waiter) => !isCount(name, waiter)).sort((a, b) => a.created - b.created);
-    const [holder] = waiters;
-    if (!holder) return null;
-    return h("tr", {}, h("td", {}, h("b", {}, show(name))), h("td", {}, linkTo(holder.key), holder.value && ` ${show(holder.value.slice(0, 80))}`),
-      h("td", { "data-name": t("Since revision") }, holder.created.toLocaleString()), h("td", { "data-name": t("Waiting") }, waiters.length - 1));
-  }));
+
+  #draw() {
+    const text = this.filter.value.trim().toLowerCase();
+    const matches = this.#ids.filter((ID) => idOf(ID).padStart(16, "0").includes(text));
+    return this.list.show(matches, this.#ids.length ? t("No lease ID matches the filter.") : t("There are no leases."));
+  }
+
+  async #row(ID) {
+    const { TTL = 0, grantedTTL = 0, keys: encoded = [] } = await timeToLive(ID, true);
+    if (Number(TTL) < 0) return null;
+    const keys = encoded.map(fromBase64).sort();
+    return h("tr", {}, h("td", {}, h("code", {}, idOf(ID))),
+      h("td", {}, t("{left} of {granted}", { left: seconds(TTL), granted: seconds(grantedTTL) })),
+      h("td", {}, keyList(keys)),
+      h("td", { class: "end" }, revokeButton(t("Revoke"), ID, keys, () => this.show())));
+  }
 }

@@ -8,23 +8,33 @@
 import { lines, pair } from "./api.js";
 import { toBase64 } from "./bytes.js";
 
-const CHANGES_MAX = 3000; // per second
+const CHANGES_MAX = 3000; // per second, not counting the largest response
 const PAUSE_MS = 4000;
 const HIDDEN_MS = 30000;
 
 export class Live {
-  #ranges = [];
   #listeners = new Set();
+  #observers = new Set();
   #stop = null;
-  #revisions = []; // the last revision seen for each range, or 0 after a gap
+  #isStopped = true;
+  #skipping = null; // why the next watches start at the current revision: "start", "flood" or "compacted"
   #hidden = null;
-  #seen = [0, 0];
+  #seen = { second: 0, total: 0, largest: 0 };
 
-  /** "on", "off" (disconnected) or "busy" (more events than the page can show). */
+  ranges = [];
+  /** For each range, the revision up to which its events were delivered or skipped. */
+  revisions = [];
+  /** The revision after which the first watches started, or 0 if they have not started yet. */
+  since = 0;
+  /** "on", "off" (disconnected), "busy" (more events than the page can show) or "none" (no ranges to watch). */
   state = "off";
   onstate = () => {};
+  /** Called when the user has lost the permission to read one of the ranges. */
+  ondenied = () => {};
 
-  constructor() {
+  /** With `wantsHistory`, a watch whose revision was compacted resumes at the oldest remaining revision, not at the newest. */
+  constructor({ wantsHistory = false } = {}) {
+    this.wantsHistory = wantsHistory;
     document.addEventListener("visibilitychange", () => {
       clearTimeout(this.#hidden);
       if (document.hidden) this.#hidden = setTimeout(() => this.#stop?.abort(), HIDDEN_MS);
@@ -35,10 +45,23 @@ export class Live {
     addEventListener("pageshow", (event) => event.persisted && this.#run());
   }
 
-  /** Watch these ranges, starting after `revision`. */
+  /** Watch these ranges, starting after `revision`, which may also be a list with one revision per range. 0 means now. */
   follow(ranges, revision) {
-    this.#ranges = ranges;
-    this.#revisions = ranges.map(() => revision);
+    this.ranges = ranges;
+    this.revisions = Array.isArray(revision) ? revision : ranges.map(() => revision);
+    this.#skipping = this.revisions.includes(0) ? "start" : null;
+    if (!this.#skipping && ranges.length) this.since ||= Math.min(...this.revisions);
+    this.resume();
+  }
+
+  /** Close the stream. `resume` continues after the last seen revisions. */
+  stop() {
+    this.#isStopped = true;
+    this.#stop?.abort();
+  }
+
+  resume() {
+    this.#isStopped = false;
     this.#run();
   }
 
@@ -48,74 +71,98 @@ export class Live {
     return () => this.#listeners.delete(listener);
   }
 
+  /** Call `observer` with {after, until, reason} for each span of skipped revisions, and with null when the state changes. */
+  observe(observer) {
+    this.#observers.add(observer);
+  }
+
   async #run() {
     this.#stop?.abort();
+    if (this.#isStopped) return;
+    if (!this.ranges.length) return this.#setState("none");
     const stop = (this.#stop = new AbortController());
     while (!stop.signal.aborted) {
-      try {
-        await this.#watch(stop.signal);
-      } catch (error) {
-        if (stop.signal.aborted) return;
-        if (/compacted/.test(error.message)) this.#revisions.fill(0);
-      }
-      if (this.state !== "busy") this.#setState("off");
-      await new Promise((go) => setTimeout(go, this.state === "busy" ? PAUSE_MS : 1000));
+      const outcome = await this.#watch(stop.signal).catch((error) => (/permission denied/.test(error.message) ? "denied" : null));
+      if (stop.signal.aborted) return;
+      if (outcome === "compacted") continue;
+      this.#setState(outcome === "flood" ? "busy" : "off");
+      await new Promise((go) => setTimeout(go, outcome === "flood" ? PAUSE_MS : 1000));
+      if (outcome === "denied" && !stop.signal.aborted) await this.ondenied();
     }
   }
 
+  /** Deliver events until the stream ends. Returns "flood" or "compacted" if that is why it ended. */
   async #watch(signal) {
-    const ranges = this.#ranges;
+    const { ranges } = this;
     const requests = ranges.map(({ start, end }, at) => ({
       create_request: {
         key: toBase64(start),
         range_end: toBase64(end),
-        start_revision: this.#revisions[at] ? this.#revisions[at] + 1 : 0,
+        start_revision: this.#skipping ? 0 : this.revisions[at] + 1,
         watch_id: at + 1,
       },
     }));
-    const hasGap = this.#revisions.includes(0);
     const begun = []; // the revision at which each watch was created
     let missing = requests.length; // watches that are not created yet
     for await (const response of lines("v3/watch", requests, signal)) {
-      if (signal.aborted) return;
+      if (signal.aborted) return null;
       const at = Number(response.watch_id) - 1;
-      if (response.canceled) throw new Error(response.cancel_reason || "compacted");
+      if (response.canceled) return this.#canceled(response);
       if (response.created) {
-        this.#setState("on");
         missing -= 1;
         begun[at] = Number(response.header.revision);
-        if (hasGap && !missing) {
-          this.#revisions = begun;
-          this.#listeners.forEach((listener) => listener(null));
-        }
+        if (this.#skipping && !missing) this.#skipTo(begun);
+        this.#setState("on");
       }
-      if (hasGap && missing) continue; // listeners are about to reload everything
       const changes = (response.events ?? []).map(({ type = "PUT", kv }) => {
         const now = pair(kv);
         return { kind: type, kv: now, isNew: type === "PUT" && now.version === 1, range: ranges[at] };
       });
       if (!changes.length) continue;
-      this.#revisions[at] = changes.at(-1).kv.revision;
-      if (this.#isFlood(changes.length)) {
-        this.#revisions.fill(0);
-        this.#setState("busy");
-        return;
+      if (this.#skipping) {
+        begun[at] = changes.at(-1).kv.revision; // listeners are about to reload everything
+        continue;
       }
+      this.revisions[at] = changes.at(-1).kv.revision;
       this.#listeners.forEach((listener) => listener(changes));
+      if (this.#isFlood(changes.length)) {
+        this.#skipping = "flood";
+        return "flood";
+      }
     }
+    return null;
   }
 
+  #canceled({ cancel_reason: reason = "", compact_revision: revision = 0 }) {
+    if (!Number(revision)) throw new Error(reason);
+    this.#skipping = "compacted";
+    if (this.wantsHistory) this.#skipTo(this.revisions.map((seen) => Math.max(seen, Number(revision))));
+    return "compacted";
+  }
+
+  /** Continue after these revisions, and report the gap. */
+  #skipTo(revisions) {
+    const gap = { after: Math.min(...this.revisions), until: Math.max(...revisions), reason: this.#skipping };
+    this.revisions = revisions;
+    this.#skipping = null;
+    this.since ||= Math.min(...revisions);
+    if (gap.reason !== "start" && gap.until > gap.after) this.#observers.forEach((observer) => observer(gap));
+    this.#listeners.forEach((listener) => listener(null));
+  }
+
+  /** Count a response's events. One large response, such as the deletion of a big prefix, is not a flood. */
   #isFlood(count) {
     const second = Math.floor(Date.now() / 1000);
-    if (this.#seen[0] !== second) this.#seen = [second, 0];
-    this.#seen[1] += count;
-    return this.#seen[1] > CHANGES_MAX;
+    const { total, largest } = this.#seen.second === second ? this.#seen : { total: 0, largest: 0 };
+    this.#seen = { second, total: total + count, largest: Math.max(largest, count) };
+    return this.#seen.total - this.#seen.largest > CHANGES_MAX;
   }
 
   #setState(state) {
     if (state === this.state) return;
     this.state = state;
     this.onstate(state);
+    this.#observers.forEach((observer) => observer(null));
   }
 }
 

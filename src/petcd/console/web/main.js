@@ -8,6 +8,7 @@ import { KeysPage } from "./keys.js";
 import { LeasesPage } from "./leases.js";
 import { live } from "./live.js";
 import { mode } from "./mode.js";
+import { RecipesPage } from "./recipes.js";
 import { TransferPage } from "./transfer.js";
 import { UsersPage } from "./users.js";
 import { WatchPage } from "./watch.js";
@@ -17,6 +18,7 @@ const PAGES = {
   keys: [t("Keys"), KeysPage],
   watch: [t("Changes"), WatchPage],
   cluster: [t("Cluster"), ClusterPage],
+  recipes: [t("Recipes"), RecipesPage],
   leases: [t("Leases"), LeasesPage],
   users: [t("Users"), UsersPage],
   audit: [t("Audit"), AuditPage],
@@ -126,13 +128,14 @@ async function begin() {
 }
 
 function showState(name) {
-  const texts = { on: t("live"), off: t("disconnected"), busy: t("high write rate: refreshing periodically") };
+  const texts = { on: t("live"), off: t("disconnected"), none: t("no readable keys"), busy: t("high write rate: refreshing periodically") };
   state.dataset.state = name;
   state.textContent = texts[name];
 }
 
 hooks.needLogin = needLogin;
 live.onstate = showState;
+live.ondenied = () => attempt(() => made.keys.start());
 if (localStorage.getItem("theme")) document.documentElement.dataset.theme = localStorage.getItem("theme");
 const key = /^#key=([\w-]+)$/.exec(location.hash);
 if (key) {

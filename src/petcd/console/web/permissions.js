@@ -26,6 +26,13 @@ function merged(wanted) {
   return ranges;
 }
 
+/** Return the part of a range {start, end} that has a prefix, or null if there is none. */
+export function partUnder(prefix, range) {
+  const [last, own] = [endOf(prefix), range.end || `${range.start}\0`];
+  const [start, end] = [range.start > prefix ? range.start : prefix, own === "\0" || (last !== "\0" && last < own) ? last : own];
+  return reaches(end, start) ? { start, end } : null;
+}
+
 function covers(kind, key, end) {
   const [from, to] = [key || "\0", end || `${key}\0`];
   return !granted || merged(kind).some((range) => range.start <= from && (range.end === "\0" || (to !== "\0" && to <= range.end)));
@@ -39,9 +46,11 @@ export const may = {
   /** Whether the user can write and delete a key, or all keys from `key` up to `end`. */
   write: (key, end = "") => covers("WRITE", key, end),
   /** Whether the user can write at least one key with this prefix. */
-  writeSome: (prefix = "") => !granted || merged("WRITE").some(({ start, end }) => reaches(end, prefix) && reaches(endOf(prefix), start)),
+  writeSome: (prefix = "") => !granted || merged("WRITE").some((range) => partUnder(prefix, range)),
   /** Return the ranges that the user can read, as {start, end}. The ranges do not overlap. */
   readRanges: () => (granted ? merged("READ") : [{ start: "\0", end: "\0" }]),
+  /** Return the parts of the readable ranges that have this prefix. */
+  readRangesUnder: (prefix) => may.readRanges().map((range) => partUnder(prefix, range)).filter(Boolean),
   /** Register a listener that is called when the permissions have been loaded. */
   listen(listener) { listeners.push(listener); },
 };

@@ -1,10 +1,11 @@
 // The users page: users, roles, permissions, and a permission checker. Users without the root role see
 // only their own account and roles.
 
-import { call, session } from "./api.js";
-import { bytesOf, endOf, fromBase64, show, toBase64 } from "./bytes.js";
-import { ask, attempt, changeButton, fill, h, labelled, select } from "./dom.js";
-import { t } from "./words.js";
+import { call, permissionsOf, readable, session } from "./api.js";
+import { bytesOf, endOf, show, toBase64 } from "./bytes.js";
+import { adminButton, ask, attempt, fill, h, labelled, select } from "./dom.js";
+import { may } from "./permissions.js";
+import { count, t } from "./words.js";
 
 const KINDS = [["READ", t("read")], ["WRITE", t("write")], ["READWRITE", t("read and write")]];
 const kindName = (kind) => KINDS.find(([each]) => each === kind)[1];
@@ -17,6 +18,7 @@ export function rangeName({ key, end }) {
   return t("{start} up to {end}", { start: show(key), end: end === "\0" ? t("the last key") : show(end) });
 }
 
+const permissionName = (permission) => `${kindName(permission.kind)}: ${rangeName(permission)}`;
 const covers = ({ key, end }, wanted) => (end ? key <= wanted && (end === "\0" || wanted < end) : key === wanted);
 
 export class UsersPage {
@@ -35,8 +37,8 @@ export class UsersPage {
     this.element = h("div", { class: "page" },
       h("header", { class: "bar" }, h("h1", {}, t("Users"))), this.#top,
       h("section", { class: "card" }, h("h2", {}, t("Check permissions")), h("div", { class: "bar" }, this.who, this.tried), this.#verdict),
-      table(t("Users"), this.#userRows, changeButton(t("Add a user"), () => this.#do(addUser))),
-      table(t("Roles"), this.#roleRows, changeButton(t("Add a role"), () => this.#do(addRole))));
+      table(t("Users"), this.#userRows, adminButton(t("Add a user"), () => this.#do(addUser))),
+      table(t("Roles"), this.#roleRows, adminButton(t("Add a role"), () => this.#do(addRole))));
   }
 
   async #do(work, ...what) {
@@ -58,37 +60,35 @@ export class UsersPage {
     const users = (await names("v3/auth/user/list", "users")) ?? [session.user];
     this.#users = new Map(await Promise.all(users.map(async (name) => [name, (await call("v3/auth/user/get", { name })).roles ?? []])));
     const roles = (await names("v3/auth/role/list", "roles")) ?? [...this.#users.values()].flat();
-    this.#roles = new Map(await Promise.all(roles.map(async (role) => [role, ((await call("v3/auth/role/get", { role })).perm ?? []).map(permission)])));
+    this.#roles = new Map(await Promise.all(roles.map(async (role) => [role, await permissionsOf(role)])));
   }
 
   #draw(isOn) {
     const text = isOn ? t("Authentication is enabled: all clients must log in.") : t("Authentication is disabled: anyone who can reach this cluster has full access.");
-    const change = isOn ? changeButton(t("Disable authentication"), () => this.#do(turnOff)) : changeButton(t("Enable authentication"), () => this.#do(turnOn, this.#users), "primary");
-    fill(this.#top, h("div", { class: "bar" }, h("span", {}, text), change));
-    fill(this.who, [...this.#users.keys()].map((name) => h("option", {}, name)));
+    const change = isOn ? adminButton(t("Disable authentication"), () => this.#do(turnOff)) : adminButton(t("Enable authentication"), () => this.#do(turnOn, this.#users), "primary");
+    fill(this.#top, h("div", { class: "bar" }, h("span", {}, text, !may.administer && ` ${t("Only users with the root role can see other users and make changes here.")}`), change));
+    fill(this.who, [...this.#users.keys()].map((name) => h("option", { value: name, selected: name === this.who.value }, name)));
     fill(this.#userRows, [...this.#users].map(([name, roles]) => this.#userRow(name, roles)));
     fill(this.#roleRows, [...this.#roles].map(([name, permissions]) => this.#roleRow(name, permissions)));
     this.#checkPermissions();
   }
 
   #chip(text, title, work) {
-    return h("span", { class: "chip" }, text, h("button", { type: "button", class: "plain change", title, "aria-label": `${title}: ${text}`, onclick: () => this.#do(work) }, "×"));
+    return h("span", { class: "chip" }, text, h("button", { type: "button", class: "plain change admin", title, "aria-label": `${title}: ${text}`, onclick: () => this.#do(work) }, "×"));
   }
 
   #userRow(name, roles) {
-    const chips = roles.map((role) => this.#chip(role, t("Revoke"), () => call("v3/auth/user/revoke", { name, role })));
-    return h("tr", {}, h("td", {}, h("b", {}, name)), h("td", {}, chips),
-      h("td", { class: "end" }, changeButton(t("Grant a role"), () => this.#do(giveRole, name, [...this.#roles.keys()])), changeButton(t("Password"), () => this.#do(setPassword, name)),
-        changeButton(t("Delete"), () => this.#do(remove, "user", name), "danger")));
+    const chips = roles.map((role) => this.#chip(role, t("Revoke"), () => revokeRole(name, role)));
+    return h("tr", {}, h("td", {}, h("b", {}, name)), h("td", {}, chips, !roles.length && h("span", { class: "quiet" }, t("no roles"))),
+      h("td", { class: "end" }, adminButton(t("Grant a role"), () => this.#do(giveRole, name, [...this.#roles.keys()])), adminButton(t("Password"), () => this.#do(setPassword, name)),
+        adminButton(t("Delete"), () => this.#do(remove, "user", name), "danger")));
   }
 
   #roleRow(role, permissions) {
-    const chips = permissions.map((one) =>
-      this.#chip(`${kindName(one.kind)}: ${rangeName(one)}`, t("Revoke"), () =>
-        call("v3/auth/role/revoke", { role, key: toBase64(one.key), range_end: toBase64(one.end) })));
+    const chips = permissions.map((one) => this.#chip(permissionName(one), t("Revoke"), () => revokePermission(role, one, this.#users)));
     const all = role === "root" && h("span", { class: "quiet" }, t("full access"));
     return h("tr", {}, h("td", {}, h("b", {}, role)), h("td", {}, all, chips),
-      h("td", { class: "end" }, changeButton(t("Grant a permission"), () => this.#do(allow, role)), changeButton(t("Delete"), () => this.#do(remove, "role", role), "danger")));
+      h("td", { class: "end" }, adminButton(t("Grant a permission"), () => this.#do(allow, role)), adminButton(t("Delete"), () => this.#do(remove, "role", role), "danger")));
   }
 
   /** Show whether the selected user can read and write the key, using the same rules as the cluster. */
@@ -102,7 +102,6 @@ export class UsersPage {
   }
 }
 
-const permission = ({ permType = "READ", key, range_end }) => ({ kind: permType, key: fromBase64(key), end: fromBase64(range_end) });
 const text = (more = {}) => h("input", { type: "text", autocomplete: "off", required: true, ...more });
 const secret = () => h("input", { type: "password", autocomplete: "new-password" });
 
@@ -142,6 +141,24 @@ function allow(name) {
   const hint = t("Leave empty for all keys.");
   const body = h("div", {}, labelled(t("Permission"), kind), labelled(t("Key"), key, hint), h("label", { class: "check" }, isPrefix, " ", t("Include all keys with this prefix")));
   return ask(t("Grant a permission to {name}", { name }), body, [[t("Grant"), "primary", grant]]);
+}
+
+function revokeRole(name, role) {
+  const isOwn = name === session.user;
+  const body = h("div", {}, h("p", {}, t("Clients that are logged in as {name} immediately lose the permissions that only this role gives them.", { name })),
+    isOwn && h("p", {}, h("b", {}, t("You are logged in as this user. Without the root role, you cannot undo this change."))));
+  const revoke = async () => {
+    await call("v3/auth/user/revoke", { name, role });
+    if (isOwn) await readable();
+  };
+  return ask(t("Revoke the role {role} from {name}?", { role, name }), body, [[t("Revoke"), "danger", revoke]]);
+}
+
+function revokePermission(role, permission, users) {
+  const holders = [...users.values()].filter((roles) => roles.includes(role)).length;
+  const body = h("div", {}, h("p", {}, h("code", {}, permissionName(permission))), h("p", {}, count(holders, "{n} user has this role.", "{n} users have this role.")));
+  const revoke = () => call("v3/auth/role/revoke", { role, key: toBase64(permission.key), range_end: toBase64(permission.end) });
+  return ask(t("Revoke this permission from {role}?", { role }), body, [[t("Revoke"), "danger", revoke]]);
 }
 
 function remove(kind, name) {

@@ -1,56 +1,157 @@
 // The changes page: live events, filtered by key prefix and event type.
+//
+// Without a prefix, the page lists the events of the shared watch. With a prefix, the page opens its own
+// watch, so the cluster applies the filter, and writes to other keys cannot crowd out the matches. If the
+// shared feed no longer has every event, that watch replays the history since the console was opened.
 
 import { bytesOf, show, toPath } from "./bytes.js";
 import { button, fill, h, select } from "./dom.js";
-import { live } from "./live.js";
-import { t } from "./words.js";
+import { Feed } from "./feed.js";
+import { Live, live } from "./live.js";
+import { partUnder } from "./permissions.js";
+import { count, language, t } from "./words.js";
 
-const KEPT = 500;
+const REDRAW_MS = 100;
+const TYPING_MS = 200;
+const contains = ({ start, end }, key) => (end ? start <= key && (end === "\0" || key < end) : key === start);
+
+/** Drop the duplicates that a user with overlapping permissions receives, one from each watched range. */
+const distinct = (changes, ranges) => changes.filter(({ kv, range }) => ranges.find((each) => contains(each, kv.key)) === range);
 
 export class WatchPage {
-  #seen = [];
-  #isPaused = false;
+  #all = new Feed();
+  #matching = null; // the feed of the page's own watch, or null without a prefix
+  #own = new Live({ wantsHistory: true });
+  #prefix = "";
+  #replayed = 0; // the own watch's events up to this revision happened at an unknown time
+  #clearedAt = 0;
+  #pausedAt = null; // the number of matching events when the list was paused
+  #opened = new Set(); // the revisions whose groups are expanded
+  #redraw = null;
+  #status = h("p", { class: "quiet", role: "status" });
 
   constructor() {
-    const draw = () => this.#draw();
-    this.start = h("input", { type: "text", placeholder: t("Filter by key prefix"), "aria-label": t("Key prefix"), autocomplete: "off", spellcheck: "false", oninput: draw });
-    this.kind = select([["", t("puts and deletions")], ["PUT", t("puts")], ["DELETE", t("deletions")]], "", draw, { "aria-label": t("Event type") });
-    this.pause = button(t("Pause"), () => this.#toggle());
+    const typed = () => {
+      clearTimeout(this.typing);
+      this.typing = setTimeout(() => this.#filter(), TYPING_MS);
+    };
+    this.start = h("input", { type: "text", placeholder: t("Filter by key prefix"), "aria-label": t("Key prefix"), autocomplete: "off", spellcheck: "false", oninput: typed });
+    this.kind = select([["", t("puts and deletions")], ["PUT", t("puts")], ["DELETE", t("deletions")]], "", () => this.#setPaused(false), { "aria-label": t("Event type") });
+    this.pause = button(t("Pause"), () => this.#setPaused(this.#pausedAt === null));
     this.list = h("ol", { class: "changes" });
     this.element = h("div", { class: "page" },
-      h("header", { class: "bar" }, h("h1", {}, t("Changes")), this.pause, button(t("Clear"), () => { this.#seen = []; draw(); })),
-      h("section", { class: "card" }, h("div", { class: "bar grow" }, this.start, this.kind), this.list));
-    live.listen((changes) => this.#take(changes));
-    draw();
+      h("header", { class: "bar" }, h("h1", {}, t("Changes")), this.pause, button(t("Clear"), () => this.#clear())),
+      h("section", { class: "card" }, h("div", { class: "bar grow" }, this.start, this.kind), this.#status, this.list));
+    this.#subscribe(live, () => this.#all);
+    this.#subscribe(this.#own, () => this.#matching);
+    addEventListener("hashchange", () => setTimeout(() => this.element.isConnected || this.#own.stop())); // free the connection
   }
 
-  #take(changes) {
-    if (this.#isPaused || !changes) return;
-    const at = new Date().toLocaleTimeString();
-    this.#seen = [...changes.map((change) => ({ ...change, at })).reverse(), ...this.#seen].slice(0, KEPT);
-    if (this.element.isConnected) this.#draw();
+  get #feed() {
+    return this.#matching ?? this.#all;
   }
 
-  #toggle() {
-    this.#isPaused = !this.#isPaused;
-    this.pause.textContent = this.#isPaused ? t("Resume") : t("Pause");
+  #subscribe(source, feed) {
+    source.listen((changes) => {
+      if (!changes) return;
+      const isReplayed = ({ kv }) => source === this.#own && kv.revision <= this.#replayed;
+      const events = distinct(changes, source.ranges);
+      feed().add(events.filter(isReplayed), "");
+      feed().add(events.filter((change) => !isReplayed(change)), new Date().toLocaleTimeString(language));
+      this.#drawSoon();
+    });
+    source.observe((gap) => {
+      if (gap) feed().addGap(gap);
+      this.#drawSoon();
+    });
   }
 
   show() {
+    if (this.#matching) {
+      this.#replayed = Math.max(...live.revisions);
+      this.#own.resume();
+    }
     this.#draw();
   }
 
+  #filter() {
+    this.#prefix = bytesOf(this.start.value);
+    this.#own.stop();
+    this.#matching = null;
+    if (this.#prefix) {
+      const { isComplete } = this.#all;
+      const parts = live.ranges.map((range, at) => [partUnder(this.#prefix, range), isComplete ? live.revisions[at] : this.#clearedAt || live.since]).filter(([part]) => part);
+      this.#matching = isComplete ? this.#all.under(this.#prefix) : new Feed();
+      this.#replayed = Math.max(...live.revisions);
+      this.#own.follow(parts.map(([part]) => part), parts.map(([, revision]) => revision));
+    }
+    this.#setPaused(false);
+  }
+
+  #clear() {
+    this.#clearedAt = Math.max(0, ...live.revisions, ...this.#own.revisions);
+    this.#all = new Feed();
+    if (this.#matching) this.#matching = new Feed();
+    this.#setPaused(false);
+  }
+
+  /** Freeze or unfreeze the list. Events are recorded either way. */
+  #setPaused(isPaused) {
+    this.#pausedAt = null;
+    this.#draw();
+    if (isPaused) this.#pausedAt = this.#feed.total(this.kind.value);
+    this.pause.textContent = isPaused ? t("Resume") : t("Pause");
+    this.#draw();
+  }
+
+  #drawSoon() {
+    this.#redraw ??= setTimeout(() => {
+      this.#redraw = null;
+      if (this.element.isConnected) this.#draw();
+    }, REDRAW_MS);
+  }
+
   #draw() {
-    const start = bytesOf(this.start.value);
-    const rows = this.#seen.filter(({ kind, kv }) => kv.key.startsWith(start) && (!this.kind.value || kind === this.kind.value));
-    const none = h("li", { class: "quiet" }, t("Nothing has changed since this page was opened."));
-    fill(this.list, rows.length ? rows.map(entry) : none);
+    const { state } = this.#matching ? this.#own : live;
+    const states = {
+      off: t("Not connected. Changes that happen now will be listed when the connection is restored."),
+      busy: t("Changes arrive faster than this page can list them. Filter by a key prefix to see fewer."),
+      none: this.#prefix ? t("You have no permission to read keys with this prefix.") : t("You have no permission to read keys. Ask an administrator for a role."),
+    };
+    const fresh = this.#feed.total(this.kind.value) - this.#pausedAt;
+    const paused = this.#pausedAt !== null && count(fresh, "Paused. {n} new change will be listed when you resume.", "Paused. {n} new changes will be listed when you resume.");
+    fill(this.#status, paused && `${paused} `, states[state]);
+    if (this.#pausedAt !== null) return;
+    const { entries, older } = this.#feed.newest(this.kind.value);
+    const none = this.#prefix || this.kind.value ? t("No change matches the filter.") : this.#clearedAt ? t("Nothing has changed since you cleared the list.") : t("Nothing has changed since this page was opened.");
+    fill(this.list, entries.map((entry) => (entry.gap ? gapRow(entry.gap) : entry.size > 1 ? this.#groupRow(entry) : row(entry))),
+      older > 0 && h("li", { class: "gap" }, count(older, "{n} older change is not listed. Filter by a key prefix to find it.", "{n} older changes are not listed. Filter by a key prefix to find them.")),
+      !entries.length && state === "on" && h("li", { class: "quiet" }, none));
+  }
+
+  #groupRow(entry) {
+    const { kind, revision, size, changes, prefix } = entry;
+    const name = `${kind} ${revision}`;
+    const ontoggle = ({ target }) => (target.open ? this.#opened.add(name) : this.#opened.delete(name));
+    return h("li", { class: "group", "data-key": name }, h("details", { open: this.#opened.has(name), ontoggle },
+      h("summary", {}, stamp(entry, kind === "DELETE" ? t("deleted") : t("written")), h("b", {}, count(size, "{n} key", "{n} keys")), prefix && h("code", {}, `${show(prefix)}…`)),
+      changes.map(({ kv }) => h("div", {}, link(kv.key))), h("div", { class: "quiet" }, t("and {n} more", { n: (size - changes.length).toLocaleString() }))));
   }
 }
 
-function entry({ kind, kv, isNew, at }) {
+const link = (key) => h("a", { href: `#/keys/${toPath(key)}` }, h("code", {}, show(key)));
+const stamp = ({ kind, revision, at }, word) =>
+  [at && h("time", { class: "quiet" }, at), h("span", { class: "quiet", title: t("Revision") }, revision.toLocaleString()), h("span", { class: `badge ${kind === "DELETE" ? "gone" : ""}` }, word)];
+
+function row(entry) {
+  const [{ kind, kv, isNew }] = entry.changes;
   const word = kind === "DELETE" ? t("deleted") : isNew ? t("created") : t("changed");
-  return h("li", {}, h("time", { class: "quiet" }, at), h("span", { class: "quiet" }, kv.revision.toLocaleString()),
-    h("span", { class: `badge ${kind === "DELETE" ? "gone" : ""}` }, word),
-    h("a", { href: `#/keys/${toPath(kv.key)}` }, h("code", {}, show(kv.key))), h("span", { class: "excerpt" }, show(kv.value.slice(0, 200))));
+  return h("li", { "data-key": kv.revision }, stamp(entry, word), link(kv.key), h("span", { class: "excerpt" }, show(kv.value)));
+}
+
+function gapRow({ after, until, reason }) {
+  const span = { first: (after + 1).toLocaleString(), last: until.toLocaleString() };
+  return h("li", { class: "gap" }, reason === "flood"
+    ? t("Gap: changes from revision {first} to {last} were skipped because they arrived too fast. Filter by a key prefix to find them.", span)
+    : t("Gap: changes from revision {first} to {last} may be missing because the history was compacted.", span));
 }

@@ -1,0 +1,150 @@
+// Finds locks, job queues and services by their key layouts, and reads their state.
+//
+//     NAME/LEASE              a waiter of a lock or election, attached to the lease whose hexadecimal ID ends the key
+//     NAME/read/LEASE         a reader of a read-write lock; NAME/write/LEASE is a writer
+//     NAME/jobs/PRIORITY/...  a job; NAME/claims/... is a worker's claim, and NAME/dead/... a dead-lettered job
+//     services/NAME/ADDRESS   {"Op": 0, "Addr": ADDRESS, "Metadata": ...}
+//
+// Every search covers all keys that the user can read. The state of a lock or queue comes from its own
+// key range, so the state does not depend on which keys the search has seen.
+
+import { call, pages, read, search, timeToLive } from "./api.js";
+import { endOf, fromBase64, textOf } from "./bytes.js";
+import { idOf } from "./leases.js";
+import { mapInTurns } from "./listing.js";
+import { may } from "./permissions.js";
+
+const SERVICES = "services/";
+const WAITER = /^(.*)\/([0-9a-f]{1,16})$/s;
+const SIDE = /^(.*)\/(read|write)$/s;
+const JOB = /^(.*)\/(jobs|dead)\/\d{3}\/[^/]+$/s;
+const KEYS_PER_READ = 2000;
+const KEYS_PER_REQUEST = 100; // reading this many key names takes about as long as one more request
+const GRANTED_DIGITS = 12; // a lease ID that the cluster chose has at least this many hexadecimal digits
+
+const under = (prefix, more) => read(prefix, endOf(prefix), more);
+
+// -- locks ----------------------------------------------------------------------------------------
+
+/** Return the keys that end with the ID of their lease, by asking each lease for its keys. */
+async function waitersByLease(ids, signal) {
+  const keysOf = async (id) => {
+    signal.throwIfAborted();
+    return ((await timeToLive(id, true)).keys ?? []).map(fromBase64).filter((key) => key.endsWith(`/${idOf(id)}`));
+  };
+  return (await mapInTurns(ids, keysOf)).flat();
+}
+
+/** Return the keys that end with a lease ID, by reading all key names. `ids` is null if the user cannot list the leases. */
+async function waitersByName(ids, signal) {
+  const known = ids && new Set(ids.map(idOf));
+  const found = [];
+  for (const { start, end } of may.readRanges()) {
+    for (let from = start; from !== null;) {
+      const { kvs, count } = await read(from, end, { keys_only: true, limit: KEYS_PER_READ }, { signal });
+      for (const { key, lease } of kvs) {
+        const id = WAITER.exec(key)?.[2];
+        // etcd 3.7 omits the lease from a keys-only response.
+        if (id && (lease !== "0" ? id === idOf(lease) : known ? known.has(id) : id.length >= GRANTED_DIGITS)) found.push(key);
+      }
+      from = count > kvs.length ? `${kvs.at(-1).key}\0` : null;
+    }
+  }
+  return found;
+}
+
+/** Return all waiter keys, by whichever method needs less work. */
+async function waiterKeys(signal) {
+  if (!may.read("\0", "\0")) return waitersByName(null, signal);
+  const [{ leases = [] }, { count }] = await Promise.all([call("v3/lease/leases", {}, { signal }), read("\0", "\0", { count_only: true }, { signal })]);
+  const ids = leases.map(({ ID }) => ID);
+  return (ids.length * KEYS_PER_REQUEST < count ? waitersByLease : waitersByName)(ids, signal);
+}
+
+/** Return all locks and elections as {name, isReadWrite}, sorted by name. */
+export async function findLocks(signal) {
+  const locks = new Map();
+  for (const key of await waiterKeys(signal)) {
+    const [, queue] = WAITER.exec(key) ?? [];
+    // Queues, topics and counters keep a marker per writer in NAME/writers. Idle workers and the
+    // participants of a double barrier wait in NAME/waiters. None of these keys is a lock.
+    if (queue === undefined || /\/(writers|waiters)$/.test(queue)) continue;
+    const [, name = queue, side] = SIDE.exec(queue) ?? [];
+    locks.set(side ? `${name}/read` : name, { name, isReadWrite: Boolean(side) });
+  }
+  return [...locks.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+const oldestFirst = (limit, more = {}) => ({ sort_target: "CREATE", sort_order: "ASCEND", limit, ...more });
+
+/** Return a lock's `holders`, its first `waiters` (at most `shown`) and the number of keys that are `waiting`. */
+export async function lockState({ name, isReadWrite }, shown) {
+  if (!isReadWrite) {
+    const { kvs, count } = await under(`${name}/`, oldestFirst(shown + 1));
+    return { holders: kvs.slice(0, 1), waiters: kvs.slice(1), waiting: count - 1 };
+  }
+  const writers = await under(`${name}/write/`, oldestFirst(0));
+  const readers = await under(`${name}/read/`, oldestFirst(0, { revision: writers.revision }));
+  const all = [...writers.kvs, ...readers.kvs].sort((a, b) => a.created - b.created);
+  const held = writers.count ? all.indexOf(writers.kvs[0]) || 1 : all.length; // the readers before the first writer, or else that writer
+  return { holders: all.slice(0, held), waiters: all.slice(held, held + shown), waiting: all.length - held };
+}
+
+// -- queues ---------------------------------------------------------------------------------------
+
+/** Return the names of all queues that have a job or a dead-lettered job, sorted. */
+export async function findQueues(signal) {
+  const names = new Set();
+  for (const text of ["/jobs/", "/dead/"]) {
+    for (const { start, end } of may.readRanges()) {
+      for (let next = start; next !== null && (end === "\0" || next < end);) {
+        const page = await search({ start: next, end }, text, false, signal);
+        const jobs = page.found.map(({ key }) => JOB.exec(key));
+        jobs.filter(Boolean).forEach(([, name]) => names.add(name));
+        const last = page.next && jobs.at(-1);
+        const after = last ? endOf(`${last[1]}/${last[2]}/`) : ""; // skip the other jobs of a long queue
+        next = page.next && after > page.next ? after : page.next;
+      }
+    }
+  }
+  return [...names].sort();
+}
+
+/** Return the numbers of a queue's jobs that are `waiting`, `taken` by a worker, and `dead`. */
+export async function queueState(name) {
+  const claims = await under(`${name}/claims/`, { keys_only: true });
+  const then = { count_only: true, revision: claims.revision };
+  const [jobs, dead] = [await under(`${name}/jobs/`, then), await under(`${name}/dead/`, then)];
+  // An expired job is deleted before its claim, so a claim counts only if its job exists.
+  const held = await mapInTurns(claims.kvs, ({ key }) => read(`${name}/jobs/${key.slice(`${name}/claims/`.length)}`, "", then));
+  const taken = held.filter((job) => job.count).length;
+  return { waiting: jobs.count - taken, taken, dead: dead.count };
+}
+
+// -- services -------------------------------------------------------------------------------------
+
+/** Return all services as {name, instances}, sorted by name. An instance is a key-value pair with an `address` and `metadata`. */
+export async function findServices(signal) {
+  const found = new Map();
+  for (const { start, end } of may.readRangesUnder(SERVICES)) {
+    for await (const page of pages(start, end, 0, KEYS_PER_READ / 4)) {
+      signal.throwIfAborted();
+      for (const kv of page.kvs) {
+        const { Addr: address, Metadata: metadata } = recordOf(kv.value);
+        const name = kv.key.slice(SERVICES.length, kv.key.lastIndexOf("/"));
+        if (!address || typeof address !== "string" || !name) continue;
+        if (!found.has(name)) found.set(name, []);
+        found.get(name).push({ ...kv, address, metadata });
+      }
+    }
+  }
+  return [...found].map(([name, instances]) => ({ name, instances })).sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+function recordOf(value) {
+  try {
+    return JSON.parse(textOf(value)) ?? {};
+  } catch {
+    return {};
+  }
+}
