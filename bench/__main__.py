@@ -25,6 +25,7 @@ from bench.measures import BY_NAME
 from bench.overload import command as overload
 from bench.report import Report, Runs, machine, text, write_json, write_pages
 from bench.requests import MILLION_STRIDE, PutTxns
+from bench.scale import command as scale
 from bench.servers import ROOT, SCRATCH, ServerFailed, real_version
 
 SERVERS = ("petcd", "etcd")
@@ -35,6 +36,7 @@ SUITES = {
     "overload": (overload.options, overload.run),
     "failover": (failover.options, failover.run),
     "backup": (backup.options, backup.run),
+    "scale": (scale.options, scale.run),
 }
 
 

@@ -288,10 +288,9 @@ class Connection(asyncio.Protocol):
     def send_data(self, stream_id: int, message: bytes, flags: int) -> None:
         """Queues one message, cut into frames; waits in line while a window is closed."""
         data = PREFIX.pack(0, len(message)) + message
-        while len(data) > self.frame_bytes_max:
-            self.blocked.append((stream_id, data[: self.frame_bytes_max], 0))
-            data = data[self.frame_bytes_max :]
-        self.blocked.append((stream_id, data, flags))
+        for start in range(0, len(data), self.frame_bytes_max):
+            end = start + self.frame_bytes_max
+            self.blocked.append((stream_id, data[start:end], flags if end >= len(data) else 0))
         self._send_blocked()
 
     def _send_blocked(self) -> None:

@@ -151,7 +151,7 @@ class Server:
             )
         return self.process
 
-    async def start(self) -> float:
+    async def start(self, timeout_s: float = START_TIMEOUT_S) -> float:
         """Starts the process and returns the seconds until a range request succeeds."""
         begin = time.perf_counter()
         process = self.spawn()
@@ -167,8 +167,8 @@ class Server:
             if process.poll() is not None:
                 code = process.returncode
                 raise ServerFailed(f"{self.kind} ended with code {code}: {self.log()}")
-            if time.perf_counter() - begin > START_TIMEOUT_S:
-                raise ServerFailed(f"{self.kind} does not serve after {START_TIMEOUT_S:.0f} s")
+            if time.perf_counter() - begin > timeout_s:
+                raise ServerFailed(f"{self.kind} does not serve after {timeout_s:.0f} s")
             await asyncio.sleep(POLL_S)
 
     def log(self) -> str:

@@ -11,7 +11,6 @@ import time
 from collections.abc import AsyncIterator, Sequence
 
 from bench.clusters import UNREACHABLE, Cluster, call, member_id, running_cluster, status
-from bench.connection import GrpcError
 from bench.failover.scenario import Result, Setup
 from bench.million import load
 from bench.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
@@ -126,7 +125,9 @@ async def join(member: Server, others: Sequence[Server]) -> None:
     await member.start()
 
 
-async def add_by_hand(member: Server, members: Sequence[Server], leader: Server) -> None:
+async def add_by_hand(
+    member: Server, members: Sequence[Server], leader: Server, timeout_s: float = GIVE_UP_S
+) -> None:
     """Add `member` as a learner, start it and promote it. `members` includes `member`."""
     add = MemberAddRequest(peerURLs=[member.peer_url], isLearner=True)
     added = MemberAddResponse.decode(await request(leader, MEMBER_ADD, add)).member
@@ -134,18 +135,18 @@ async def add_by_hand(member: Server, members: Sequence[Server], leader: Server)
     member.initial_cluster = ",".join(f"{each.name}={each.peer_url}" for each in members)
     member.initial_cluster_state = "existing"
     member.spawn()
-    await request(leader, MEMBER_PROMOTE, MemberPromoteRequest(ID=added.ID))
-    await retry(member, RANGE, one_range())
+    await retry(leader, MEMBER_PROMOTE, MemberPromoteRequest(ID=added.ID).encode(), timeout_s)
+    await retry(member, RANGE, one_range(), timeout_s)
 
 
 async def request(member: Server, path: str, message: Message) -> bytes:
-    return await retry(member, path, message.encode())
+    return await retry(member, path, message.encode(), GIVE_UP_S)
 
 
-async def retry(member: Server, path: str, body: bytes) -> bytes:
-    """Repeat a request until it succeeds. Raises TimeoutError after `GIVE_UP_S`."""
-    async with asyncio.timeout(GIVE_UP_S):
+async def retry(member: Server, path: str, body: bytes, timeout_s: float) -> bytes:
+    """Repeat a request until it succeeds. Raises TimeoutError after `timeout_s`."""
+    async with asyncio.timeout(timeout_s):
         while True:
-            with contextlib.suppress(OSError, GrpcError):
+            with contextlib.suppress(*UNREACHABLE):
                 return await call(member, path, body, RESPONSE_TIMEOUT_S)
             await asyncio.sleep(POLL_S)

@@ -50,3 +50,11 @@ def test_the_failover_bench_reports_the_time_until_writes_resume() -> None:
     command = [sys.executable, "-m", "bench", "failover", "--quick", "--server", "petcd", "kill"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert "  petcd  median " in ended.stdout, ended.stdout + ended.stderr
+
+
+def test_the_scale_bench_takes_a_member_through_all_phases() -> None:
+    command = [sys.executable, "-m", "bench", "scale", "--keys", "300", "--server", "petcd"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    for title in ("Restart", "Longest stall while compacting", "New member votes"):
+        assert f"\n| {title}" in ended.stdout, ended.stdout

@@ -1,0 +1,60 @@
+"""The command line of `./dev bench scale`, and its table of results."""
+
+import argparse
+from collections.abc import Callable
+
+from bench.connection import GrpcError
+from bench.h2load import LoadFailed
+from bench.scale.trial import Size, Trial
+from bench.servers import ServerFailed
+
+SERVERS = ("petcd", "etcd")
+VALUE_BYTES_MAX = 1 << 20
+
+
+def options(arguments: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="./dev bench scale",
+        description="Loads distinct keys into one member of petcd and then of etcd. Measures "
+        "the memory, a restart, a compaction, the catch-up of a second member, and the longest "
+        "stall of a reading client. Needs free disk space of four times the store's size.",
+    )
+    parser.add_argument(
+        "--keys", type=int, default=1_000_000, metavar="N", help="number of keys (default: 1000000)"
+    )
+    parser.add_argument(
+        "--value-bytes", type=int, default=64, metavar="N", help="size of each value (default: 64)"
+    )
+    parser.add_argument("--server", choices=SERVERS, help="benchmark only this server")
+    chosen = parser.parse_args(arguments)
+    if chosen.keys < 1:
+        parser.error("--keys must be at least 1")
+    if not 0 <= chosen.value_bytes <= VALUE_BYTES_MAX:
+        parser.error(f"--value-bytes must be between 0 and {VALUE_BYTES_MAX}")
+    return chosen
+
+
+def table(columns: dict[str, dict[str, str]]) -> str:
+    """Format each server's figures as a column of a Markdown table."""
+    titles = dict.fromkeys(title for figures in columns.values() for title in figures)
+    rows = [["Measure", *columns], ["---", *["---:"] * len(columns)]]
+    rows += [[title, *(each.get(title, "-") for each in columns.values())] for title in titles]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+
+
+async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
+    """Run the benchmark, pass each line of output to `say`, and return the exit code."""
+    size = Size(chosen.keys, chosen.value_bytes)
+    columns: dict[str, dict[str, str]] = {}
+    code = 0
+    for server in [chosen.server] if chosen.server else SERVERS:
+        say(f"{server}: {size.keys:,} keys with values of {size.value_bytes:,} bytes")
+        trial = Trial(server, size, say)
+        try:
+            await trial.run()
+        except (LoadFailed, ServerFailed, GrpcError, OSError, TimeoutError) as error:
+            say(f"  failed: {str(error) or type(error).__name__}")
+            code = 1
+        columns[server] = trial.figures
+    say("\n" + table(columns))
+    return code
