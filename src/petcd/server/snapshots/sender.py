@@ -45,6 +45,9 @@ IN_FLIGHT_MAX: Final = 16
 # long a snapshot's data is kept for a retry. If the transfer itself took longer than this limit,
 # the transfer's duration becomes the limit, because a large snapshot is also slow to install.
 CATCH_UP_S: Final = 30.0
+# Converting and indexing a snapshot takes several times as long as sending it. While the peer stays
+# connected, the entries are retained for as long as an installation takes at this low speed.
+INSTALL_BYTES_PER_S_MIN: Final = 4 << 20
 # The delays between successive failed attempts to send a snapshot. The last delay is used for all
 # further attempts.
 PAUSES_S: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
@@ -235,19 +238,27 @@ class SnapshotSender:
         now_s = self._loop.time()
         pause_s = PAUSES_S[min(peer.tries, len(PAUSES_S)) - 1]
         peer.is_sending, peer.catches_up, peer.next_s = False, ok, now_s + pause_s
+        size_bytes = peer.made.saved.size_bytes if ok and peer.made is not None else 0
         if ok or peer.tries % TRIES_OF_A_BODY_MAX == 0:
             self._drop_body(peer)
         if not ok:
             self._log.warn("failed to send a snapshot", to=format_id(peer_id), next_in_s=pause_s)
         retain_s = max(CATCH_UP_S, now_s - peer.began_s)
-        self._loop.call_later(retain_s, self._give_up, peer_id, peer, peer.began_s)
+        installed_s = now_s + size_bytes / INSTALL_BYTES_PER_S_MIN
+        self._loop.call_later(retain_s, self._give_up, peer_id, peer, peer.began_s, installed_s)
 
-    def _give_up(self, peer_id: int, peer: _Peer, began_s: float) -> None:
+    def _give_up(self, peer_id: int, peer: _Peer, began_s: float, installed_s: float) -> None:
         """Drop the peer's transfer state and any snapshot data that was kept for a retry.
 
         Does nothing if another transfer attempt has started since the attempt at time `began_s`.
+        Waits until the time `installed_s` for a connected peer that has not caught up.
         """
-        if self._peers.get(peer_id) is peer and peer.began_s == began_s:
+        if self._peers.get(peer_id) is not peer or peer.began_s != began_s:
+            return
+        is_connected = self._network.active_since_s(peer_id) is not None
+        if peer.catches_up and is_connected and self._loop.time() < installed_s:
+            self._loop.call_later(CATCH_UP_S, self._give_up, peer_id, peer, began_s, installed_s)
+        else:
             self._forget(peer_id)
 
     def _forget(self, peer_id: int) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from petcd.raft.types import Message, MessageType, Snapshot
-from petcd.server.snapshots.sender import CATCH_UP_S
+from petcd.server.snapshots.sender import CATCH_UP_S, INSTALL_BYTES_PER_S_MIN
 from petcd.storage.backend import BUCKETS
 from petcd.storage.errors import StorageFailed
 from petcd.storage.snapshot_store import MemorySnapshots
@@ -191,6 +191,53 @@ def test_under_load_one_snapshot_is_enough(trio: Any) -> None:
         trio.run(0.02)
     assert [who for who, _ in seen] == [name]
     agree(trio)
+
+
+def report_size(monkeypatch: pytest.MonkeyPatch, install_s: float) -> None:
+    """Make every snapshot look so large that its installation may take `install_s`."""
+    plain = MemorySnapshots.save
+
+    def save(store: MemorySnapshots, view: Any) -> Any:
+        saved = plain(store, view)
+        saved.size_bytes = int(install_s * INSTALL_BYTES_PER_S_MIN)
+        return saved
+
+    monkeypatch.setattr(MemorySnapshots, "save", save)
+
+
+def test_under_load_one_snapshot_is_enough_even_if_it_takes_long_to_install(
+    trio: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    report_size(monkeypatch, 2 * CATCH_UP_S)
+    name = lose_one(trio)
+    node, leader = trio[name], trio.leader()
+    plain, delay_s = node.engine._receiver._read, 1.5 * CATCH_UP_S
+    node.engine._receiver._read = lambda *given: trio.loop.call_later(delay_s, plain, *given)
+    seen = installs(trio)
+    trio.net.heal()
+    while not seen:
+        trio.put(leader, b"key1", b"under load")
+        trio.run(0.25)
+    trio.run(1.0)
+    assert node.member.applied_index == trio[leader].member.applied_index
+
+
+@pytest.mark.parametrize("is_connected", [False, True])
+def test_the_log_is_not_retained_for_ever_for_a_large_snapshot(
+    trio: Any, monkeypatch: pytest.MonkeyPatch, is_connected: bool
+) -> None:
+    report_size(monkeypatch, 1.5 * CATCH_UP_S)
+    name = lose_one(trio)
+    leader, prepared = trio[trio.leader()], []
+    trio[name].engine._receiver._read = lambda *given: prepared.append(given)
+    trio.net.heal()
+    trio.run_until(lambda: prepared)
+    if not is_connected:
+        trio.net.cut(name)
+    trio.run(CATCH_UP_S + 1.0)
+    assert leader.engine._sender.wants(leader.member.applied_index) == is_connected
+    trio.run(CATCH_UP_S)
+    assert not leader.engine._sender.wants(leader.member.applied_index)
 
 
 def test_who_got_a_snapshot_and_stays_away_does_not_keep_the_log_for_ever(trio: Any) -> None:
