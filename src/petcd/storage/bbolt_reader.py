@@ -15,10 +15,12 @@ from __future__ import annotations
 
 import os
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from types import TracebackType
 from typing import Final
 
+from petcd.buckets import CHUNK_ROWS
+from petcd.slices import SLICE_BYTES
 from petcd.storage.bbolt_page import (
     BRANCH,
     BUCKET,
@@ -40,8 +42,9 @@ _PAGE_SIZES: Final = tuple(1 << shift for shift in range(10, 17))
 # If a freelist page's 16-bit count has this value, the real number of free pages is stored in the
 # first 8 bytes after the page header.
 _COUNT_BEYOND: Final = 0xFFFF
-_ROWS_BETWEEN_RESTS: Final = 1000
 _META_BYTES: Final = META.size + CHECKSUM.size
+_NOT_A_BUCKET: Final = "the root contains a value that is not a bucket"
+_NESTED_BUCKET: Final = "nested buckets are not supported"
 
 
 class _Walk:
@@ -113,24 +116,28 @@ class BoltFile:
                     return value
         return None
 
-    def check(self, rest: Callable[[], None] = lambda: None) -> None:
-        """Verify that every page is free or belongs to exactly one bucket. Raises BoltCorrupt.
+    def check(self) -> None:
+        """Verify that every page is free or belongs to exactly one bucket. Raises BoltCorrupt."""
+        for _ in self.checked_buckets():
+            pass
 
-        Calls the callback `rest` periodically so that a worker thread can yield to the event loop.
+    def checked_buckets(self) -> Iterator[tuple[bytes, Iterator[list[Row]]]]:
+        """Yield each bucket's name and leaves, and do the work of `check` in the same pass.
+
+        The file is valid only once the iteration has ended without BoltCorrupt. Leaves that the
+        caller has not read when it asks for the next bucket are verified and skipped.
         """
         walk = _Walk(self._meta.pages)
         walk.visited[:2] = b"\1\1"
         free = self._free_pages(walk)
-        for _ in self._leaves(self._meta.root, walk):
+        for _leaf in self._leaves(self._meta.root, walk):
             pass
-        for value in self._roots.values():
+        for name, value in self._roots.items():
             walk.last = b""
-            unrested = 0
-            for rows in self._bucket_rows(value, walk):
-                unrested += len(rows)
-                if unrested >= _ROWS_BETWEEN_RESTS:
-                    unrested = 0
-                    rest()
+            leaves = self._bucket_rows(value, walk)
+            yield name, leaves
+            for _rows in leaves:
+                pass
         if free is None:
             return
         for number in free:
@@ -195,9 +202,7 @@ class BoltFile:
     def _buckets(self) -> Iterator[Row]:
         walk = _Walk(self._meta.pages)
         for number, page, elements in self._leaves(self._meta.root, walk):
-            for flags, name, value in self._leaf_rows(number, page, elements, walk):
-                if not flags & IS_BUCKET:
-                    raise self._corrupt(number, "the root contains a value that is not a bucket")
+            for name, value in self._leaf_rows(number, page, elements, walk, IS_BUCKET):
                 if len(value) < BUCKET.size:
                     raise self._corrupt(number, f"a bucket header of {len(value)} bytes")
                 yield name, value
@@ -206,7 +211,7 @@ class BoltFile:
         root, _ = BUCKET.unpack_from(value)
         if root:
             for number, page, elements in self._leaves(root, walk):
-                yield self._plain_rows(number, page, elements, walk)
+                yield self._leaf_rows(number, page, elements, walk, 0)
             return
         inline = value[BUCKET.size :]
         if len(inline) < PAGE.size:
@@ -214,7 +219,7 @@ class BoltFile:
         _, flags, count, _ = PAGE.unpack_from(inline)
         if flags != LEAF:
             raise self._corrupt(0, f"flags {flags:#x} in an inline bucket")
-        yield self._plain_rows(0, inline, self._elements(0, inline, count), walk)
+        yield self._leaf_rows(0, inline, self._elements(0, inline, count), walk, 0)
 
     def _leaves(self, root: int, walk: _Walk) -> Iterator[tuple[int, bytes, tuple[int, ...]]]:
         """Yield (page number, bytes, elements) for each leaf under `root`, in key order."""
@@ -260,35 +265,51 @@ class BoltFile:
             raise self._corrupt(number, f"{count} rows in {len(page)} bytes")
         return struct.unpack_from(f"<{4 * count}I", page, PAGE.size)
 
-    def _plain_rows(
-        self, number: int, page: bytes, elements: tuple[int, ...], walk: _Walk
-    ) -> list[Row]:
-        rows = []
-        for flags, key, value in self._leaf_rows(number, page, elements, walk):
-            if flags & IS_BUCKET:
-                raise self._corrupt(number, "nested buckets are not supported")
-            rows.append((key, value))
-        return rows
-
     def _leaf_rows(
-        self, number: int, page: bytes, elements: tuple[int, ...], walk: _Walk
-    ) -> Iterator[tuple[int, bytes, bytes]]:
-        """Yield (flags, key, value) for each row of a leaf."""
-        at, end, length, last = PAGE.size, PAGE.size, len(page), walk.last
-        columns = (elements[0::4], elements[1::4], elements[2::4], elements[3::4])
-        for flags, offset, key_bytes, value_bytes in zip(*columns, strict=True):
-            start, before = at + offset, end
-            middle = start + key_bytes
-            end = middle + value_bytes
+        self, number: int, page: bytes, elements: tuple[int, ...], walk: _Walk, bucket_flag: int
+    ) -> list[Row]:
+        """Return the rows of a leaf. `bucket_flag` is IS_BUCKET in the root, and 0 in a bucket."""
+        rows: list[Row] = []
+        at: int = PAGE.size
+        end, length, last = at, len(page), walk.last
+        for field in range(0, len(elements), 4):
+            start, before = at + elements[field + 1], end
+            middle = start + elements[field + 2]
+            end = middle + elements[field + 3]
             if start < before or end > length:
                 raise self._corrupt(number, f"a row from {start} to {end} of {length} bytes")
             key = page[start:middle]
             if key <= last:
                 raise self._corrupt(number, f"key {key!r} follows {last!r}")
             last = key
-            yield flags, key, page[middle:end]
+            if elements[field] & IS_BUCKET != bucket_flag:
+                raise self._corrupt(number, _NOT_A_BUCKET if bucket_flag else _NESTED_BUCKET)
+            rows.append((key, page[middle:end]))
             at += ELEMENT_BYTES
         walk.last = last
+        return rows
 
     def _corrupt(self, number: int, why: str) -> BoltCorrupt:
         return BoltCorrupt(self.path, f"page {number}: {why}")
+
+
+def merge_leaves(
+    file: BoltFile, bucket: bytes, leaves: Iterator[list[Row]], key_bytes_max: int
+) -> Iterator[list[Row]]:
+    """Combine the rows of consecutive leaves into chunks of about CHUNK_ROWS or SLICE_BYTES.
+
+    Raises BoltCorrupt for a key longer than `key_bytes_max`, unless that limit is 0.
+    """
+    chunk: list[Row] = []
+    size = 0
+    for rows in leaves:
+        for key, value in rows:
+            if len(key) > key_bytes_max > 0:
+                raise BoltCorrupt(file.path, f"a key of {len(key)} bytes in {bucket.decode()}")
+            size += len(value)
+        chunk += rows
+        if len(chunk) >= CHUNK_ROWS or size >= SLICE_BYTES:
+            yield chunk
+            chunk, size = [], 0
+    if chunk:
+        yield chunk

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain
 from typing import BinaryIO, Final
 
 from petcd.storage.bbolt_page import (
@@ -54,12 +53,13 @@ class _Pages:
         self._parts: list[bytes] = []
         self._taken = self.count = count
 
-    def put(self, flags: int, elements: int, content: bytes) -> int:
-        """Append a page and return its number."""
+    def put(self, flags: int, elements: int, content: list[bytes], size: int) -> int:
+        """Append a page and return its number. `size` includes the page header."""
         number = self.count
-        extent = -(-(PAGE.size + len(content)) // PAGE_BYTES)
-        padding = bytes(extent * PAGE_BYTES - PAGE.size - len(content))
-        self._parts += (PAGE.pack(number, flags, elements, extent - 1), content, padding)
+        extent = (size + PAGE_BYTES - 1) // PAGE_BYTES
+        self._parts.append(PAGE.pack(number, flags, elements, extent - 1))
+        self._parts += content
+        self._parts.append(bytes(extent * PAGE_BYTES - size))
         self.count += extent
         return number
 
@@ -84,41 +84,38 @@ class _Branch:
 
     def __init__(self) -> None:
         self.children: list[tuple[bytes, int]] = []
-        self.size = PAGE.size
+        self.size: int = PAGE.size
 
 
 class _Tree:
     """Builds the B+ tree of one bucket."""
 
-    __slots__ = ("_branches", "_flags", "_last", "_pages", "_rows", "_size")
+    __slots__ = ("_branches", "_flags", "_last", "_pages", "_parts", "_size")
 
     def __init__(self, pages: _Pages, flags: int = 0) -> None:
         self._pages = pages
         self._flags = flags
-        self._rows: list[Row] = []
-        self._size = PAGE.size
+        self._parts: list[bytes] = []  # the keys and values of the unfinished leaf, alternating
+        self._size: int = PAGE.size
         self._last = b""
         self._branches: list[_Branch] = []
 
     def add(self, rows: Iterable[Row]) -> None:
         """Append rows. Their keys must be greater than all previous keys."""
-        pending, size, last = self._rows, self._size, self._last
-        for row in rows:
-            key = row[0]
-            if key <= last:
-                raise ValueError(f"key {key!r} follows {last!r}")
-            last = key
-            need = ELEMENT_BYTES + len(key) + len(row[1])
-            if size + need > PAGE_BYTES and pending:
+        for key, value in rows:
+            if key <= self._last:
+                raise ValueError(f"key {key!r} follows {self._last!r}")
+            self._last = key
+            need = ELEMENT_BYTES + len(key) + len(value)
+            if self._size + need > PAGE_BYTES and self._parts:
                 self._put_leaf()
-                pending, size = self._rows, PAGE.size
-            pending.append(row)
-            size += need
-        self._size, self._last = size, last
+            self._parts.append(key)
+            self._parts.append(value)
+            self._size += need
 
     def finish(self) -> int:
         """Write the unfinished pages and return the number of the root page."""
-        if self._rows or not self._branches:
+        if self._parts or not self._branches:
             self._put_leaf()
         level = 0
         while True:
@@ -130,17 +127,20 @@ class _Tree:
             level += 1
 
     def _put_leaf(self) -> None:
-        rows, self._rows = self._rows, []
-        count = len(rows)
-        flags, offset = self._flags, count * ELEMENT_BYTES
-        elements: list[int] = []
-        for key, value in rows:
-            key_bytes, value_bytes = len(key), len(value)
-            elements += (flags, offset, key_bytes, value_bytes)
+        parts, size = self._parts, self._size
+        self._parts, self._size = [], PAGE.size
+        count = len(parts) // 2
+        offset = count * ELEMENT_BYTES
+        fields = [self._flags] * (4 * count)  # per element: flags, offset, key bytes, value bytes
+        for row in range(count):
+            key_bytes, value_bytes = len(parts[2 * row]), len(parts[2 * row + 1])
+            fields[4 * row + 1] = offset
+            fields[4 * row + 2] = key_bytes
+            fields[4 * row + 3] = value_bytes
             offset += key_bytes + value_bytes - ELEMENT_BYTES
-        head = struct.pack(f"<{4 * count}I", *elements)
-        page = self._pages.put(LEAF, count, head + b"".join(chain.from_iterable(rows)))
-        self._add_child(0, rows[0][0] if rows else b"", page)
+        head = struct.pack(f"<{4 * count}I", *fields)
+        page = self._pages.put(LEAF, count, [head, *parts], size)
+        self._add_child(0, parts[0] if parts else b"", page)
 
     def _add_child(self, level: int, key: bytes, page: int) -> None:
         if level == len(self._branches):
@@ -164,7 +164,7 @@ class _Tree:
             head.append(struct.pack("<IIQ", offset, len(key), page))
             offset += len(key) - ELEMENT_BYTES
         content = b"".join(head) + b"".join([key for key, _ in children])
-        page = self._pages.put(BRANCH, len(children), content)
+        page = self._pages.put(BRANCH, len(children), [content], PAGE.size + len(content))
         self._add_child(level + 1, children[0][0], page)
 
 
@@ -189,7 +189,7 @@ class BoltChunks:
         Raises ValueError for unsorted input. Errors raised while iterating `buckets` propagate.
         """
         pages = _Pages(_FRONT_PAGES)
-        freelist = pages.put(FREELIST, 0, b"")
+        freelist = pages.put(FREELIST, 0, [], PAGE.size)
         root = _Tree(pages, IS_BUCKET)
         for name, chunks in self._buckets:
             bucket = _Tree(pages)

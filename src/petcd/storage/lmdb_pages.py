@@ -85,6 +85,10 @@ def check_pages(path: str) -> None:
             _Walk(path, pages).run()
 
 
+def _uint16(page: bytes, at: int) -> int:
+    return page[at] + 0x100 * page[at + 1]
+
+
 class _Walk:
     """One pass over the pages reachable from the newest commit. `_seen` marks visited pages."""
 
@@ -225,11 +229,13 @@ class _Walk:
         offset, row_offsets, upper = self._enter(number, _LEAF)
         filled = 0
         last = self._page_bytes - _ROW_BYTES
-        unpack, pages = _ROW.unpack_from, self._pages
+        # The row headers are decoded by hand, which is faster than `struct` when compiled.
+        page = self._pages[offset : offset + self._page_bytes]
         for row_at in row_offsets:
             if not upper <= row_at <= last:
                 raise self._corrupt(offset, f"invalid row offset {row_at}")
-            size, kind, key_bytes = unpack(pages, offset + row_at)
+            size = _uint16(page, row_at) + 0x10000 * _uint16(page, row_at + 2)
+            kind, key_bytes = _uint16(page, row_at + 4), _uint16(page, row_at + 6)
             value = offset + row_at + _ROW_BYTES + key_bytes
             if kind:
                 size = self._special(offset, value, size, kind, found)

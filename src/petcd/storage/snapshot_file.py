@@ -23,11 +23,10 @@ from typing import BinaryIO, Final, NamedTuple
 
 import google_crc32c
 
-from petcd.buckets import CHUNK_ROWS, Row
-from petcd.slices import SLICE_BYTES
+from petcd.buckets import Row
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED, View
 from petcd.storage.bbolt_page import BoltCorrupt
-from petcd.storage.bbolt_reader import BoltFile
+from petcd.storage.bbolt_reader import BoltFile, merge_leaves
 from petcd.storage.bbolt_writer import BoltChunks, write_bolt
 from petcd.storage.files import FILE_MODE, sync_directory
 
@@ -130,30 +129,22 @@ def without_local_keys(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
 
 def read_buckets(file: BoltFile) -> Iterator[Bucket]:
     """Yield the buckets that petcd stores, each with its rows in chunks. Raises BoltCorrupt."""
-    for name in file.names:
-        if name in BUCKETS:
-            chunks = _checked(file, name)
-            yield name, without_local_keys(chunks) if name == META else chunks
+    return _imported(file, ((name, file.scan_chunks(name)) for name in file.names))
 
 
-def _checked(file: BoltFile, bucket: bytes) -> Iterator[list[Row]]:
-    """Yield a bucket's rows, combining the rows of several leaf pages into each chunk.
+def read_checked_buckets(file: BoltFile) -> Iterator[Bucket]:
+    """Yield the buckets as `read_buckets` does, and verify every page in the same pass.
 
-    Raises BoltCorrupt for a key that is too long for the backend.
+    The rows must not be used unless the iteration ends without BoltCorrupt.
     """
-    chunk: list[Row] = []
-    size = 0
-    for rows in file.scan_chunks(bucket):
-        for key, value in rows:
-            if len(key) > KEY_BYTES_MAX and bucket not in NAMED:
-                raise BoltCorrupt(file.path, f"a key of {len(key)} bytes in {bucket.decode()}")
-            size += len(value)
-        chunk += rows
-        if len(chunk) >= CHUNK_ROWS or size >= SLICE_BYTES:
-            yield chunk
-            chunk, size = [], 0
-    if chunk:
-        yield chunk
+    return _imported(file, file.checked_buckets())
+
+
+def _imported(file: BoltFile, buckets: Iterator[Bucket]) -> Iterator[Bucket]:
+    for name, leaves in buckets:
+        if name in BUCKETS:
+            chunks = merge_leaves(file, name, leaves, 0 if name in NAMED else KEY_BYTES_MAX)
+            yield name, without_local_keys(chunks) if name == META else chunks
 
 
 def read_status(path: str) -> Status:

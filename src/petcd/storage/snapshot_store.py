@@ -38,10 +38,10 @@ from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import CopyFailed
-from petcd.storage.lmdb_backend import LmdbBackend, replace_database, rest, write_database
+from petcd.storage.lmdb_backend import LmdbBackend, replace_database, write_database
 from petcd.storage.lmdb_pages import check_pages
 from petcd.storage.memory import MemoryBackend, MemoryStore
-from petcd.storage.snapshot_file import LOCAL_KEYS, read_buckets, write_snapshot
+from petcd.storage.snapshot_file import LOCAL_KEYS, read_checked_buckets, write_snapshot
 from petcd.storage.snapshot_stream import SnapshotStream
 
 STAGED: Final = "db.staged"
@@ -221,8 +221,7 @@ class SnapshotFiles:
         """Convert the bbolt file to a separate LMDB file and apply `edit` to it."""
         path = os.path.join(self._directory, STAGED)
         with BoltFile(str(body)) as file:
-            file.check(rest)
-            write_database(path, read_buckets(file))
+            write_database(path, read_checked_buckets(file))
         staged = LmdbBackend(path)
         try:
             edit(staged)

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from petcd.storage.backend import BUCKETS, Backend
-from petcd.storage.bbolt_page import BoltCorrupt
+from petcd.storage.bbolt_page import FREELIST, PAGE, PAGE_BYTES, BoltCorrupt
+from petcd.storage.bbolt_writer import write_bolt
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import BackendCorrupt, CopyFailed
 from petcd.storage.lmdb_backend import LmdbBackend
@@ -321,3 +322,35 @@ def test_a_damaged_state_that_the_log_goes_on_from_is_told(tmp_path: Path) -> No
     with pytest.raises(BackendCorrupt):
         disk.settle([77].__contains__)
     assert os.path.exists(tmp_path / "db.staged")
+
+
+def test_staging_reads_the_snapshot_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    disk = Disk(tmp_path)
+    body = tmp_path / "body"
+    with body.open("wb") as file:
+        size = write_bolt(file, [(b"key", [[(b"%08d" % n, bytes(100)) for n in range(5000)]])])
+    lengths, pread = [], os.pread
+    monkeypatch.setattr(os, "pread", lambda fd, n, at: lengths.append(n) or pread(fd, n, at))
+    backend, snapshots = disk.open()
+    snapshots.unstage(snapshots.stage(body, edit))
+    backend.close()
+    assert 0.9 * size < sum(lengths) < 1.1 * size
+
+
+@pytest.mark.parametrize("why", ["free and in use", "follows"])
+def test_damage_outside_the_copied_rows_fails_the_staging(tmp_path: Path, why: str) -> None:
+    disk = Disk(tmp_path)
+    body = tmp_path / "body"
+    unknown = [(b"first", b""), (b"second", b"")]
+    with body.open("wb") as file:
+        write_bolt(file, [(b"key", [[(b"1", b"")]]), (b"unknown", [unknown])])
+        if why == "free and in use":
+            file.seek(2 * PAGE_BYTES)
+            file.write(PAGE.pack(2, FREELIST, 1, 0) + (3).to_bytes(8, "little"))
+    if why == "follows":
+        body.write_bytes(body.read_bytes().replace(b"second", b"aaaaaa"))
+    backend, snapshots = disk.open()
+    with pytest.raises(BoltCorrupt, match=why):
+        snapshots.stage(body, edit)
+    backend.close()
+    assert not list(tmp_path.glob("db.staged*"))

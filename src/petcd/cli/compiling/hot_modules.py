@@ -1,4 +1,4 @@
-"""The modules that mypyc compiles: those that run for every request.
+"""The modules that mypyc compiles: those that run for every request or for every row.
 
 The list excludes modules that are not performance-critical, and modules whose classes cannot be
 compiled or must stay open to subclassing and patching:
@@ -31,7 +31,7 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "storage": (
         "wal", "wal_reader", "wal_record", "overlay", "pending_writes", "lmdb_backend", "memory",
-        "journal",
+        "journal", "bbolt_reader", "bbolt_writer", "lmdb_pages",
     ),
     "server/backup": ("recorder",),
     "scheduling": ("scheduler",),

@@ -64,7 +64,7 @@ from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import StorageError, WalError
 from petcd.storage.lmdb_backend import LmdbBackend, replace_database, write_database
-from petcd.storage.snapshot_file import check_digest, read_buckets
+from petcd.storage.snapshot_file import check_digest, read_checked_buckets
 from petcd.storage.snapshot_store import ARRIVED_SUFFIX, STAGED
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import Replay, read_metadata, read_wal, valid_snapshots
@@ -370,8 +370,7 @@ def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
     try:
         check_digest(path)
         with BoltFile(path) as file:
-            file.check()
-            write_database(staged, read_buckets(file))
+            write_database(staged, read_checked_buckets(file))
         position, start = _align_with_wal(staged, intact)
     except (StorageError, OSError) as error:
         raise RepairFailed(f"the leader's database cannot be copied: {error}") from error
