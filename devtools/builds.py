@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 from devtools.environment import CACHE, PYTHON, ROOT, activated, ensure, pip
@@ -23,8 +24,7 @@ DIST = ROOT / "dist"
 def sources_stamp(*directories: str) -> str:
     """Returns a hash of the files in `directories`, including data such as the console's pages."""
     digest = hashlib.sha256(sys.version.encode())
-    paths = (path for name in directories for path in sorted((ROOT / name).rglob("*")))
-    for path in [ROOT / "setup.py", *paths]:
+    for path in (path for name in directories for path in sorted((ROOT / name).rglob("*"))):
         if path.is_file() and path.parent.name != "__pycache__":
             digest.update(str(path.relative_to(ROOT)).encode() + b"\0" + path.read_bytes())
     return digest.hexdigest()[:16]
@@ -96,21 +96,40 @@ def compile_sim() -> None:
 def build_wheels(directory: Path, *, only_plain: bool) -> Path:
     """Replaces `directory` with one that holds the pure-Python wheel and the compiled wheel.
 
-    Returns the compiled wheel, or with `only_plain` the pure-Python wheel.
+    Returns the compiled wheel, or with `only_plain` the pure-Python wheel. pip builds the compiled
+    wheel as `pip install .` does, unless a current compiled copy can be packed instead.
     """
     ensure("runtime", "dev")
     shutil.rmtree(ROOT / "build", ignore_errors=True)  # may hold modules that have been deleted
     shutil.rmtree(directory, ignore_errors=True)
-    pip("--no-deps", "--no-build-isolation", "--wheel-dir", str(directory), str(ROOT), verb="wheel")
+    arguments = ("--no-deps", "--wheel-dir", str(directory), str(ROOT))
+    pip("--no-build-isolation", *arguments, verb="wheel", variables={"PETCD_COMPILE": "0"})
     [plain] = directory.glob("*.whl")
     print(plain, flush=True)
     if only_plain:
         return plain
-    compile_petcd()
-    command = [str(PYTHON), "-m", "petcd.cli.compiling.wheel", str(plain), str(COMPILED)]
-    subprocess.run(command, env=activated(), check=True)
+    if has_compiled_petcd():
+        command = [str(PYTHON), "-m", "petcd.cli.compiling.wheel", str(plain), str(COMPILED)]
+        subprocess.run(command, env=activated(), check=True)
+        [compiled] = set(directory.glob("*.whl")) - {plain}
+        return compiled
+    ensure_build_tools()
+    stamp = sources_stamp("src/petcd")
+    with progress("compiling petcd (a minute or two)"):
+        pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": "1"})
     [compiled] = set(directory.glob("*.whl")) - {plain}
+    print(compiled, flush=True)
+    keep_as_compiled_copy(compiled, stamp)
     return compiled
+
+
+def keep_as_compiled_copy(wheel: Path, stamp: str) -> None:
+    """Replaces the compiled copy of petcd with the modules in `wheel`."""
+    shutil.rmtree(COMPILED, ignore_errors=True)
+    with zipfile.ZipFile(wheel) as archive:
+        modules = [name for name in archive.namelist() if ".dist-info/" not in name]
+        archive.extractall(COMPILED, modules)
+    (COMPILED / "stamp").write_text(stamp)
 
 
 def install_wheel(wheel: Path, venv: Path) -> None:

@@ -141,16 +141,23 @@ def install(group: str) -> None:
     stamp_file(group).write_text(stamp_of(group))
 
 
-def pip(*arguments: str, verb: str = "install", python: Path | None = None) -> None:
+def pip(
+    *arguments: str,
+    verb: str = "install",
+    python: Path | None = None,
+    variables: dict[str, str] | None = None,
+) -> None:
     """Runs pip with its output in PIP_LOG. Raises DevError if pip fails.
 
     `python` is the interpreter of the environment to change, by default that of `.venv`.
+    `variables` are added to pip's environment variables.
     """
     CACHE.mkdir(exist_ok=True)
     target = ["--python", str(python)] if python else []
     command = [str(PYTHON), "-m", "pip", *target, verb, "--no-input", "--disable-pip-version-check"]
+    env = {**os.environ, **(variables or {})}
     with open(PIP_LOG, "w") as log:
-        done = subprocess.run([*command, *arguments], stdout=log, stderr=log, check=False)
+        done = subprocess.run([*command, *arguments], env=env, stdout=log, stderr=log, check=False)
     if done.returncode:
         raise DevError(pip_error(PIP_LOG.read_text()))
 
@@ -160,7 +167,7 @@ def pip_error(log: str) -> str:
     where = f"(log: {PIP_LOG.relative_to(ROOT)})"
     if any(error in log for error in NETWORK_ERRORS):
         return f"cannot install: the package index is unreachable; check the network {where}"
-    _, _, error = log.partition("ERROR: ")
+    error = log.partition(" requires compiling: ")[2] or log.partition("ERROR: ")[2]
     return f"cannot install: {(error or last_line(log)).splitlines()[0]} {where}"
 
 

@@ -87,6 +87,7 @@ def test_a_changed_requirement_asks_for_a_new_installation(
         ("WARNING: ... NewConnectionError(...)\nERROR: No matching", "check the network"),
         ("ERROR: Could not find (from versions: none)\n", "check the network"),
         ("  ERROR: Cannot uninstall x\nmore\n", "Cannot uninstall x"),
+        ("  petcd: PETCD_COMPILE=1 requires compiling: no gcc\nERROR: Failed", "no gcc"),
         ("the last line tells\n", "the last line tells"),
         ("", "no reason given"),
     ],
@@ -127,7 +128,6 @@ def test_what_is_compiled_is_used_until_a_source_changes(
     monkeypatch.setattr(builds, "COMPILED_SIM", tmp_path / "made")
     for folder in ("src/petcd", "sim", "made"):
         (tmp_path / folder).mkdir(parents=True)
-    (tmp_path / "setup.py").touch()
     assert not builds.has_compiled_sim()
     (tmp_path / "made" / "stamp").write_text(builds.sources_stamp("src/petcd", "sim"))
     assert builds.has_compiled_sim()

@@ -192,6 +192,7 @@ OUTSIDE_OF_SERVERS = {
     "petcd.server.tracing.provider": {"opentelemetry"},
     "petcd.cli.compiling.extensions": {"mypyc", "setuptools"},
     "petcd.cli.compiling.__main__": {"setuptools"},
+    "petcd.cli.compiling.backend": {"setuptools"},
 }
 NOT_SHIPPED = {"tests", "bench", "sim", "faults", "package", "tools", "devtools", "conftest"}
 

@@ -15,6 +15,7 @@ from dataclasses import replace
 import google_crc32c
 
 from petcd.cli import COMMAND_PREFIX_VARIABLE, etcd_gateway, etcd_grpc_proxy
+from petcd.cli.compiling import fallback
 from petcd.cli.compiling.hot_modules import are_compiled
 from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
@@ -62,7 +63,8 @@ def modules_text() -> str:
     if are_compiled():
         return "compiled"
     command = "./dev compile" if COMMAND_PREFIX_VARIABLE in os.environ else "petcd compile"
-    return f"plain Python; faster after `{command}`"
+    reason = fallback.fallback_reason()
+    return f"plain Python; faster after `{command}`" + (f" ({reason})" if reason else "")
 
 
 def banner(config: ServerConfig, kind: str) -> str:
@@ -132,6 +134,8 @@ class Member:
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         warn_of_slow_checksums(log)
+        if reason := fallback.fallback_reason():
+            log.warn(fallback.NOTICE, reason=reason, advice=fallback.ADVICE)
         if not config.take_over and is_freshly_restored(config.data_dir, config.wal_dir):
             log.info("converting a data directory that etcd's snapshot restore created")
             config = replace(config, take_over=True)

@@ -15,6 +15,7 @@ from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 def version(session: Session) -> None:
     """Print the versions of petcd, etcd and Python, and whether petcd is compiled."""
+    from petcd.cli.compiling import fallback
     from petcd.cli.compiling.hot_modules import are_compiled
 
     if session.args:
@@ -22,6 +23,9 @@ def version(session: Session) -> None:
     session.console.line(f"petcd {PETCD_VERSION} (etcd {ETCD_VERSION})")
     modules = "compiled" if are_compiled() else "not compiled"
     session.console.line(f"Python {sys.version.split()[0]}, {modules}")
+    if reason := fallback.fallback_reason():
+        session.console.error_line(f"{fallback.NOTICE}: {reason}")
+        session.console.error_line(f"To compile petcd, {fallback.ADVICE}.")
 
 
 def _misplaced(session: Session) -> None:

@@ -1,2 +1,2 @@
 """Compiles petcd with mypyc. `hot_modules` lists the modules; `extensions` and `build` compile
-them."""
+them, both for `petcd compile` and for `backend`, which pip and uv call."""

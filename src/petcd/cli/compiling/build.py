@@ -34,13 +34,26 @@ class CannotCompile(Exception):
     """Compiling failed. The message is one line that tells the user why, and what to do."""
 
 
+def compiler_command() -> str:
+    """Returns $CC, or else the compiler that built Python, or else any installed C compiler.
+
+    Raises CannotCompile if that compiler is not installed.
+    """
+    if chosen := os.environ.get("CC", "").strip():
+        if not shutil.which(chosen.split()[0]):
+            raise CannotCompile(f"no C compiler found at CC={chosen}; correct or unset CC")
+        return chosen
+    for command in (sysconfig.get_config_var("CC"), "cc", "gcc", "clang"):
+        if command and shutil.which(command.split()[0]):
+            return str(command)
+    how = "xcode-select --install" if sys.platform == "darwin" else "apt-get install gcc"
+    where = "" if sys.platform == "darwin" else "on Debian or Ubuntu, "
+    raise CannotCompile(f"no C compiler found; {where}run {how}")
+
+
 def check_compiler() -> None:
     """Raises CannotCompile if the C compiler or Python's header files are missing."""
-    names = [os.environ.get("CC", "").partition(" ")[0], "cc", "gcc", "clang"]
-    if not any(name and shutil.which(name) for name in names):
-        how = "xcode-select --install" if sys.platform == "darwin" else "apt-get install gcc"
-        where = "" if sys.platform == "darwin" else "on Debian or Ubuntu, "
-        raise CannotCompile(f"no C compiler found; {where}run {how}")
+    compiler_command()
     if not os.path.exists(os.path.join(sysconfig.get_paths()["include"], "Python.h")):
         raise CannotCompile(
             "Python's header files are missing; on Debian or Ubuntu, run apt-get install "
@@ -59,11 +72,14 @@ def compile_copy(source: Path, work: Path) -> None:
     if not tools_installed():
         sys.stderr.write("petcd: downloading mypy, which includes the mypyc compiler\n")
         pip_install("--target", str(tools), *TOOLS)
+    # pip passes its isolated build environment in PYTHONPATH.
+    paths = filter(None, [str(work), str(tools), os.environ.get("PYTHONPATH")])
+    env = {**os.environ, "CC": compiler_command(), "PYTHONPATH": os.pathsep.join(paths)}
     with open(work / "log", "wb") as log:
         process = subprocess.Popen(
             [sys.executable, "-m", "petcd.cli.compiling"],
             cwd=work,
-            env={**os.environ, "PYTHONPATH": f"{work}{os.pathsep}{tools}"},
+            env=env,
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,

@@ -6,7 +6,7 @@
 A single translation unit would allow more inlining, but keeps one core busy for minutes. One unit
 per module would parse the same half megabyte of declarations a hundred times.
 
-This module runs only during builds, where setuptools and mypy are installed. setup.py calls it.
+This module runs only during builds, where setuptools and mypy are installed.
 """
 
 import os

@@ -50,6 +50,16 @@ def description(origin: Distribution) -> dict[str, bytes]:
     }
 
 
+def description_in_wheel(wheel: Path) -> dict[str, bytes]:
+    """Returns the metadata files of a wheel, keyed by their paths in the wheel."""
+    with zipfile.ZipFile(wheel) as archive:
+        return {
+            name: archive.read(name)
+            for name in archive.namelist()
+            if ".dist-info/" in name and name.rpartition("/")[2] not in NOT_COPIED
+        }
+
+
 def pack(tree: Path, described: dict[str, bytes], folder: Path) -> Path:
     """Writes a wheel into `folder`, from the modules in `tree` and the metadata files in
     `described`."""
@@ -66,12 +76,26 @@ def pack(tree: Path, described: dict[str, bytes], folder: Path) -> Path:
         **described,
         f"{info}/WHEEL": kind.encode(),
     }
-    files[f"{info}/RECORD"] = record(files, f"{info}/RECORD").encode()
     wheel = folder / f"{info.removesuffix('.dist-info')}-{tag}.whl"
+    write_wheel(wheel, files, f"{info}/RECORD")
+    return wheel
+
+
+def add_file(wheel: Path, path: str, data: bytes) -> None:
+    """Rewrites `wheel` with one more file."""
+    with zipfile.ZipFile(wheel) as archive:
+        files = {path: data} | {name: archive.read(name) for name in archive.namelist()}
+    [record_name] = (name for name in files if name.endswith(".dist-info/RECORD"))
+    del files[record_name]
+    write_wheel(wheel, files, record_name)
+
+
+def write_wheel(wheel: Path, files: dict[str, bytes], record_name: str) -> None:
+    """Writes the archive `wheel` with `files`, followed by their RECORD file."""
     with zipfile.ZipFile(wheel, "w", zipfile.ZIP_DEFLATED) as archive:
         for name, data in files.items():
             archive.writestr(name, data)
-    return wheel
+        archive.writestr(record_name, record(files, record_name))
 
 
 def belongs_in_wheel(path: Path) -> bool:
@@ -104,14 +128,7 @@ def install(wheel: Path) -> None:
 
 def main(plain: str, tree: str) -> None:
     """Writes a wheel of the compiled copy in `tree` next to the pure-Python wheel `plain`."""
-    with zipfile.ZipFile(plain) as archive:
-        names = [Path(name) for name in archive.namelist() if ".dist-info/" in name]
-        described = {
-            name.as_posix(): archive.read(name.as_posix())
-            for name in names
-            if name.name not in NOT_COPIED
-        }
-    print(pack(Path(tree), described, Path(plain).parent))
+    print(pack(Path(tree), description_in_wheel(Path(plain)), Path(plain).parent))
 
 
 if __name__ == "__main__":
