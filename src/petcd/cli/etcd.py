@@ -5,6 +5,7 @@ or continue, and 2 for a command-line usage error.
 """
 
 import asyncio
+import gc
 import os
 import platform
 import signal
@@ -241,6 +242,7 @@ def run(arguments: list[str]) -> int:
 
 def main() -> None:
     """The entry point of the `etcd` command."""
+    gc.freeze()  # Modules are never garbage. Without this, startup spends 0.1 s scanning them.
     sys.exit(run(sys.argv[1:]))
 
 
