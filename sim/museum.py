@@ -12,12 +12,13 @@ import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cache
 from multiprocessing import get_context
 from types import FrameType
 from typing import Any, NamedTuple
 
 from sim.bugs import EXHIBITS, Exhibit
-from sim.bugs.switch import applied
+from sim.bugs.switch import Patch, applied
 from sim.campaign import run_seed
 from sim.options import Options
 
@@ -72,14 +73,19 @@ def options_of(exhibit: Exhibit, seed: int) -> Options:
     return Options(**{**PLAIN, **exhibit.options, "seed": seed})
 
 
-def failure_of(exhibit: Exhibit, options: Options, is_switched: bool) -> str:
-    """What a world comes to on the exhibit's stage, with or without its defect."""
-    patches = exhibit.patches() if is_switched else exhibit.stage()
+def failure_of(options: Options, patches: list[Patch]) -> str:
+    """Runs one simulation with `patches`, and returns its failure, or "" if the run passes."""
     try:
         with applied(patches), limited(WORLD_CPU_S):
             return run_seed(options).failure
     except Spinning as error:
         return f"Spinning: {error}"
+
+
+@cache
+def failure_without_bug(options: Options, stage: Callable[[], list[Patch]]) -> str:
+    """Returns the failure of a run without any seeded bug. Many bugs share such a run."""
+    return failure_of(options, stage())
 
 
 def look_for(name: str) -> Finding:
@@ -91,9 +97,9 @@ def look_for(name: str) -> Finding:
     options = options_of(exhibit, exhibit.first_seed)
     for seed in range(exhibit.first_seed, exhibit.first_seed + exhibit.seeds):
         options = options_of(exhibit, seed)
-        failure = failure_of(exhibit, options, True)
+        failure = failure_of(options, exhibit.patches())
         if any(law in failure for law in exhibit.laws):
-            without = failure_of(exhibit, options, False)
+            without = failure_without_bug(options, exhibit.stage)
             if not without:
                 found = failure
                 break
@@ -104,13 +110,23 @@ def look_for(name: str) -> Finding:
     return Finding(name, found, options, cpu_s, tuple(others))
 
 
+def look_for_all(names: Sequence[str]) -> list[Finding]:
+    """Searches for several bugs in this process, so that they can share their runs without bugs."""
+    return [look_for(name) for name in names]
+
+
 def tour(names: Sequence[str], jobs: int) -> Iterator[Finding]:
     """All these exhibits, as they are found."""
     if jobs <= 1:
         yield from map(look_for, names)
         return
+    groups: dict[object, list[str]] = {}
+    for name in names:
+        exhibit = EXHIBITS[name]
+        groups.setdefault((options_of(exhibit, 0), exhibit.stage), []).append(name)
     with get_context("spawn").Pool(jobs, maxtasksperchild=4) as pool:
-        yield from pool.imap_unordered(look_for, names)
+        for findings in pool.imap_unordered(look_for_all, groups.values()):
+            yield from findings
 
 
 def main(names: Sequence[str], jobs: int, tell: Callable[[str], None] = print) -> int:

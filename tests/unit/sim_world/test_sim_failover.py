@@ -43,4 +43,4 @@ def test_the_seeded_bugs_of_a_deposed_leader_need_a_fast_failover(
     """The seeded-bug suite shows that the same runs fail with fast failover."""
     monkeypatch.setattr(FastFailover, "refused", lambda self, member_id: None)
     exhibit = EXHIBITS[f"deposed leader {verb} after a fast election"]
-    assert failure_of(exhibit, options_of(exhibit, exhibit.first_seed), True) == ""
+    assert failure_of(options_of(exhibit, exhibit.first_seed), exhibit.patches()) == ""
