@@ -4,6 +4,7 @@ import argparse
 import fcntl
 import os
 import shlex
+import shutil
 import sys
 import time
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import uvloop
 
+from bench import etcd_releases
 from bench.backup import command as backup
 from bench.connection import GrpcError
 from bench.disk import fsync_times
@@ -30,7 +32,9 @@ from bench.servers import ROOT, SCRATCH, ServerFailed, real_version
 
 SERVERS = ("petcd", "etcd")
 FAILURES = (LoadFailed, ServerFailed, GrpcError, OSError, TimeoutError)
-# The benchmarks that have their own options and tables.
+PEAKS = "peaks"  # the suite that consists of `GROUPS`
+PEAKS_OPTIONS = ("--only", "--keys", "--server", "--json")  # the options that `loads` lacks
+# The other suites, which have their own options and tables.
 SUITES = {
     "loads": (loads.options, loads.run),
     "overload": (overload.options, overload.run),
@@ -43,12 +47,9 @@ SUITES = {
 def options(arguments: list[str]) -> argparse.Namespace:
     names = [group.name for group in GROUPS]
     parser = argparse.ArgumentParser(
-        prog="./dev bench",
-        description=(
-            "Runs the same workloads against petcd and etcd, one after the other, and "
-            f"compares the results. The benchmarks {', '.join(SUITES)} have their own options: "
-            "see `./dev bench NAME --help`."
-        ),
+        prog=f"./dev bench {PEAKS}",
+        description="Measures the peak performance of single operations, most of them on a "
+        "single key, on petcd and then on etcd.",
         epilog="groups: " + "; ".join(f"{group.name}: {group.meaning}" for group in GROUPS),
     )
     parser.add_argument("names", nargs="*", metavar="GROUP", help="run only these benchmark groups")
@@ -174,13 +175,57 @@ async def bench(chosen: argparse.Namespace, screen: Screen, command: str) -> Rep
     return report
 
 
+def suite_of(arguments: list[str]) -> tuple[str, list[str]]:
+    """Returns the suite that a command line selects, and the arguments for that suite.
+
+    The default is `loads`. A group or an option that only `peaks` has selects `peaks`.
+    """
+    if arguments and arguments[0] in (PEAKS, *SUITES):
+        return arguments[0], arguments[1:]
+    words = {word.partition("=")[0] for word in arguments}
+    is_partial_update = "--readme" in words and words & {"--quick", "--etcd"}  # `loads` rejects it
+    if is_partial_update or words & {*PEAKS_OPTIONS, *(group.name for group in GROUPS)}:
+        return PEAKS, arguments
+    if shutil.which("go") is None and not words & {"-h", "--help"}:
+        print(f"bench: the suite `loads` needs Go; running `{PEAKS}` instead", file=sys.stderr)
+        return PEAKS, arguments
+    return "loads", arguments
+
+
+def select_etcd(chosen: argparse.Namespace) -> None:
+    """Makes the newest etcd that can be built the default, if this run starts a default etcd."""
+    given = vars(chosen)
+    if given.get("etcd") or given.get("server") == "petcd" or not {"etcd", "server"} & set(given):
+        return
+    for series in reversed(etcd_releases.SERIES):
+        if not etcd_releases.cache_directory(series).exists():
+            print(f"bench: building etcd {series} (a few minutes)", file=sys.stderr)
+        try:
+            os.environ["PETCD_REAL_ETCD"] = str(etcd_releases.build(series))
+            print(f"bench: using etcd {etcd_releases.pinned_version(series)}", file=sys.stderr)
+            return
+        except etcd_releases.Unavailable as error:
+            print(f"bench: {error}; trying an older etcd", file=sys.stderr)
+
+
 def main(arguments: list[str]) -> int:
-    if arguments and arguments[0] in SUITES:
-        parse, run = SUITES[arguments[0]]
-        scenarios = parse(arguments[1:])
-        with alone(Screen()):
-            return uvloop.run(run(scenarios, partial(print, flush=True)))
-    chosen = options(arguments)
+    suite, rest = suite_of(arguments)
+    if arguments in (["-h"], ["--help"]):
+        print(
+            f"usage: ./dev bench [SUITE] [OPTIONS]\n\nsuites: {', '.join([*SUITES, PEAKS])}\n"
+            "`./dev bench SUITE --help` describes a suite. The default suite is `loads`:\n"
+        )
+    if suite == PEAKS:
+        return run_peaks(options(rest), shlex.join(["./dev", "bench", *arguments]))
+    parse, run = SUITES[suite]
+    chosen = parse(rest)
+    select_etcd(chosen)
+    with alone(Screen()):
+        return uvloop.run(run(chosen, partial(print, flush=True)))
+
+
+def run_peaks(chosen: argparse.Namespace, command: str) -> int:
+    select_etcd(chosen)
     screen = Screen()
     try:
         real_version()
@@ -193,7 +238,6 @@ def main(arguments: list[str]) -> int:
             "so the results may be inaccurate"
         )
     with alone(screen):
-        command = shlex.join(["./dev", "bench", *arguments])
         report = uvloop.run(bench(chosen, screen, command))
     screen.clear()
     print(text(report))

@@ -38,6 +38,11 @@ def pinned_version(series: str) -> str:
     return match[1]
 
 
+def serves_v2(version: str) -> bool:
+    """Returns whether an etcd version such as `3.5.1` has the v2 API, which 3.6 removed."""
+    return [int(part) for part in version.split(".")[:2]] < [3, 6]
+
+
 def cache_directory(series: str) -> Path:
     """Returns where the binaries of `series` are cached. The name changes with its `go.mod`."""
     digest = hashlib.sha256((MODULES / series / "go.mod").read_bytes()).hexdigest()[:8]

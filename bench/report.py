@@ -8,12 +8,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.disturbance import TOLERABLE
+from bench.etcd_releases import pinned_version, serves_v2
 from bench.h2load import median
 from bench.measures import BY_NAME, MEASURES, Better, Bound, Measure, Unit, judged, verdict
 
 # The headings of performance.md, by the name of the first measure under each heading.
 SECTIONS = {
-    "put-1x1": "Single member",
+    "put-1x1": "Single key, single member",
     "client-put": "Python library",
     "tls-put": "TLS",
     "watch-events": "Watches",
@@ -118,9 +119,16 @@ def text(report: Report) -> str:
 
     rule = "  ".join("-" * abs(width) for width in widths)
     lines = [laid_out(table[0]), rule, *(laid_out(line) for line in table[1:])]
-    lines += ["", about(report), *disturbance(report)]
+    lines += ["", about(report), *v2_note(report), *disturbance(report)]
     lines += [f"failed: {failure}" for failure in report.failures]
     return "\n".join(lines)
+
+
+def v2_note(report: Report) -> list[str]:
+    """Names the etcd of the v2 rows, if it is not the etcd in the column heading."""
+    if "etcd" not in report.runs.get("v2-get", ()) or serves_v2(report.machine["etcd"]):
+        return []
+    return [f"The v2 rows compare with etcd {pinned_version('3.5')}, because 3.6 removed that API."]
 
 
 def disturbance(report: Report) -> list[str]:
@@ -175,7 +183,7 @@ def markdown(report: Report) -> str:
         heading = SECTIONS.get(measure.name, heading)
         if measure.name in report.runs:
             sections.setdefault(heading, {})[measure.name] = measure.title
-    parts = [f"Measured with `{report.command}` ({about(report)})."]
+    parts = [f"Measured with `{report.command}` ({about(report)}).", *v2_note(report)]
     if disturbed := disturbance(report):
         parts.append("\n".join(f"* {line}" for line in disturbed))
     for heading, titles in sections.items():

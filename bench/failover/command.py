@@ -18,14 +18,14 @@ SCENARIOS: dict[str, Scenario] = {
     "wipe": joining.wipe,
     "grow": joining.grow,
 }
-SERVERS = {"petcd": "petcd", "etcd": "etcd-3.7"}
+SERVERS = ("petcd", "etcd")
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
     return scenario_options(
         arguments,
         name="failover",
-        description="Causes failures in a cluster of petcd and then of etcd 3.7, both with the "
+        description="Causes failures in a cluster of petcd and then of etcd, both with the "
         "default timers, and measures the recovery.",
         scenarios=SCENARIOS,
         servers=SERVERS,
@@ -50,7 +50,7 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
     for name in chosen.names or SCENARIOS:
         say(f"{name}: {SCENARIOS[name].__doc__}")
         for server in [chosen.server] if chosen.server else SERVERS:
-            figures, targets = await run_one(name, Setup(SERVERS[server], chosen.quick))
+            figures, targets = await run_one(name, Setup(server, chosen.quick))
             say(f"  {server:5}  {figures}")
             if server == "petcd" and targets:
                 missed.append(f"{name} ({', '.join(targets)})")

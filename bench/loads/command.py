@@ -6,14 +6,12 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import median
 
-from bench.etcd_releases import pinned_version
 from bench.go_programs import GoUnavailable, build_go_program
 from bench.loads.setups import LOADS, SETUPS, SOURCE, Figures, running_target
 from bench.measures import Unit
 from bench.report import machine, shown, write_between_marks
-from bench.servers import ROOT, ServerFailed
+from bench.servers import ROOT, ServerFailed, real_version
 
-SERIES = "3.7"
 KEYS, QUICK_KEYS = 100_000, 2_000
 Rows = dict[str, tuple[Figures, Figures]]  # petcd's and the other server's figures, by load
 
@@ -22,7 +20,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="./dev bench loads",
         description=f"Runs application workloads on {KEYS:,} keys through etcd's Go client, "
-        f"against petcd and etcd {SERIES} in alternating rounds.",
+        "against petcd and the newest etcd that Go can build, in alternating rounds.",
         epilog="loads:\n" + "\n".join(f"  {name:11}{load.title}" for name, load in LOADS.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
@@ -36,6 +34,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         metavar="DIR",
         help="compare with the etcd in DIR, which may be another installation of petcd",
     )
+    parser.add_argument("--plain", action="store_true", help="do not compile petcd with mypyc")
     parser.add_argument("--readme", action="store_true", help="update the tables in the docs")
     chosen = parser.parse_args(arguments)
     for name in chosen.names:
@@ -44,7 +43,9 @@ def options(arguments: list[str]) -> argparse.Namespace:
     if chosen.repeat < 1:
         parser.error("--repeat must be at least 1")
     if chosen.readme and (chosen.names or chosen.setup or chosen.quick or chosen.etcd):
-        parser.error("--readme needs a complete run against etcd")
+        parser.error("--readme needs a complete run against the default etcd")
+    if chosen.plain:
+        os.environ.pop("PETCD_COMPILED", None)
     if chosen.etcd:
         if not (chosen.etcd / "etcd").is_file():
             parser.error(f"there is no etcd in {chosen.etcd}")
@@ -72,12 +73,12 @@ def table(other: str, rows: Rows) -> str:
 
 async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str], None]) -> Rows:
     """Run the loads against both servers, which take turns to go first. Return the medians."""
-    program, other = build_go_program(SOURCE), "etcd" if chosen.etcd else f"etcd-{SERIES}"
+    program = build_go_program(SOURCE)
     keys, rounds, duration_s = (QUICK_KEYS, 1, 0.2) if chosen.quick else (KEYS, chosen.repeat, 2.0)
     rows: Rows = {}
     async with (
         running_target("petcd", setup, program, keys) as ours,
-        running_target(other, setup, program, keys) as theirs,
+        running_target("etcd", setup, program, keys) as theirs,
     ):
         for name in chosen.names or LOADS:
             runs: dict[object, list[Figures]] = {ours: [], theirs: []}
@@ -103,15 +104,15 @@ def write_pages(root: Path, other: str, results: dict[str, Rows], rounds: int) -
 
 async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
     """Run the chosen setups, pass each line of the tables to `say`, and return the exit code."""
-    other = str(chosen.etcd) if chosen.etcd else f"etcd {pinned_version(SERIES)}"
     results: dict[str, Rows] = {}
-    for setup in [chosen.setup] if chosen.setup else SETUPS:
-        say(f"\n{SETUPS[setup]}\n\n{heading(other)}")
-        try:
+    try:
+        other = str(chosen.etcd) if chosen.etcd else f"etcd {real_version()}"
+        for setup in [chosen.setup] if chosen.setup else SETUPS:
+            say(f"\n{SETUPS[setup]}\n\n{heading(other)}")
             results[setup] = await run_setup(setup, chosen, say)
-        except (GoUnavailable, ServerFailed) as error:
-            say(f"failed: {error}")
-            return 1
+    except (GoUnavailable, ServerFailed) as error:
+        say(f"failed: {error}")
+        return 1
     if chosen.readme:
         write_pages(ROOT, other, results, chosen.repeat)
     return 0

@@ -13,7 +13,7 @@ from bench.scenario_options import scenario_options
 from bench.servers import ServerFailed
 
 SCENARIOS = REQUESTS | FLOODS | {"tenant": tenants.tenant}
-SERVERS = {"petcd": "petcd", "etcd": "etcd-3.7"}
+SERVERS = ("petcd", "etcd")
 QUICK_SCALE = 0.05
 STALL_MAX_S = 0.05
 P99_MAX_S = 0.02
@@ -29,7 +29,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
     return scenario_options(
         arguments,
         name="overload",
-        description="Overloads a three-member cluster of petcd and then of etcd 3.7, and measures "
+        description="Overloads a three-member cluster of petcd and then of etcd, and measures "
         "what other clients experience.",
         scenarios=SCENARIOS,
         servers=SERVERS,
@@ -75,7 +75,7 @@ async def run_one(name: str, server: str, scale: float) -> tuple[str, list[str]]
     """Run a scenario on a new cluster. Return its row of the table and the missed targets."""
     flags = tenants.FLAGS if (name, server) == ("tenant", "petcd") else ()
     try:
-        async with running_cluster([SERVERS[server]] * 3, *flags) as cluster:
+        async with running_cluster([server] * 3, *flags) as cluster:
             trial = Trial(cluster, await cluster.leader(), scale)
             await SCENARIOS[name](trial)
             return row(server, trial), misses(name, trial)

@@ -28,7 +28,7 @@ REFERENCE_ETCDCTL = OLD_DIRECTORY
 NEEDS_OLD = {
     "test_access.py::test_nobody_at_petcd": "shows the permission checks that 3.5.1 lacks",
     "test_article.py": "its expected output was recorded with 3.5.1, and it uses the v2 API",
-    "test_bench.py": "./dev bench compares with 3.5.1 by default",
+    "test_bench.py": "the benchmarks select their own etcd, so one run is enough",
     "test_etcd_joins.py::test_an_old_one": "petcd must remove a member that is too old",
     "test_mixed_cluster.py::test_users_are_not_turned_on": "needs a member that is too old",
     "test_mixed_users.py::test_petcd_neither_stays": "needs a member that is too old",

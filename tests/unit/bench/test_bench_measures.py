@@ -1,10 +1,12 @@
 """The bench's own judgement and arithmetic; its loads are tried by running it."""
 
+import os
 from pathlib import Path
 
 import pytest
 
-from bench.__main__ import options
+from bench import etcd_releases
+from bench.__main__ import options, select_etcd, suite_of
 from bench.h2load import percentile
 from bench.loads import command as loads
 from bench.loads.setups import Figures
@@ -131,6 +133,56 @@ def test_any_etcd_can_be_the_one_to_compare_with(
     real_version.cache_clear()
 
 
+@pytest.mark.parametrize(
+    ("line", "suite", "rest"),
+    [
+        ("", "loads", ""),
+        ("--quick --plain --etcd=x --repeat 2", "loads", "--quick --plain --etcd=x --repeat 2"),
+        ("--readme", "loads", "--readme"),
+        ("peaks --quick", "peaks", "--quick"),
+        ("--plain kv", "peaks", "--plain kv"),
+        ("--json=x", "peaks", "--json=x"),
+        ("--server petcd", "peaks", "--server petcd"),
+        ("--quick --readme", "peaks", "--quick --readme"),
+        ("overload --server petcd", "overload", "--server petcd"),
+    ],
+)
+def test_the_default_suite_is_loads_unless_the_arguments_need_peaks(
+    line: str, suite: str, rest: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("shutil.which", lambda name: name)
+    assert suite_of(line.split()) == (suite, rest.split())
+
+
+def test_without_go_the_default_suite_is_peaks(monkeypatch: pytest.MonkeyPatch, capsys) -> None:
+    monkeypatch.setattr("shutil.which", lambda name: None)
+    assert suite_of(["--quick"]) == ("peaks", ["--quick"])
+    assert "needs Go" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("buildable", "expected"), [("3.5 3.6 3.7", "3.7"), ("3.5 3.6", "3.6"), ("", "prebuilt")]
+)
+def test_the_default_etcd_is_the_newest_that_can_be_built(
+    buildable: str, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def build(series: str) -> Path:
+        if series not in buildable:
+            raise etcd_releases.Unavailable("Go is too old")
+        return Path(series)
+
+    monkeypatch.setenv("PETCD_REAL_ETCD", "prebuilt")
+    monkeypatch.setattr(etcd_releases, "build", build)
+    select_etcd(loads.options([]))
+    assert os.environ["PETCD_REAL_ETCD"] == expected
+
+
+def test_the_report_names_the_older_etcd_of_the_v2_rows() -> None:
+    report = REPORT._replace(runs={"v2-get": {"petcd": [2.0], "etcd": [1.0]}})
+    assert all("v2 rows compare with etcd 3.5." in show(report) for show in (text, markdown))
+    assert "v2 rows" not in text(REPORT)
+
+
 def test_a_round_that_others_disturbed_is_named() -> None:
     told = [line for line in text(REPORT).splitlines() if line.startswith("disturbed")]
     assert told == ["disturbed: kv 1 on etcd: other programs used 90% of a core"]
@@ -195,6 +247,6 @@ def test_an_advantage_above_one_always_means_that_petcd_is_better(
 
 def test_the_page_has_sections_and_omits_the_targets() -> None:
     page = markdown(REPORT)
-    assert "### Single member\n\n| Measurement |" in page and "### TLS" not in page
+    assert "### Single key, single member\n\n| Measurement |" in page and "### TLS" not in page
     assert page.endswith("| put, 10 x 20 | 100,000/s | 40,000/s | 2.5x |")
     assert set(SECTIONS) <= set(BY_NAME)
