@@ -168,6 +168,8 @@ class Local:
         for member, endpoint in zip(self.stand.members, endpoints, strict=True):
             say(f"{painted(member.name)} serves at http://{endpoint}")
         say(f"export ETCDCTL_ENDPOINTS={','.join(endpoints)}")
+        for member in [member for member in self.stand.members if member.kind == "petcd"][:1]:
+            say(f"web console: http://127.0.0.1:{member.port}/console")
         say("type help for commands; Ctrl-C stops all members and keeps the data")
 
     async def show_logs(self) -> None:

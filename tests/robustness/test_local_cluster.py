@@ -90,6 +90,7 @@ def test_members_start_take_commands_and_stop_with_ctrl_c(terminal: Terminal) ->
     assert not any(Path(f"/proc/{pid}").exists() for pid in running)
     screen = terminal.log.read_text()
     assert "export ETCDCTL_ENDPOINTS=127.0.0.1:" in screen
+    assert "web console: http://127.0.0.1:" in screen
     assert re.search(r"(?m)^m2 \d\d:\d\d:\d\d\.\d{3} info ", screen)
     assert "Traceback" not in screen
 

@@ -83,11 +83,29 @@ def banner(config: ServerConfig, kind: str) -> str:
         f"    {kind:<10}{config.name}\n"
         f"    data      {os.path.abspath(config.data_dir)}\n"
         f"    clients   {urls}\n"
+        f"{console_line(config, prefix, tls) if kind == 'member' else ''}"
         f"    modules   {modules_text()}\n"
         f"    try       {prefix}etcdctl --endpoints {address}{tls} put hello world\n"
         f"              curl{tls} {config.listen_client_urls[0]}/health\n"
         "    stop      Ctrl-C\n\n"
     )
+
+
+def console_line(config: ServerConfig, prefix: str, tls: str) -> str:
+    """Return the banner's line that says how to open the web console, or "" if there is none.
+
+    If the member requires a client certificate, the line names `petcd console`, because browsers
+    rarely have that certificate. `prefix` and `tls` are the command prefix and the TLS flags.
+    """
+    urls = config.listen_client_http_urls or config.listen_client_urls
+    url = next((url for url in urls if url.startswith(("http:", "https:"))), "")
+    if not (url and config.console and config.enable_grpc_gateway):
+        return ""
+    if url.startswith("https:") and "--cert " in tls:
+        command = f"{prefix}petcd console --endpoints {config.listen_client_urls[0]}{tls}"
+        return f"    console   {command}\n"
+    url = url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:")
+    return f"    console   {url}/console\n"
 
 
 def example_tls_flags(config: ServerConfig) -> str:

@@ -7,6 +7,7 @@ import shlex
 
 from petcd.cli.flags import FlagSet
 from petcd.cli.init_output import (
+    console_lines,
     copy_lines,
     etcdctl_line,
     program_called,
@@ -52,6 +53,7 @@ def _create(folder: Folder, flags: FlagSet) -> str:
     return (
         f"created {folder.path}\n{start_lines(folder, [member.name for member in members])}\n"
         f"then, as client {clients[0]}:\n{etcdctl_line(folder, clients[0], 'endpoint health')}"
+        f"\n{console_lines(folder, clients[0])}"
     )
 
 

@@ -40,6 +40,20 @@ def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> 
 
     Its `--endpoints` flag lists all members except the member whose name is given in `without`.
     """
+    return f"  {program_called('etcdctl')} {_connection_flags(folder, client, without)} {words}\n"
+
+
+def console_lines(folder: Folder, client: str) -> str:
+    """Return the address of the web console, and the command that opens it as `client`."""
+    url = next(iter(folder.configurations().values()))["advertise-client-urls"]
+    return (
+        f"the web console is at {url}/console for browsers that have a client certificate;\n"
+        f"for any browser, run:\n"
+        f"  {program_called('petcd')} console {_connection_flags(folder, client)}\n"
+    )
+
+
+def _connection_flags(folder: Folder, client: str, without: str = "") -> str:
     endpoints = ",".join(
         values["advertise-client-urls"]
         for name, values in folder.configurations().items()
@@ -48,8 +62,7 @@ def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> 
     ca, pair = (
         shlex.quote(os.path.join(folder.path, name)) for name in ("ca.pem", f"clients/{client}.pem")
     )
-    program = program_called("etcdctl")
-    return f"  {program} --endpoints {endpoints} --cacert {ca} --cert {pair} --key {pair} {words}\n"
+    return f"--endpoints {endpoints} --cacert {ca} --cert {pair} --key {pair}"
 
 
 def table(entries: Sequence[Entry], folder: Folder) -> str:

@@ -110,6 +110,22 @@ def test_the_banner_of_a_member_with_tls_says_what_its_clients_need(made: Path) 
     assert "curl --cacert /d/fixtures/client/cert.pem https://127.0.0.1:1/health" in text
 
 
+def test_the_banner_and_init_say_how_to_open_the_console(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def text(*flags: str, kind: str = "member") -> str:
+        return banner(load_config(flags, {}), kind)
+
+    assert run([str(tmp_path / "tls")]) == 0
+    told, command = capsys.readouterr().out, "petcd console --endpoints https://127.0.0.1:2379 "
+    assert "https://127.0.0.1:2379/console" in told and f"{command}--cacert {tmp_path}" in told
+    assert command in text("--config-file", str(tmp_path / "tls/members/m1/etcd.yaml"))
+    urls = ("--listen-client-urls=http://0.0.0.0:1", "--advertise-client-urls=http://a:1")
+    assert "console   http://127.0.0.1:1/console\n" in text(*urls)
+    assert "//127.0.0.1:2/console" in text(*urls, "--listen-client-http-urls=http://127.0.0.1:2")
+    assert "/console" not in text(*urls, "--console=false") + text(*urls, kind="proxy")
+
+
 def test_a_client_s_certificate_never_opens_the_peer_port(made: Path) -> None:
     port = settings(made / "members/m1/peer.pem", made / "members/m1/peer-ca.pem")
     client = settings(made / "clients/root.pem", made / "members/m1/peer-ca.pem")
