@@ -185,6 +185,7 @@ export const CHINESE = {
   "Gap: changes from revision {first} to {last} may be missing because the history was compacted.": "缺口:历史已被压缩,修订版本 {first} 至 {last} 的变更可能缺失。",
   "Gap: changes from revision {first} to {last} were skipped because they arrived too fast. Filter by a key prefix to find them.": "缺口:修订版本 {first} 至 {last} 的变更因速度过快而被跳过。可按键前缀筛选来查找。",
   "History before revision {first} will be discarded. The current revision is {revision}.": "修订版本 {first} 之前的历史将被丢弃。当前修订版本为 {revision}。",
+  "Gap: changes from revision {first} on may be missing because your permissions changed.": "缺口:您的权限已更改,自修订版本 {first} 起的变更可能缺失。",
   "Instances": "实例数",
   "Locks, queues and services": "锁、队列和服务",
   "Recipes": "协调",

@@ -29,7 +29,7 @@ export class Live {
   /** "on", "off" (disconnected), "busy" (more events than the page can show) or "none" (no ranges to watch). */
   state = "off";
   onstate = () => {};
-  /** Called when the user has lost the permission to read one of the ranges. */
+  /** Called when the user has lost the permission to read one of the ranges. It may call `follow` with the remaining ranges. */
   ondenied = () => {};
 
   /** With `wantsHistory`, a watch whose revision was compacted resumes at the oldest remaining revision, not at the newest. */
@@ -71,7 +71,8 @@ export class Live {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Call `observer` with {after, until, reason} for each span of skipped revisions, and with null when the state changes. */
+  /** Call `observer` with {after, until, reason} for each span of skipped revisions, and with null when the state changes.
+   * The reason is "flood", "compacted" or "denied". A "denied" span has no `until`. */
   observe(observer) {
     this.#observers.add(observer);
   }
@@ -87,8 +88,14 @@ export class Live {
       if (outcome === "compacted") continue;
       this.#setState(outcome === "flood" ? "busy" : "off");
       await new Promise((go) => setTimeout(go, outcome === "flood" ? PAUSE_MS : 1000));
-      if (outcome === "denied" && !stop.signal.aborted) await this.ondenied();
+      if (outcome === "denied" && !stop.signal.aborted) await this.#reloadPermissions();
     }
+  }
+
+  async #reloadPermissions() {
+    const [before, after] = [this.ranges, Math.min(...this.revisions)];
+    await this.ondenied();
+    if (this.ranges !== before) this.#observers.forEach((observer) => observer({ after, reason: "denied" }));
   }
 
   /** Deliver events until the stream ends. Returns "flood" or "compacted" if that is why it ended. */

@@ -15,7 +15,7 @@ import { mapInTurns } from "./listing.js";
 import { may } from "./permissions.js";
 
 const SERVICES = "services/";
-const WAITER = /^(.*)\/([0-9a-f]{1,16})$/s;
+const WAITER = /^(.*)\/(-?[0-9a-f]{1,16})$/s;
 const SIDE = /^(.*)\/(read|write)$/s;
 const JOB = /^(.*)\/(jobs|dead)\/\d{3}\/[^/]+$/s;
 const KEYS_PER_READ = 2000;
@@ -66,13 +66,18 @@ export async function findLocks(signal) {
   const locks = new Map();
   for (const key of await waiterKeys(signal)) {
     const [, queue] = WAITER.exec(key) ?? [];
-    // Queues, topics and counters keep a marker per writer in NAME/writers. Idle workers and the
-    // participants of a double barrier wait in NAME/waiters. None of these keys is a lock.
-    if (queue === undefined || /\/(writers|waiters)$/.test(queue)) continue;
+    if (queue === undefined || queue.endsWith("/waiters")) continue; // idle workers, or the participants of a double barrier
     const [, name = queue, side] = SIDE.exec(queue) ?? [];
     locks.set(side ? `${name}/read` : name, { name, isReadWrite: Boolean(side) });
   }
-  return [...locks.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  const found = await mapInTurns([...locks.values()], async (lock) => !(await isWriterList(lock)) && lock);
+  return found.filter(Boolean).sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** Whether the keys are the sequence numbers that queues, topics and counters keep in NAME/writers, and not waiters. */
+async function isWriterList({ name }) {
+  if (!name.endsWith("/writers") || !may.read(`${name}/`, endOf(`${name}/`))) return false;
+  return (await under(`${name}/`, { limit: 1 })).kvs.every(({ value }) => /^\d+$/.test(value));
 }
 
 const oldestFirst = (limit, more = {}) => ({ sort_target: "CREATE", sort_order: "ASCEND", limit, ...more });

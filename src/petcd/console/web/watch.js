@@ -62,6 +62,7 @@ export class WatchPage {
     });
     source.observe((gap) => {
       if (gap) feed().addGap(gap);
+      if (gap?.reason === "denied" && this.#prefix) this.#filter(); // the own watch needs the new ranges
       this.#drawSoon();
     });
   }
@@ -84,6 +85,7 @@ export class WatchPage {
       this.#matching = isComplete ? this.#all.under(this.#prefix) : new Feed();
       this.#replayed = Math.max(...live.revisions);
       this.#own.follow(parts.map(([part]) => part), parts.map(([, revision]) => revision));
+      if (!this.element.isConnected) this.#own.stop();
     }
     this.#setPaused(false);
   }
@@ -149,9 +151,12 @@ function row(entry) {
   return h("li", { "data-key": kv.revision }, stamp(entry, word), link(kv.key), h("span", { class: "excerpt" }, show(kv.value)));
 }
 
-function gapRow({ after, until, reason }) {
+function gapRow({ after, until = 0, reason }) {
   const span = { first: (after + 1).toLocaleString(), last: until.toLocaleString() };
-  return h("li", { class: "gap" }, reason === "flood"
-    ? t("Gap: changes from revision {first} to {last} were skipped because they arrived too fast. Filter by a key prefix to find them.", span)
-    : t("Gap: changes from revision {first} to {last} may be missing because the history was compacted.", span));
+  const texts = {
+    flood: t("Gap: changes from revision {first} to {last} were skipped because they arrived too fast. Filter by a key prefix to find them.", span),
+    compacted: t("Gap: changes from revision {first} to {last} may be missing because the history was compacted.", span),
+    denied: t("Gap: changes from revision {first} on may be missing because your permissions changed.", span),
+  };
+  return h("li", { class: "gap" }, texts[reason]);
 }
