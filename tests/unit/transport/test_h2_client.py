@@ -12,7 +12,7 @@ from h2.settings import SettingCodes, Settings
 
 from petcd.transport.hpack import encode_block
 from petcd.transport.http2 import frame_format as f
-from petcd.transport.http2.client import BDP_PING, PONG_PAUSE_S, Http2ClientEngine
+from petcd.transport.http2.client import PONG_PAUSE_S, Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
 from petcd.transport.limits import CLIENT_STREAM_WINDOW, IDLE_FRAMES_MAX
 
@@ -453,8 +453,8 @@ def test_the_ping_that_measures_the_way_is_answered_with_a_later_call() -> None:
     client = Http2ClientEngine(authority=b"localhost:2379")
     client.receive(f.settings_frame([]), 1.0)
     client.take_output()
-    client.receive(f.frame(f.PING, 0, f.CONNECTION, BDP_PING), 1.0)
-    pong = f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, BDP_PING)
+    client.receive(f.frame(f.PING, 0, f.CONNECTION, f.BDP_PING), 1.0)
+    pong = f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, f.BDP_PING)
     client.unary(PATH, b"")
     assert pong not in client.take_output()
     client.receive(b"", 1.0 + PONG_PAUSE_S)
@@ -465,8 +465,8 @@ def test_the_ping_that_measures_the_way_is_answered_with_a_later_call() -> None:
 
 
 def test_that_ping_is_answered_at_once_while_a_request_waits_for_larger_windows() -> None:
-    ping = f.frame(f.PING, 0, f.CONNECTION, BDP_PING)
-    pong = f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, BDP_PING)
+    ping = f.frame(f.PING, 0, f.CONNECTION, f.BDP_PING)
+    pong = f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, f.BDP_PING)
     client = Http2ClientEngine(authority=b"localhost:2379")
     client.receive(f.settings_frame([]) + ping, 1.0)
     assert pong not in client.take_output()

@@ -57,10 +57,6 @@ if TYPE_CHECKING:
 RECEIVE_BYTES_MAX: Final = (1 << 31) - 1
 """The default size limit for a received message, as in etcd's Go client."""
 SID_MAX: Final = 0x7FFFFFFF
-BDP_PING: Final = b"\2\4\x10\x10\x09\x0e\7\7"
-"""The payload of the PING that a grpc-go server sends after receiving a request, to estimate the
-bandwidth-delay product and size its flow-control windows. The server sends no further PING with
-this payload until the client has acknowledged the previous one."""
 PONG_PAUSE_S: Final = 0.01
 """How long the client delays its acknowledgement of `BDP_PING`. After the delay, the
 acknowledgement is sent with the next call. There is no delay if data is waiting for flow-control
@@ -461,7 +457,7 @@ class Http2ClientEngine(CallSender):
             self._start_waiting()
 
     def ack_ping(self, data: bytes) -> None:
-        if data == BDP_PING and not self.due_pong and not self.queued_bytes:
+        if data == f.BDP_PING and not self.due_pong and not self.queued_bytes:
             self.due_pong = data
             self.due_pong_at = self.now + PONG_PAUSE_S
         else:

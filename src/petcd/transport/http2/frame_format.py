@@ -50,6 +50,11 @@ ENHANCE_YOUR_CALM: Final = 11
 INADEQUATE_SECURITY: Final = 12
 HTTP_1_1_REQUIRED: Final = 13
 
+BDP_PING: Final = b"\2\4\x10\x10\x09\x0e\7\7"
+"""The payload of the PING that grpc-go sends after receiving data, to estimate the bandwidth-delay
+product and size its flow-control windows. grpc-go sends no further PING with this payload until the
+previous PING is acknowledged."""
+
 ERROR_NAMES: Final = {
     NO_ERROR: "NO_ERROR",
     PROTOCOL_ERROR: "PROTOCOL_ERROR",

@@ -60,6 +60,11 @@ _DRAIN: Final = b"\0\0drain\0"
 """`_KEEPALIVE` and `_DRAIN` are the payloads of the server's keepalive PING and graceful-shutdown
 PING. The client echoes the payload in its acknowledgement, so the server can tell which PING was
 acknowledged."""
+BDP_SAMPLE_BYTES: Final = 16 << 10
+"""A Go client sends `BDP_PING` after every response, unless the previous PING is unacknowledged. An
+immediate acknowledgement would double the reads and writes of a short call on both sides. The
+server therefore waits until it has sent this many bytes, output waits for flow control, or `tick`
+runs. A sample of this size is too small to change the client's windows."""
 _EXPIRED: Final = Rejection(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
 """The response to a call whose timeout is zero. Older Go clients send a zero timeout when they
 retry a call after its deadline. The server must not run the retry: the first attempt may still be
@@ -84,6 +89,7 @@ class Http2ServerEngine(Http2Dispatcher):
 
     __slots__ = (
         "abuse",
+        "bdp_ack_due",
         "deadlines",
         "exchanges",
         "has_backlog",
@@ -115,6 +121,8 @@ class Http2ServerEngine(Http2Dispatcher):
         self.stop_reason = ""
         self.deadlines = Deadlines()
         self.abuse = AbuseLimits()
+        self.bdp_ack_due = 0
+        """The `message_bytes_sent` at which to acknowledge `BDP_PING`, or 0 if none is pending."""
         self.written_sid = f.CONNECTION
         """The newest stream at the last `take_output`. The client cannot have seen a response on a
         later stream."""
@@ -364,6 +372,8 @@ class Http2ServerEngine(Http2Dispatcher):
             self.on_queue_shrunk()
         self.exchanges.begin_iteration()
         self.written_sid = self.last_sid
+        if self.bdp_ack_due and (self.queued_bytes or self.message_bytes_sent >= self.bdp_ack_due):
+            self._ack_bdp_ping()
         data = super().take_output()
         if not data and (self.exchanges.wants_iteration() or (self.held and not self.is_full())):
             self.wake()
@@ -383,6 +393,16 @@ class Http2ServerEngine(Http2Dispatcher):
 
     def on_goaway(self, last_sid: bytes, code: int, reason: bytes) -> None:
         """Ignore the client's GOAWAY. Open streams continue until the client disconnects."""
+
+    def ack_ping(self, data: bytes) -> None:
+        if data == f.BDP_PING and not self.bdp_ack_due:
+            self.bdp_ack_due = self.message_bytes_sent + BDP_SAMPLE_BYTES
+        else:
+            super().ack_ping(data)
+
+    def _ack_bdp_ping(self) -> None:
+        self.bdp_ack_due = 0
+        self.out.append(f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, f.BDP_PING))
 
     def on_ping(self) -> None:
         allowed = self.limits.keepalive_min_time_s if self.streams else PING_IDLE_INTERVAL_S
@@ -407,6 +427,10 @@ class Http2ServerEngine(Http2Dispatcher):
 
     def tick(self, now: float) -> None:
         """Enforce the keepalive, preface and header timeouts. May set `closed`."""
+        if self.bdp_ack_due:
+            self._ack_bdp_ping()
+            if self.idle:
+                self.wake()
         unfinished = b"preface" if self.preface else b"" if self.block is None else self.block_sid
         due = self.timeouts.due_action(now, self.now, unfinished, self.preface)
         if due == h2_timeouts.TOO_SLOW:
