@@ -26,6 +26,7 @@ from petcd.wire.console import (
     SamplesRequest,
     SearchRequest,
 )
+from petcd.wire.doctor import DoctorRequest
 from petcd.wire.health import HealthCheckRequest
 from petcd.wire.kv import (
     CompactionRequest,
@@ -236,6 +237,7 @@ CONSOLE = (
     Row("Console/Search", SearchRequest(range_end=BEHIND), ONLY_ROOT),
     Row("Console/Search", SearchRequest(key=b"a", in_values=True), (READER, ROOT)),
     Row("Console/AuditLog", AuditLogRequest(), ONLY_ROOT),
+    Row("Console/Doctor", DoctorRequest(), USERS),
     Row("Console/Members", MembersRequest(), USERS),
     Row("Console/Samples", SamplesRequest(), USERS),
     Row("Console/MoveLeader", m.MoveLeaderRequest(targetID=1), ONLY_ROOT, "bad leader"),
@@ -249,6 +251,7 @@ JSON_PATHS = {
     f"/console/api/{path}": f"Console/{name}"
     for path, name in (
         *(("children", "Children"), ("search", "Search")),
+        ("doctor", "Doctor"),
         *(("audit-log", "AuditLog"), ("members", "Members")),
         *(("samples", "Samples"), ("move-leader", "MoveLeader")),
     )

@@ -37,12 +37,18 @@ class Pair:
 class Authority:
     """Signs certificates into a folder; `ca` is its own, which another one may have signed."""
 
-    def __init__(self, folder: Path, name: str = "ca", above: "Authority | None" = None) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        name: str = "ca",
+        above: "Authority | None" = None,
+        days: tuple[float, float] = (-1, 1),
+    ) -> None:
         self.folder = folder
         key = ec.generate_private_key(ec.SECP256R1())
         constraint = x509.BasicConstraints(ca=True, path_length=None)
         issuer, signing = (name, key) if above is None else (above.name, above.pair.private)
-        builder = _builder(name, key, -1, 1).issuer_name(_name(issuer))
+        builder = _builder(name, key, *days).issuer_name(_name(issuer))
         cert = builder.add_extension(constraint, critical=True).sign(signing, hashes.SHA256())
         self.name = name
         self.pair = Pair(folder, name, cert, key)

@@ -45,7 +45,9 @@ LAYERS: dict[str, tuple[str, ...]] = {
         *("memory_budget", "go_text", "slices"),
     ),
     "json_gateway": ("scheduling", "wire", "transport", "go_text", "slices"),
+    "doctor": ("wire", "client", "go_text", "transport.tls"),
     "console": (
+        "doctor",
         "scheduling",
         *("wire", "auth", "slices", "transport", "api", "json_gateway", "client", "proxy"),
     ),
@@ -55,6 +57,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
         "prometheus",
     ),
     "server": (
+        "doctor",
         "scheduling",
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "storage", "member"),
         *("transport", "api", "json_gateway", "console", "peer", "client", "proxy", "version"),
@@ -146,6 +149,7 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
         *("proxy", "server.log", "server.config", "server.self_signed"),
         *("transport.options", "transport.tls"),
     ),
+    "petcd.cli.doctor": ("doctor",),
     "petcd.cli.console": ("console.standalone", "server.log"),
     "petcd.cli.backup.undo": ("mvcc.revision",),
     "petcd.cli.backup.run_events": ("mvcc.revision", "transport.grpc_status"),

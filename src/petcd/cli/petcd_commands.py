@@ -51,6 +51,7 @@ ROOT = Group(
             "petcd.cli.console:CONSOLE",
             inherits=_CONSOLE_FLAGS,
         ),
+        Entry("doctor", "Check a cluster, and say what to fix", "petcd.cli.doctor:DOCTOR"),
         Entry("tree", "Show keys as a tree, with key counts", _KEYS + "tree:TREE"),
         Entry("dump", "Export keys as JSON Lines", _KEYS + "dump:DUMP"),
         Entry("load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"),

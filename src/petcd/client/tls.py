@@ -66,6 +66,19 @@ class ClientTls:
         settings = TlsSettings(cert_file=cert_file, key_file=key_file, trusted_ca_file=ca_file)
         self._contexts = _Contexts(settings, on_fault, verify=verify, protocol=protocol)
         self._server_name = server_name
+        self._verify = verify
+
+    def with_protocol(self, protocol: str) -> ClientTls:
+        """Return a copy of this configuration for another ALPN protocol. Raises TlsError."""
+        files = self._contexts.settings
+        return ClientTls(
+            protocol,
+            ca_file=files.trusted_ca_file,
+            cert_file=files.cert_file,
+            key_file=files.key_file,
+            verify=self._verify,
+            server_name=self._server_name,
+        )
 
     @property
     def context(self) -> ssl.SSLContext:

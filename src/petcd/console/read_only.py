@@ -23,7 +23,7 @@ READING: Final = {
     "Maintenance": {"Status", "Hash", "HashKV", "Snapshot"},
     "Auth": {"Authenticate", "AuthStatus", "UserGet", "UserList", "RoleGet", "RoleList"},
     "Election": {"Leader", "Observe"},
-    "Console": {"Children", "Search", "AuditLog", "Members"},
+    "Console": {"Children", "Search", "AuditLog", "Doctor", "Members"},
 }
 READ_ONLY_MESSAGE: Final = (
     "this console is read-only: to make changes, restart petcd console without --read-only"

@@ -8,6 +8,7 @@
     POST /console/api/move-leader transfers leadership, also through a follower
     POST /console/api/samples    returns the last hour of samples for the charts (members only)
     POST /console/api/defragment defragments one member (`petcd console` only)
+    POST /console/api/doctor     returns the findings of `petcd doctor`
     POST /console/api/audit-log  returns the latest audit records
 
 Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` header must name
@@ -20,6 +21,7 @@ from asyncio import AbstractEventLoop
 from typing import Final
 
 from petcd.console.audit_page import AUDIT_LOG
+from petcd.console.doctor import DOCTOR
 from petcd.console.files import INDEX, PROTECTION, READ_ONLY_INDEX, files
 from petcd.console.lookups import CHILDREN, SEARCH
 from petcd.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
@@ -47,6 +49,7 @@ from petcd.wire.console import (
     SearchRequest,
     SearchResponse,
 )
+from petcd.wire.doctor import DoctorRequest, DoctorResponse
 from petcd.wire.maintenance import DefragmentResponse, MoveLeaderRequest, MoveLeaderResponse
 
 PREFIX: Final = "/console"
@@ -58,6 +61,7 @@ _OWN_REQUESTS: Final[dict[str, tuple[bytes, type[Message], type[Message]]]] = {
     PREFIX + "/api/move-leader": (MOVE_LEADER, MoveLeaderRequest, MoveLeaderResponse),
     PREFIX + "/api/samples": (SAMPLES, SamplesRequest, SamplesResponse),
     PREFIX + "/api/defragment": (DEFRAGMENT, DefragmentMemberRequest, DefragmentResponse),
+    PREFIX + "/api/doctor": (DOCTOR, DoctorRequest, DoctorResponse),
     PREFIX + "/api/audit-log": (AUDIT_LOG, AuditLogRequest, AuditLogResponse),
 }
 ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at its own URL"

@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 
 from petcd.client.endpoint import Endpoint
 from petcd.client.tls import ClientTls
+from petcd.console.doctor import remote_doctor
 from petcd.console.files import PROTECTION
 from petcd.console.forwarding import forwarded, forwarded_lookups
 from petcd.console.read_only import reading_only
@@ -70,6 +71,7 @@ class Standalone:
             one.text if "://" in one.text else f"http{'s' * one.tls}://{one.address}"
             for one in endpoints
         ]
+        self._endpoints = endpoints
         self._tls = tls
         self._host, self._port = host, port
         self._log = log
@@ -94,6 +96,7 @@ class Standalone:
         pages = OriginPolicy(hosts=(self._host,))
         self._plain = PlainMode(self._gateway, router, pages)
         lookups = forwarded_lookups(forwarding, [self._forwarding_to([url]) for url in self._urls])
+        lookups.add(remote_doctor(self._endpoints, self._tls))
         if self._is_read_only:
             lookups = reading_only(lookups)
         self._routes = ConsoleRoutes(

@@ -189,6 +189,11 @@ class PeerNetwork:
         peer = self._peers.get(member_id)
         return None if peer is None else peer.status.since
 
+    def round_trips_s(self) -> dict[int, float]:
+        """Return the smoothed round-trip time to each peer that has responded to a probe."""
+        times = {peer_id: peer.prober.round_trip_s for peer_id, peer in self._peers.items()}
+        return {peer_id: time_s for peer_id, time_s in times.items() if time_s}
+
     def is_streaming_from(self, member_id: int, url: str) -> bool:
         """Return whether this member is reading a Raft message stream from the peer over a
         connection that this member opened to `url`."""

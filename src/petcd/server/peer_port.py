@@ -97,6 +97,9 @@ class PeerPort:
         self._request_limits: dict[int, asyncio.Semaphore] = {}
         self._engine: Engine | None = None
         self._listener: Listener | None = None
+        self.reports: dict[str, Callable[[], bytes]] = {}
+        """Further POST paths, each with the function that returns its response body. Add them
+        before `start`."""
         self.network = PeerNetwork(
             identity=Identity(
                 identity.NodeID,
@@ -144,7 +147,7 @@ class PeerPort:
         )
         port_handler.routes[STATE_PATH] = StateForRepair(engine.runtime).handle
         port_handler.routes[LOG_POSITION_PATH] = log_position_handler(engine.member)
-        for path in PATHS:
+        for path in (*PATHS, *self.reports):
             port_handler.routes[path] = self._answer
         timeouts = self.network.context.timeouts
         listener = self._listener = Listener(
@@ -172,7 +175,10 @@ class PeerPort:
             headers = [kind] if status == 200 else ERROR_HEADERS
             respond.send(status, [self._cluster, *headers], body)
 
-        self._engine.peer_requests.handle(path, request.body, send)
+        if path in self.reports:
+            send(200, self.reports[path]())
+        else:
+            self._engine.peer_requests.handle(path, request.body, send)
 
     # -- petcd.server.network.PeerCalls -------------------------------------------------------
 

@@ -58,6 +58,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.console_methods import console_methods
 from petcd.server.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.corruption_check import CorruptionCheck
+from petcd.server.doctor import Doctor
 from petcd.server.engine import GRPC_OVERHEAD_BYTES, Engine
 from petcd.server.guest_notice import GuestNotice
 from petcd.server.host_process import HostProcess, OwnProcess
@@ -67,6 +68,7 @@ from petcd.server.log import Logger, rejections
 from petcd.server.login.logins import signed_tokens
 from petcd.server.long_steps import LongSteps, TimedLoop
 from petcd.server.loop_and_clocks import EndingLoop, Environment
+from petcd.server.member_facts import OwnFacts
 from petcd.server.memory_limits import MemoryMonitor
 from petcd.server.metrics.collection import observe_clients, observe_member
 from petcd.server.metrics.overload_samples import memory_families, tenant_families
@@ -120,7 +122,7 @@ class Server:
         ]
         self._peer_worker = ThreadPoolExecutor(2, "peer-files")
         self._peer_port: PeerPort | None = None
-        self._checks: list[CorruptionCheck | CompactionCheck | CorruptAlarmHandler] = []
+        self._checks: list[CorruptionCheck | CompactionCheck | CorruptAlarmHandler | Doctor] = []
         self._engine: Engine | None = None
         self._member_loop: EndingLoop | None = None
         self._sockets = Sockets(config.reuse_port)
@@ -185,6 +187,11 @@ class Server:
         engine.scheduler.on_long_step = self._long_steps.report
         check = CorruptionCheck(engine.runtime, port.network.client, log, config.request_timeout_s)
         await self._compare(check, opened)
+        tls = (self._tls, self._peer_tls)
+        facts = OwnFacts(engine, port.network, config, tls=tls, backup=lambda: self._backup)
+        self._metrics.add(facts.families)
+        self._doctor = Doctor(engine.runtime, facts, port, calls)
+        self._checks.append(self._doctor)
         port.connect(engine, self._removed)
         await port.start(peer_sockets)
         published = loop.create_future()
@@ -343,6 +350,7 @@ class Server:
             if config.console:
                 pages = OriginPolicy(hosts=config.pages.hosts)
                 methods = self._console_methods(engine, router)
+                self._doctor.register(methods)
                 console = ConsoleRoutes(methods, loop, limits.max_message_bytes, pages)
         self._endpoints = HttpEndpoints(
             host=runtime,

@@ -32,6 +32,7 @@ from petcd.transport.router import UNARY
 from petcd.wire import auth as a
 from petcd.wire import console, kv, lease
 from petcd.wire.codec import Message
+from petcd.wire.doctor import DoctorRequest
 from petcd.wire.election import LeaderRequest
 from petcd.wire.lock import LockRequest
 from petcd.wire.maintenance import MoveLeaderRequest
@@ -106,6 +107,7 @@ CONSOLE: dict[str, type[Message]] = {
     "/console/api/members": console.MembersRequest,
     "/console/api/samples": console.SamplesRequest,
     "/console/api/move-leader": MoveLeaderRequest,
+    "/console/api/doctor": DoctorRequest,
     "/console/api/audit-log": console.AuditLogRequest,
 }
 EVERY_KEY = b'"key":"AA==","range_end":"AA=="'

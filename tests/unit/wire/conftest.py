@@ -30,6 +30,7 @@ PROTOS = Path(__file__).with_name("protos")
 # module of petcd.wire -> package of its messages; classes that differ stand below
 PACKAGES = {
     "console": "petcd",
+    "doctor": "petcd",
     "joining": "petcd",
     "health": "grpc.health.v1",
     "lock": "v3lockpb",

@@ -104,7 +104,7 @@ class Session:
                 raise CommandError(BAD_ARGUMENTS, f"empty string is passed to --{name} option")
         if "user" in flags.flags:
             self._credentials = self._read_credentials()
-        if "write-out" in flags.flags:
+        if "hex" in flags.flags:  # `petcd` subcommands format their own output
             format_, is_hex = flags.string("write-out"), flags.boolean("hex")
             self._printer = load_printer(format_, self.console, is_hex)
 

@@ -7,7 +7,7 @@ This module is deterministic and does no I/O. `leader_choice` compares the membe
 """
 
 from collections import deque
-from statistics import median
+from statistics import median, median_low
 
 # A sync that takes this long is slow. The limit does not depend on Raft's timers, so that short
 # timers do not turn the scheduling delays of a busy machine into a slow disk.
@@ -70,6 +70,10 @@ class DiskHealth:
         """Return the median of the recent samples, or None if there are too few."""
         fresh = [sync_s for at_s, sync_s in self._samples if now_s - at_s < FRESH_S]
         return median(fresh) if len(fresh) >= SAMPLES_MIN else None
+
+    def latest_s(self) -> float | None:
+        """Return the median of the last samples, however old, or None if there are no samples."""
+        return median_low(sync_s for _, sync_s in self._samples) if self._samples else None
 
     def cautious_s(self, now_s: float, busy_s: float) -> float | None:
         """Like `typical_s`, but at least the latest sample and `busy_s`, the age of a running sync.

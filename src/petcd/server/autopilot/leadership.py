@@ -158,6 +158,13 @@ class Leadership:
         """Whether this member's WAL syncs have been slow for a while."""
         return self._disk.is_degraded(self._now_s())
 
+    @property
+    def recent_sync_s(self) -> float | None:
+        """The median duration of the last WAL syncs, or the age of a sync that has been running for
+        longer than an election timeout. None before the first sync."""
+        busy_s = self._writer.busy_s
+        return busy_s if busy_s > self._valid_s else self._disk.latest_s()
+
     def answer(self, body: bytes) -> bytes:
         """Return the encoded report for an encoded poll. Raises DecodeError."""
         poll, now_s = Poll.decode(body), self._now_s()

@@ -1,0 +1,233 @@
+"""`petcd doctor`: checks a cluster, and prints what is wrong and what to do.
+
+The checks themselves are in `petcd.doctor`.
+"""
+
+import asyncio
+import json
+import textwrap
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import closing
+
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.exits import CommandError, Ended
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import DURATION, STRING, STRINGS, Flag
+from petcd.client.errors import STALE_TOKEN, ClientError
+from petcd.doctor.checks import BACKUP_AGE_MAX_S, CHECKS, CRITICAL, WARNING, Options
+from petcd.doctor.client_source import ClientSource, Timeouts
+from petcd.doctor.examination import examine
+from petcd.doctor.survey import HEALTHY
+from petcd.go_text.units import SECOND, format_size
+from petcd.wire.doctor import DoctorResponse, MemberHealth
+
+EXIT_CODES = {HEALTHY: 0, WARNING: 1, CRITICAL: 2}
+WIDTH = 100
+_LABEL_WIDTH = 13
+
+
+def run(session: Session) -> None:
+    """Print the report, and exit with the code of its worst finding."""
+    flags = session.flags
+    if session.args:
+        raise UsageError(f"unexpected argument {session.args[0]!r}")
+    output = flags.string("write-out")
+    if output not in ("simple", "table", "json"):
+        raise UsageError(f"--write-out must be simple or json, not {output!r}")
+    skipped = frozenset(name.strip() for name in flags.strings("skip"))
+    if unknown := sorted(skipped - CHECKS.keys()):
+        raise UsageError(f"--skip: unknown check {unknown[0]!r}; choose from {', '.join(CHECKS)}")
+    options = Options(
+        compares_hashes=True, skipped=skipped, backup_age_max_s=flags.seconds("max-backup-age")
+    )
+    try:
+        report = asyncio.run(_examine(session, options))
+    except ClientError as error:
+        advice = "Check --user, --endpoints and the TLS flags"
+        if error.message in STALE_TOKEN:
+            advice = "Authentication is enabled: pass --user, or a client certificate of a user"
+        text = f"cannot check the cluster: {error.message}. {advice}"
+        raise CommandError(EXIT_CODES[CRITICAL], _printable(text)) from None
+    except CommandError as error:
+        raise CommandError(EXIT_CODES[CRITICAL], str(error)) from None
+    for line in [json.dumps(_described(report))] if output == "json" else _lines(report):
+        session.console.line(line)
+    raise Ended(EXIT_CODES[report.status])
+
+
+async def _examine(session: Session, options: Options) -> DoctorResponse:
+    """Raises ClientError or CommandError."""
+    endpoints = [session.parsed(text) for text in session.endpoint_texts]
+    flags, credentials = session.flags, session.credentials
+    timeouts = Timeouts(flags.seconds("dial-timeout"), session.timeout_s)
+    if not endpoints or min(timeouts) <= 0 or options.backup_age_max_s <= 0:
+        raise UsageError("--endpoints must not be empty, and all durations must be positive")
+    if "command-timeout" in flags.given:
+        timeouts = timeouts._replace(hash_s=session.timeout_s)
+    token = credentials.token if credentials else b""
+    source = ClientSource(
+        endpoints=endpoints,
+        tls=session.tls_for(endpoints),
+        page_tls=session.tls_for(endpoints, "http/1.1"),
+        timeouts=timeouts,
+        metadata=((b"token", token),) if token else (),
+        login=(credentials.user, credentials.current_password())
+        if credentials and not token
+        else None,
+    )
+    with closing(source):
+        return await examine(source, options)
+
+
+def _described(report: DoctorResponse) -> dict[str, object]:
+    return {
+        "status": report.status,
+        "has_quorum": report.has_quorum,
+        "voters": report.voters or None,
+        "healthy_voters": report.healthy_voters,
+        "failure_tolerance": report.failure_tolerance,
+        "members": [_described_member(member) for member in report.members],
+        "findings": [
+            {
+                "code": each.code,
+                "check": each.check,
+                "severity": each.severity,
+                "member_id": f"{each.member_id:x}" if each.member_id else None,
+                "params": {param.name: param.value for param in each.params},
+                "problem": each.problem,
+                "advice": each.advice,
+            }
+            for each in report.findings
+        ],
+        "unchecked": [
+            {"check": each.check, "reason": each.reason, "members": each.members, "text": each.text}
+            for each in report.unchecked
+        ],
+        "passed": report.passed,
+    }
+
+
+def _described_member(member: MemberHealth) -> dict[str, object]:
+    return {
+        "id": f"{member.ID:x}" if member.ID else None,
+        "name": member.name,
+        "role": _role(member),
+        "health": member.health,
+        "lag_entries": None if member.lag < 0 else member.lag,
+        "petcd_version": member.petcd_version or None,
+        "etcd_version": member.etcd_version or None,
+        "db_bytes": member.db_bytes or None,
+        "db_in_use_bytes": member.db_in_use_bytes or None,
+        "quota_bytes": member.quota_bytes or None,
+        "wal_sync_seconds": member.sync_us / 1e6 or None,
+        "round_trip_seconds": member.round_trip_us / 1e6 or None,
+        "backup_age_seconds": member.backup and member.backup.age_ms / 1000,
+    }
+
+
+def _role(member: MemberHealth) -> str:
+    return "leader" if member.is_leader else "learner" if member.is_learner else "voter"
+
+
+def _printable(text: str) -> str:
+    """Escape control characters, so that a member's name or error cannot control the terminal."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+
+
+def _lines(report: DoctorResponse) -> Iterator[str]:
+    yield from _member_table(report.members)
+    yield ""
+    for finding in report.findings:
+        yield _wrapped(finding.severity.upper(), finding.problem)
+        yield _wrapped("", finding.advice)
+        yield ""
+    by_reason: dict[str, list[str]] = defaultdict(list)
+    for each in report.unchecked:
+        where = f" on {', '.join(each.members)}" if each.members else ""
+        by_reason[f"{where}: {each.text}"].append(each.check)
+    for reason, checks in by_reason.items():
+        yield _wrapped("Not checked", ", ".join(checks) + reason)
+    if report.passed:
+        yield _wrapped("Passed", ", ".join(report.passed))
+    yield ""
+    yield _summary(report)
+
+
+def _member_table(members: list[MemberHealth]) -> Iterator[str]:
+    rows = [("NAME", "ID", "ROLE", "HEALTH", "LAG", "VERSION", "DB SIZE", "WAL SYNC", "BACKUP AGE")]
+    for member in members:
+        etcd = member.etcd_version and f"etcd {member.etcd_version}"
+        rows.append(
+            (
+                _printable(member.name),
+                f"{member.ID:x}" if member.ID else "",
+                _role(member),
+                member.health.replace("_", " "),
+                str(member.lag) if member.lag >= 0 else "",
+                _printable(f"petcd {member.petcd_version}" if member.petcd_version else etcd),
+                format_size(member.db_bytes) if member.db_bytes else "",
+                f"{member.sync_us / 1000:.1f}ms" if member.sync_us else "",
+                f"{member.backup.age_ms / 1000:.1f}s" if member.backup else "",
+            )
+        )
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        cells = ((cell or "-").ljust(width) for cell, width in zip(row, widths, strict=True))
+        yield "  ".join(cells).rstrip()
+
+
+def _wrapped(label: str, text: str) -> str:
+    wrapper = textwrap.TextWrapper(
+        WIDTH,
+        label.ljust(_LABEL_WIDTH),
+        " " * _LABEL_WIDTH,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return wrapper.fill(_printable(text))
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def _summary(report: DoctorResponse) -> str:
+    critical = sum(finding.severity == CRITICAL for finding in report.findings)
+    counts = {"critical problem": critical, "warning": len(report.findings) - critical}
+    found = " and ".join(_counted(count, noun) for noun, count in counts.items() if count)
+    text = f"Found {found or 'no problems'}."
+    if incomplete := len({each.check for each in report.unchecked}):
+        text += f" {_counted(incomplete, 'check')} did not run completely."
+    if report.has_quorum:
+        text += f" The cluster tolerates {_counted(report.failure_tolerance, 'member failure')}."
+    return text
+
+
+DOCTOR = Command(
+    "doctor",
+    run,
+    f"""
+Checks a petcd or etcd cluster, and prints each problem with advice. The command changes nothing,
+and also works while members are down. One endpoint is enough: the command finds the other members.
+
+The exit code is 0 if the checks find nothing, 1 for warnings, and 2 for critical problems or if the
+cluster cannot be checked. A check that cannot run is listed as not checked.
+
+{textwrap.fill(f"The checks are: {', '.join(CHECKS)}.", WIDTH)}""",
+    (
+        ("% doctor --endpoints 10.0.0.1:2379", "check a cluster"),
+        ("% doctor --skip hashes -w json", "for monitoring: do not hash the whole key history"),
+    ),
+    (
+        Flag("write-out", STRING, "simple", "output format: simple, json", "w"),
+        Flag("skip", STRINGS, [], "comma-separated names of checks to skip"),
+        Flag(
+            "max-backup-age",
+            DURATION,
+            int(BACKUP_AGE_MAX_S) * SECOND,
+            "warn if a member's backup has not advanced for this long",
+        ),
+    ),
+    flag_error_code=UsageError.EXIT_CODE,
+)

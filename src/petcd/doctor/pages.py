@@ -1,0 +1,218 @@
+"""Reads a member's facts from the HTTP pages on its client URL, which need no login.
+
+    /version      the etcd version, and the petcd version
+    /metrics      timers, latencies, the quota, certificates and the backup
+    /debug/vars   etcd's command line, which is the only place where etcd reveals its timers
+
+etcd and petcd 0.1.0 have no metrics for recent latencies, so their histograms are used, which cover
+the time since the member started.
+"""
+
+import asyncio
+import json
+import re
+from collections import defaultdict
+from contextlib import suppress
+from math import isfinite
+from typing import Any, NamedTuple
+
+from petcd.client.endpoint import AddressError, Endpoint, split_host_port
+from petcd.client.tls import ClientTls
+from petcd.wire.doctor import BackupFacts, CertificateExpiry, MemberFacts, RoundTrip
+from petcd.wire.header import ResponseHeader
+from petcd.wire.maintenance import StatusResponse
+
+PAGE_BYTES_MAX = 16 << 20
+HEARTBEAT_MS_DEFAULT = 100
+ELECTION_MS_DEFAULT = 1000
+PERCENTILE = 0.9
+"""A higher percentile of a short histogram would be a single slow sample."""
+_VALUE_MAX = 2.0**62 / 1e6
+_UNKNOWN_LEADER = 2**64 - 1
+_SAMPLE = re.compile(r"^(p?etcd_\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
+_LABEL = re.compile(r'(\w+)="([^"]*)"')
+_MEMBER_ID = re.compile(r"[0-9a-f]{1,16}")
+
+
+class Page(NamedTuple):
+    """The body of a successful response, and the DER certificate that the server presented."""
+
+    text: str = ""
+    certificate: bytes | None = None
+
+
+class Metrics:
+    """The samples of a `/metrics` page."""
+
+    def __init__(self, text: str) -> None:
+        self._samples: dict[str, list[tuple[str, str]]] = defaultdict(list)
+        for name, labels, value in _SAMPLE.findall(text):
+            self._samples[name].append((labels, value))
+
+    def all(self, name: str) -> list[tuple[dict[str, str], float]]:
+        """Return the labels and the value of each well-formed sample of a metric."""
+        found = []
+        for labels, text in self._samples.get(name, ()):
+            with suppress(ValueError):
+                if isfinite(value := float(text)) and abs(value) < _VALUE_MAX:
+                    found.append((dict(_LABEL.findall(labels)), value))
+        return found
+
+    def value(self, name: str) -> float | None:
+        """Return the value of a metric without labels, or None if the page lacks the metric."""
+        return next((value for _, value in self.all(name)), None)
+
+    def integer(self, name: str, scale: int = 1) -> int:
+        """Return a metric's value times `scale`, or 0 if the page lacks the metric."""
+        return round((self.value(name) or 0) * scale)
+
+    def percentiles(self, name: str, label: str = "") -> dict[str, float]:
+        """Return a lower bound for the `PERCENTILE` of a histogram, for each value of `label`."""
+        buckets: dict[str, list[tuple[float, float]]] = defaultdict(list)
+        for labels, count in self.all(f"{name}_bucket"):
+            with suppress(ValueError, KeyError):
+                buckets[labels.get(label, "")].append((float(labels["le"]), count))
+        found = {}
+        for key, counts in buckets.items():
+            if total := max(count for _, count in counts):
+                below = [top for top, n in counts if n < PERCENTILE * total and top < _VALUE_MAX]
+                found[key] = max([0.0, *below])
+        return found
+
+
+async def fetch(endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s: float) -> Page:
+    """Send `GET path`. Return an empty page if the request fails or times out."""
+    with suppress(OSError, AddressError, ValueError, OverflowError):
+        async with asyncio.timeout(timeout_s):
+            reader, writer = await _connect(endpoint, tls if endpoint.tls else None)
+            try:
+                session = writer.get_extra_info("ssl_object")
+                certificate = session and session.getpeercert(binary_form=True)
+                # An HTTP/1.0 response is not chunked, and ends when the connection closes.
+                writer.write(f"GET {path} HTTP/1.0\r\nHost: {endpoint.authority}\r\n\r\n".encode())
+                response = bytearray()
+                while len(response) < PAGE_BYTES_MAX and (chunk := await reader.read(1 << 16)):
+                    response += chunk
+            finally:
+                writer.transport.abort()
+        head, _, body = response.partition(b"\r\n\r\n")
+        is_ok = head.split(b" ", 2)[1:2] == [b"200"]
+        return Page(body.decode("utf-8", "replace") if is_ok else "", certificate)
+    return Page()
+
+
+async def _connect(
+    endpoint: Endpoint, tls: ClientTls | None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    context, name = (None, None) if tls is None else (tls.context, tls.name_of(endpoint))
+    if endpoint.network == "unix":
+        return await asyncio.open_unix_connection(
+            endpoint.address, ssl=context, server_hostname=name
+        )
+    host, port = split_host_port(endpoint.address)
+    return await asyncio.open_connection(
+        host or "localhost", int(port), ssl=context, server_hostname=name
+    )
+
+
+def _json_object(text: str) -> dict[str, Any]:
+    try:
+        value = json.loads(text)
+    except (ValueError, RecursionError):
+        return {}
+    return value if isinstance(value, dict) else {}
+
+
+def versions_of(text: str) -> MemberFacts:
+    """Return the facts in the response to `/version`, on the client port or the peer port."""
+    fields = _json_object(text)
+    petcd, etcd = (ascii(fields.get(name, "")).strip("'") for name in ("petcd", "etcdserver"))
+    return MemberFacts(petcd_version=petcd, etcd_version=etcd)
+
+
+def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
+    """Return the facts in a member's pages, without its status."""
+    facts = versions_of(version.text)
+    facts.is_complete = metrics.value("petcd_auth_enabled") is not None
+    if facts.is_complete:
+        _read_petcd_metrics(facts, metrics)
+        sync_s = metrics.value("petcd_wal_sync_recent_seconds")
+        recent = metrics.all("petcd_peer_round_trip_recent_seconds")
+        trips = {labels.get("To", ""): value for labels, value in recent}
+    else:
+        facts.heartbeat_ms = _flag(variables, "heartbeat-interval") or HEARTBEAT_MS_DEFAULT
+        facts.election_ms = _flag(variables, "election-timeout") or ELECTION_MS_DEFAULT
+        facts.certificates = _presented(version.certificate)
+        sync_s = metrics.percentiles("etcd_disk_wal_fsync_duration_seconds").get("")
+        trips = metrics.percentiles("etcd_network_peer_round_trip_time_seconds", "To")
+    facts.sync_us = None if sync_s is None else round(sync_s * 1e6)
+    facts.round_trips = [
+        RoundTrip(ID=int(peer, 16), time_us=round(time_s * 1e6))
+        for peer, time_s in trips.items()
+        if _MEMBER_ID.fullmatch(peer)
+    ]
+    return facts
+
+
+def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
+    facts.has_auth = bool(metrics.value("petcd_auth_enabled"))
+    facts.heartbeat_ms = metrics.integer("petcd_heartbeat_interval_seconds", 1000)
+    facts.election_ms = metrics.integer("petcd_election_timeout_seconds", 1000)
+    facts.certificates = [
+        CertificateExpiry(use=labels.get("use", ""), unix_s=max(0, round(value)))
+        for labels, value in metrics.all("petcd_certificate_expiry_timestamp_seconds")
+    ]
+    facts.backup = backup_of(metrics)
+
+
+def backup_of(metrics: Metrics) -> BackupFacts | None:
+    """Return the state of a member's backup, or None if the member writes no backup."""
+    if metrics.value("petcd_backup_restorable_age_seconds") is None:
+        return None
+    return BackupFacts(
+        age_ms=metrics.integer("petcd_backup_restorable_age_seconds", 1000),
+        snapshot_unix_s=metrics.integer("petcd_backup_last_snapshot_timestamp_seconds"),
+        failures=metrics.integer("petcd_backup_failures_total"),
+        is_verification_failing=bool(metrics.value("petcd_backup_verification_failed")),
+    )
+
+
+def _flag(variables: Page, name: str) -> int:
+    """Return the value of an integer flag on etcd's command line, or 0 if the flag is not there."""
+    words = _json_object(variables.text).get("cmdline")
+    line = " ".join(map(str, words)) if isinstance(words, list) else ""
+    values = re.findall(rf" --?{name}[= ]([0-9]{{1,9}})\b", line)
+    return int(values[-1]) if values else 0
+
+
+def _presented(der: bytes | None) -> list[CertificateExpiry]:
+    if der is None:
+        return []
+    from petcd.transport.tls.certificate import Certificate, MalformedCertificate  # slow to import
+
+    try:
+        expiry = Certificate(der).not_after
+    except MalformedCertificate:
+        return []
+    return [CertificateExpiry(use="cert-file", unix_s=int(expiry.timestamp()))]
+
+
+def status_of(metrics: Metrics) -> StatusResponse | None:
+    """Derive a status from the metrics, for a member that denies the Status request.
+
+    The result has no term and no alarms, and does not name the leader unless this member leads.
+    """
+    ids = [labels.get("server_id", "") for labels, _ in metrics.all("etcd_server_id")]
+    if not ids or not _MEMBER_ID.fullmatch(ids[0]):
+        return None
+    member_id = int(ids[0], 16)
+    leader = _UNKNOWN_LEADER if metrics.value("etcd_server_has_leader") else 0
+    revision = metrics.integer("etcd_debugging_mvcc_current_revision")
+    return StatusResponse(
+        header=ResponseHeader(member_id=member_id, revision=revision),
+        leader=member_id if metrics.value("etcd_server_is_leader") else leader,
+        raftIndex=metrics.integer("etcd_server_proposals_committed_total"),
+        raftAppliedIndex=metrics.integer("etcd_server_proposals_applied_total"),
+        dbSize=metrics.integer("etcd_mvcc_db_total_size_in_bytes"),
+        dbSizeInUse=metrics.integer("etcd_mvcc_db_total_size_in_use_in_bytes"),
+    )

@@ -1,0 +1,139 @@
+"""The facts that the checks examine, and the interface that supplies the facts."""
+
+from dataclasses import dataclass
+from typing import NamedTuple, Protocol
+
+from petcd.wire.cluster import Member
+from petcd.wire.doctor import MemberFacts
+from petcd.wire.maintenance import StatusResponse
+
+LAG_ENTRIES_MAX = 1000
+"""A member lags if it has not applied more than this many committed entries."""
+
+HEALTHY, LAGGING, NO_LEADER = "healthy", "lagging", "no_leader"
+UNREACHABLE, NOT_STARTED = "unreachable", "not_started"
+
+
+@dataclass(slots=True, eq=False)
+class Surveyed:
+    """One member. If the member did not respond, `facts` is None and `error` says why."""
+
+    member: Member
+    facts: MemberFacts | None = None
+    error: str = ""
+
+    @property
+    def name(self) -> str:
+        """The member's name, or its ID if the member has never started."""
+        return self.member.name or f"{self.member.ID:x}"
+
+    @property
+    def status(self) -> StatusResponse | None:
+        """The member's status, or None if the member did not reveal it."""
+        return None if self.facts is None else self.facts.status
+
+
+class KeyHash(NamedTuple):
+    """A hash of the key history. Two hashes are comparable only if both revisions are equal."""
+
+    revision: int
+    compact_revision: int
+    hash: int
+
+
+@dataclass(slots=True)
+class Survey:
+    """The facts about a cluster.
+
+    Attributes:
+        members: The members. If `is_listed` is false, the member list was unavailable, and
+            `members` has one element for each endpoint instead.
+        committed_index: A Raft index that was committed before or while the members responded.
+        is_quorum_confirmed: Whether a linearizable read succeeded.
+        has_auth: Whether authentication is enabled, or None if that is unknown.
+        hashes: Comparable hashes of the voters, or the reason why there are none.
+    """
+
+    members: list[Surveyed]
+    is_listed: bool = True
+    committed_index: int = 0
+    is_quorum_confirmed: bool = False
+    has_auth: bool | None = None
+    hashes: dict[Surveyed, KeyHash] | str = "not_requested"
+
+    @property
+    def voters(self) -> list[Surveyed]:
+        """The members that are not learners. Empty if the member list is unknown."""
+        return [each for each in self.members if self.is_listed and not each.member.isLearner]
+
+    @property
+    def quorum(self) -> int:
+        """The number of voters that form a majority."""
+        return len(self.voters) // 2 + 1
+
+    @property
+    def leader(self) -> Surveyed | None:
+        """The leader of the highest term that any member knows, if that leader responds."""
+        statuses = [each.status for each in self.members if each.status is not None]
+        term = max((status.raftTerm for status in statuses), default=0)
+        # A status that was derived from metrics has no term.
+        named = {status.leader for status in statuses if status.raftTerm in (term, 0)}
+        for each in self.members:
+            has_resigned = each.status is not None and each.status.leader != each.member.ID
+            if each.facts is not None and each.member.ID in named and not has_resigned:
+                return each
+        return None
+
+    @property
+    def has_quorum(self) -> bool:
+        """Whether a majority of the voters follows a leader."""
+        following = self.count_voters(HEALTHY, LAGGING)
+        return self.is_quorum_confirmed or (self.leader is not None and following >= self.quorum)
+
+    @property
+    def failure_tolerance(self) -> int:
+        """How many more voters can fail before the cluster loses its quorum."""
+        return max(0, self.count_voters(HEALTHY) - self.quorum) if self.has_quorum else 0
+
+    def count_voters(self, *healths: str) -> int:
+        """Return the number of voters whose health is one of `healths`."""
+        return sum(self.health(each) in healths for each in self.voters)
+
+    def lag(self, each: Surveyed) -> int | None:
+        """Return how many committed entries a member has not applied, or None if unknown."""
+        status = each.status
+        return None if status is None else max(0, self.committed_index - status.raftAppliedIndex)
+
+    def health(self, each: Surveyed) -> str:
+        """Return HEALTHY, LAGGING, NO_LEADER, UNREACHABLE or NOT_STARTED."""
+        if each.facts is None:
+            return UNREACHABLE if each.member.name else NOT_STARTED
+        if each.status is not None and not each.status.leader:
+            return NO_LEADER
+        return LAGGING if (self.lag(each) or 0) > LAG_ENTRIES_MAX else HEALTHY
+
+
+class NotCheckable(Exception):
+    """A source cannot supply a fact. The argument is a key of `texts.REASONS`."""
+
+
+class Source(Protocol):
+    """Queries a cluster. Every method has a timeout, so that a frozen member cannot block it."""
+
+    async def survey(self) -> Survey:
+        """Return the members with their facts."""
+
+    async def status(self, each: Surveyed) -> StatusResponse | None:
+        """Return the current status of a member that has responded, or None on failure."""
+
+    async def confirm_quorum(self) -> bool:
+        """Return whether a linearizable read succeeds."""
+
+    async def has_auth(self) -> bool | None:
+        """Return whether authentication is enabled, or None on failure. May need a quorum."""
+
+    async def hash(self, each: Surveyed, revision: int) -> KeyHash | None:
+        """Return a member's hash at `revision`, or at its current revision if `revision` is 0.
+
+        Returns None if the member does not have the revision. Raises NotCheckable.
+        """
