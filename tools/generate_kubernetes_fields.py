@@ -49,8 +49,9 @@ HEADER = f"""\
 // Source: the field numbers, names and types in k8s.io/api and k8s.io/apimachinery {VERSION},
 // Copyright The Kubernetes Authors, Apache License 2.0.
 //
-// A field is written NUMBER:NAME:TYPE. The type of a list starts with "[", and the type of a map with
-// "{{". A type that ends with "!" is shown even if its value is zero. A field without a name is inlined.
+// A field is written NUMBER:NAME:TYPE. The type of a list starts with "[", and the type of a map
+// with "{{". A type that ends with "!" is shown even if its value is zero. A field without a name
+// is inlined.
 """
 _MESSAGE = re.compile(r"^message (\w+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 _FIELD = re.compile(

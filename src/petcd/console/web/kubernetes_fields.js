@@ -3,8 +3,9 @@
 // Source: the field numbers, names and types in k8s.io/api and k8s.io/apimachinery v0.34.1,
 // Copyright The Kubernetes Authors, Apache License 2.0.
 //
-// A field is written NUMBER:NAME:TYPE. The type of a list starts with "[", and the type of a map with
-// "{". A type that ends with "!" is shown even if its value is zero. A field without a name is inlined.
+// A field is written NUMBER:NAME:TYPE. The type of a list starts with "[", and the type of a map
+// with "{". A type that ends with "!" is shown even if its value is zero. A field without a name
+// is inlined.
 
 export const KINDS = {
   "v1 ConfigMap": "ConfigMap",

@@ -47,11 +47,13 @@ export class Live {
 
   /** Watch these ranges, starting after `revision`, which may also be a list with one revision per range. 0 means now. */
   follow(ranges, revision) {
+    const isSame = !Array.isArray(revision) && this.since > 0 && JSON.stringify(ranges) === JSON.stringify(this.ranges);
     this.ranges = ranges;
+    if (isSame) return this.resume(); // continue where the old watches stopped, so that there is no gap
     this.revisions = Array.isArray(revision) ? revision : ranges.map(() => revision);
     this.#skipping = this.revisions.includes(0) ? "start" : null;
     if (!this.#skipping && ranges.length) this.since ||= Math.min(...this.revisions);
-    this.resume();
+    return this.resume();
   }
 
   /** Close the stream. `resume` continues after the last seen revisions. */
