@@ -121,7 +121,7 @@ def test_a_deletion_says_how_much_it_takes_and_can_be_undone(
     page.see("3 keys", ".told")
     page.run("document.querySelector('.search select').value = 'start'")
     page.type("input[type=search]", "old/")
-    page.click("Delete all matching keys")
+    page.click("Delete all keys with this prefix")
     page.click("Delete 3 keys")
     page.see("3 keys deleted", ".note")
     assert not petcd_client.range(prefix="old/").count
@@ -145,7 +145,7 @@ def test_the_read_only_mode_hides_what_changes_and_stays_in_the_tab(
     )
     refusal = page.run(
         """return import("/console/api.js")
-          .then(({ remove }) => remove("a")).catch((error) => error.message)"""
+          .then(({ grant }) => grant(60)).catch((error) => error.message)"""
     )
     assert refusal == "Read-only mode is on. Nothing was changed."
     page.click("Read-only")
@@ -357,7 +357,7 @@ def test_the_audit_log_tells_who_asked_for_a_key(browser: Browser, tmp_path: Pat
 
 
 @pytest.mark.petcd(users={"root": "r", "ann": "a"})
-def test_a_reader_sees_what_she_may_and_is_refused_the_rest(
+def test_a_reader_sees_only_her_keys_and_no_editing_controls(
     browser: Browser, petcd_server: petcd.Server
 ) -> None:
     with petcd_server.client() as root:
@@ -374,13 +374,11 @@ def test_a_reader_sees_what_she_may_and_is_refused_the_rest(
     browser.click("Log in", "dialog button")
     browser.click("a", ".row:not(.branch)")
     assert not browser.text(".note")
-    browser.type(VALUE, "2")
-    browser.click("Save")
-    browser.click("Write", "dialog button")
-    browser.see("a role with the required permission", "dialog .fault")
+    browser.wait(f"document.querySelector('{VALUE}')?.readOnly")
     assert "secret" not in browser.text("main")
-    browser.click("Cancel")
-    assert browser.run(f"return document.querySelector('{VALUE}').value") == "2"
+    assert not browser.run(
+        "return [...document.querySelectorAll('main .change')].some(e => e.checkVisibility())"
+    )
 
 
 @pytest.mark.petcd(users={"root": "r", "ann": "a"})

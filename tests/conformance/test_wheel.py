@@ -67,7 +67,8 @@ def test_a_wheel_serves_outside_the_checkout(made: Path | None, tmp_path: Path) 
         [programs / "petcd", "version"], cwd=tmp_path, capture_output=True, text=True, check=True
     )
     assert (REASON in own.stderr and "petcd compile" in own.stderr) == (not made)
-    assert list(programs.parent.glob("lib/*/site-packages/petcd/console/web/index.html"))
+    for name in ("index.html", "vendor/js-yaml.mjs", "vendor/js-yaml.LICENSE"):
+        assert list(programs.parent.glob(f"lib/*/site-packages/petcd/console/web/{name}"))
     client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     urls = [f"--{side}-client-urls={client}" for side in ("listen", "advertise")]
     urls += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]

@@ -19,6 +19,7 @@ READ_ONLY_INDEX: Final = "read-only.html"
 TYPES: Final = {
     ".html": b"text/html; charset=utf-8",
     ".js": b"text/javascript; charset=utf-8",
+    ".mjs": b"text/javascript; charset=utf-8",
     ".css": b"text/css; charset=utf-8",
     ".svg": b"image/svg+xml",
 }
@@ -52,7 +53,8 @@ def files() -> dict[str, File]:
 
     It includes a variant of the index page for `petcd console --read-only`.
     """
-    found = {path.name: path.read_bytes() for path in FOLDER.iterdir() if path.suffix in TYPES}
+    paths = (path for path in FOLDER.rglob("*") if path.suffix in TYPES)
+    found = {path.relative_to(FOLDER).as_posix(): path.read_bytes() for path in paths}
     found[READ_ONLY_INDEX] = found[INDEX].replace(b"<html", b'<html data-read-only="server"', 1)
     return {name: _file(Path(name).suffix, body) for name, body in sorted(found.items())}
 

@@ -4,13 +4,14 @@ import json
 import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable
+from hashlib import sha256
 from http.client import HTTPConnection, HTTPResponse
 
 import pytest
 
 import petcd
 from petcd.console import samples
-from petcd.console.files import files
+from petcd.console.files import FOLDER, files
 from petcd.server import chart_samples
 
 BROWSER = {"accept": "text/html,*/*;q=0.8", "user-agent": "Mozilla/5.0 (X11; Linux x86_64)"}
@@ -62,12 +63,22 @@ def test_there_are_no_other_files(petcd_server: petcd.Server, path: str) -> None
 
 
 def test_the_page_is_small_and_has_no_markup_from_strings() -> None:
-    assert sum(len(file.body) for file in files().values()) < 250_000
+    own = [file for name, file in files().items() if not name.startswith("vendor/")]
+    assert sum(len(file.body) for file in own) < 400_000
     for name, file in files().items():
-        if name.endswith(".js"):
+        if name.endswith((".js", ".mjs")):
             assert not any(
                 word in file.body for word in (b"innerHTML", b"insertAdjacent", b"eval(")
             )
+
+
+def test_vendored_libraries_are_unmodified_and_have_their_license() -> None:
+    table = (FOLDER / "vendor" / "README.md").read_text()
+    vendored = [name for name in files() if name.startswith("vendor/")]
+    assert vendored
+    for name in vendored:
+        assert sha256(files()[name].body).hexdigest() in table
+        assert "Copyright" in (FOLDER / name).with_suffix(".LICENSE").read_text()
 
 
 def test_pages_from_elsewhere_get_nothing(petcd_server: petcd.Server) -> None:

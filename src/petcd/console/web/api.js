@@ -181,44 +181,6 @@ export async function rename(kv, name, keep) {
   return Boolean(response.succeeded);
 }
 
-/** Delete a range. Returns the number of deleted keys and the last revision that had them. */
-export async function remove(key, end = "") {
-  const response = await call("v3/kv/deleterange", range(key, end));
-  return { deleted: Number(response.deleted ?? 0), before: Number(response.header.revision) - 1 };
-}
-
-/** Create the keys that do not exist yet, in batches. Returns the number created. */
-export async function createAll(kvs) {
-  let created = 0;
-  for (const part of inParts(kvs)) {
-    const success = part.map(({ key, value, lease = "0" }) => ({
-      request_txn: {
-        compare: [{ ...REVISION, key: toBase64(key), mod_revision: 0 }],
-        success: [{ request_put: { key: toBase64(key), value: toBase64(value), lease } }],
-      },
-    }));
-    const { responses = [] } = await call("v3/kv/txn", { success });
-    created += responses.filter((one) => one.response_txn?.succeeded).length;
-  }
-  return created;
-}
-
-/** Split keys into batches. By default, a request may have 128 operations and 1.5 MB. */
-function* inParts(kvs) {
-  let part = [];
-  let bytes = 0;
-  for (const kv of kvs) {
-    const cost = kv.key.length * 2 + kv.value.length + 100;
-    if (part.length === 100 || (part.length && bytes + cost > 1e6)) {
-      yield part;
-      [part, bytes] = [[], 0];
-    }
-    part.push(kv);
-    bytes += cost;
-  }
-  if (part.length) yield part;
-}
-
 /** Yield all key-value pairs of a range in pages, read at a single revision. */
 export async function* pages(key, end, revision = 0, limit = 200) {
   for (;;) {

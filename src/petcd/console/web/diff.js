@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { t } from "./words.js";
 
-const LINES_MAX = 2000; // a larger changed region is shown as fully replaced
+export const LINES_MAX = 2000; // a larger changed region is shown as fully replaced
 const AROUND = 3;
 
 /** Return rows of [sign, line]: " " for unchanged, "-" for removed and "+" for added lines. */
@@ -42,16 +42,22 @@ function between(old, now) {
 
 const KIND = { "-": "gone", "+": "new", " ": "" };
 
-/** Render a unified diff, collapsing long runs of unchanged lines. */
+/** Render one line. Carriage returns are marked on changed lines, where they may be the only difference. */
+function showLine(sign, line) {
+  const parts = line.split("\r").flatMap((part, at) => [at > 0 && sign !== " " && h("i", { class: "cr" }, "CR"), at > 0 && part && "\n", part]);
+  return h("div", { class: `line ${KIND[sign]}` }, h("b", {}, sign), parts);
+}
+
+/** Render a unified diff, collapsing long runs of unchanged lines. `before` is null for a new key. */
 export function showDiff(before, after) {
-  const rows = compare(before, after);
+  const rows = before === null ? after.split("\n").map((line) => ["+", line]) : compare(before, after);
   const isNear = rows.map(() => false);
   rows.forEach(([sign], at) => {
     if (sign !== " ") isNear.fill(true, Math.max(0, at - AROUND), at + AROUND + 1);
   });
   const shown = [];
   rows.forEach(([sign, line], at) => {
-    if (isNear[at]) shown.push(h("div", { class: `line ${KIND[sign]}` }, h("b", {}, sign), line || " "));
+    if (isNear[at]) shown.push(showLine(sign, line));
     else if (isNear[at - 1] || (at === 0 && rows.length > 1)) shown.push(h("div", { class: "line skipped" }, "⋯"));
   });
   if (!rows.some(([sign]) => sign !== " ")) return h("p", { class: "quiet" }, t("No differences."));

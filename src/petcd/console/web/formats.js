@@ -1,42 +1,47 @@
 // Display formats for values: text, JSON, YAML, hexadecimal and Kubernetes objects.
 //
-// A format converts bytes to text, and back if it supports editing. JSON is reformatted token by
-// token, which preserves large numbers, key order and duplicate keys.
+//   read(bytes)          returns the text to show, or null if the format cannot show the value
+//   write(text, before)  returns the bytes of an edited text; a read-only format has no `write`
+//   check(text)          returns a syntax error or "", possibly as a promise
+//   syntax               selects the syntax highlighting
 
 import { bytesOf, fromHex, textOf, toHex } from "./bytes.js";
+import { flatten, jsonError, prettyPrint } from "./json_text.js";
 import { KUBERNETES, describe } from "./kubernetes.js";
 import { t } from "./words.js";
 
 export const FORMATS = {
-  text: { name: "Text", read: textOf, write: bytesOf, fault: () => "" },
-  json: {
-    name: "JSON",
-    read: (bytes) => {
-      const text = textOf(bytes);
-      return text !== null && isFlat(text) && !faultOf(text) ? prettyPrint(text) : text;
-    },
-    write: (text, before) => {
-      const was = textOf(before) ?? "";
-      return bytesOf(was.trim() && isFlat(was) && !faultOf(was) && !faultOf(text) ? flatten(text) : text);
-    },
-    fault: faultOf,
-  },
-  yaml: { name: "YAML", read: toYaml, fault: () => "" },
+  text: { name: t("Text"), read: textOf, write: bytesOf },
+  json: { name: "JSON", syntax: "json", read: readJson, write: writeJson, check: jsonError },
+  yaml: { name: "YAML", syntax: "yaml", read: textOf, write: bytesOf, check: yamlError },
+  jsonAsYaml: { name: t("JSON as YAML"), syntax: "yaml", read: toYaml },
   hex: {
     name: "Hex",
     read: toHex,
     write: fromHex,
-    fault: (text) => (fromHex(text) === null ? t("Enter pairs of hexadecimal digits (0-9, a-f)") : ""),
+    check: (text) => (fromHex(text) === null ? t("Enter pairs of hexadecimal digits (0-9, a-f)") : ""),
   },
-  kubernetes: { name: "Kubernetes", read: describe, fault: () => "" },
+  kubernetes: { name: "Kubernetes", syntax: "yaml", read: describe },
 };
 
-/** Detect the best format for a value. */
-export function formatFor(bytes) {
+/** Return a value as text for a diff. */
+export const diffText = (bytes) => readJson(bytes) ?? toHex(bytes);
+
+/** Detect the best format for a value, from its content and from the extension of its key. */
+export function formatFor(key, bytes) {
   if (bytes.startsWith(KUBERNETES)) return "kubernetes";
   const text = textOf(bytes);
   if (text === null) return "hex";
-  return /^\s*[[{]/.test(text) && !faultOf(text) ? "json" : "text";
+  if (/\.ya?ml$/i.test(key)) return "yaml";
+  if (/\.json$/i.test(key) || /^\s*(\[\s*)?\{\s*"/.test(text) || (/^\s*[[{]/.test(text) && !jsonError(text))) return "json";
+  return looksLikeYaml(text) ? "yaml" : "text";
+}
+
+/** Whether a text has several lines, and starts with a document marker or with two mapping or list entries. */
+function looksLikeYaml(text) {
+  const [first, second] = text.slice(0, 4096).split(/[\r\n]+/).filter((line) => !/^\s*(#|$)/.test(line));
+  const entry = /^\s*(- |["']?[\w./-]+["']?:(\s|$))/;
+  return Boolean(second) && (first.trim() === "---" || (entry.test(first) && entry.test(second)));
 }
 
 /** Return the formats that can display a value. */
@@ -45,53 +50,57 @@ export const formatsOf = (bytes) =>
     .filter(([name, { read }]) => (name === "kubernetes" ? bytes.startsWith(KUBERNETES) : read(bytes) !== null))
     .map(([name, { name: title }]) => [name, title]);
 
-/** Return the JSON syntax error with its position, or "" if the text is valid. */
-function faultOf(text) {
-  try {
-    JSON.parse(text);
-    return "";
-  } catch (error) {
-    return error.message.replace(/^JSON\.parse: /, "");
-  }
+/** Return a warning if a value is not valid in the format `name`, or "" otherwise. */
+export async function syntaxWarning(name, bytes) {
+  if (name !== "json" && name !== "yaml") return "";
+  const text = textOf(bytes);
+  const error = text === null ? t("The value is not UTF-8 text") : await FORMATS[name].check(text);
+  return error && t("This value is not valid {format}: {error}", { format: FORMATS[name].name, error });
 }
 
-const isFlat = (text) => !text.trim().includes("\n");
-const TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
+const isFlatJson = (text) => !/[\r\n]/.test(text.trim()) && !jsonError(text);
 
-/** Minify JSON. */
-const flatten = (text) => (text.match(TOKENS) ?? []).join("");
+/** JSON that is stored on one line is shown indented. */
+function readJson(bytes) {
+  const text = textOf(bytes);
+  return text !== null && isFlatJson(text) ? prettyPrint(text) : text;
+}
 
-/** Pretty-print JSON. */
-export function prettyPrint(text) {
-  const tokens = text.match(TOKENS) ?? [];
-  let [depth, out] = [0, ""];
-  const line = () => `\n${"  ".repeat(depth)}`;
-  tokens.forEach((token, at) => {
-    if (token === "{" || token === "[") {
-      depth += 1;
-      out += "}]".includes(tokens[at + 1]) ? token : token + line();
-    } else if (token === "}" || token === "]") {
-      depth -= 1;
-      out += "{[".includes(tokens[at - 1]) ? token : line() + token;
-    } else if (token === ",") out += `,${line()}`;
-    else out += token === ":" ? ": " : token;
-  });
-  return out;
+/** JSON that was stored on one line is saved on one line, with the same spacing. */
+function writeJson(text, before) {
+  const was = textOf(before) ?? "";
+  if (!isFlatJson(was) || jsonError(text)) return bytesOf(text);
+  const space = was.trim() !== flatten(was) && was.trim() === flatten(was, " ") ? " " : "";
+  const isUnchanged = flatten(text) === flatten(was);
+  return bytesOf((isUnchanged ? was.trimEnd() : flatten(text, space)) + text.slice(text.trimEnd().length));
+}
+
+/** Return the first YAML syntax error, or "". The parser is loaded on first use. */
+async function yamlError(text) {
+  const { CORE_SCHEMA, Type, loadAll } = await import("./vendor/js-yaml.mjs");
+  // Applications define their own tags, such as `!Ref`, so every tag is accepted.
+  const anyTag = ["scalar", "sequence", "mapping"].map((kind) => new Type("", { kind, multi: true }));
+  try {
+    loadAll(text, null, { schema: CORE_SCHEMA.extend(anyTag) });
+    return "";
+  } catch ({ reason, mark, message }) {
+    return mark ? t("{reason} (line {line}, column {column})", { reason, line: mark.line + 1, column: mark.column + 1 }) : message;
+  }
 }
 
 /** Convert JSON to YAML for display. Returns null unless the value is a JSON object or array. */
 function toYaml(bytes) {
   const text = textOf(bytes);
-  if (text === null || !/^\s*[[{]/.test(text) || faultOf(text)) return null;
+  if (text === null || !/^\s*[[{]/.test(text) || jsonError(text)) return null;
   const value = JSON.parse(text, (_, part, context) =>
-    typeof part === "number" && context ? { number: context.source } : part,
+    typeof part === "number" && context ? Symbol(context.source) : part,
   );
   return yaml(value, "").trimStart();
 }
 
 function yaml(value, indent) {
+  if (typeof value === "symbol") return ` ${value.description}`; // a number, as it was written
   if (value === null || typeof value !== "object") return ` ${scalar(value)}`;
-  if (typeof value.number === "string" && Object.keys(value).length === 1) return ` ${value.number}`;
   const deeper = `${indent}  `;
   if (Array.isArray(value)) {
     return value.length ? value.map((part) => `\n${indent}-${yaml(part, deeper).replace(/^\n\s+/, " ")}`).join("") : " []";

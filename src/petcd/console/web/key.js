@@ -3,18 +3,25 @@
 //   base     the key-value pair that the edit started from; saving requires it to be unchanged
 //   latest   the latest known key-value pair in the cluster, or null if the key was deleted
 //   draft    the editor's content, stored in sessionStorage on every keystroke until it is saved
+//   lease    the lease of the version that the draft came from; a recreated key is attached to it
 
 import { get, timeToLive, write } from "./api.js";
+import { isLeaseAlive } from "./batches.js";
 import { fromBase64, show, size, textOf, toBase64 } from "./bytes.js";
 import { showDiff } from "./diff.js";
 import { ask, attempt, button, changeButton, fill, h, iconButton, note, select, toClipboard } from "./dom.js";
-import { FORMATS, formatFor, formatsOf, prettyPrint } from "./formats.js";
+import { confirmDeletion } from "./folders.js";
+import { FORMATS, diffText, formatFor, formatsOf, syntaxWarning } from "./formats.js";
+import { highlighted } from "./highlight.js";
 import { showHistory } from "./history.js";
-import { copyOrRename, removeKeys, setTimeToLive } from "./key_actions.js";
+import { prettyPrint } from "./json_text.js";
+import { copyOrRename, setTimeToLive } from "./key_actions.js";
+import { endingNames, endingsLike } from "./line_endings.js";
 import { mode } from "./mode.js";
+import { may } from "./permissions.js";
 import { count, t } from "./words.js";
 
-const readable = (bytes) => FORMATS.json.read(bytes) ?? FORMATS.hex.read(bytes);
+const CHECK_DELAY_MS = 150;
 
 /** Seconds by which a v2 key's lease outlives its TTL. 0 if the key was last written through the v3 API. */
 const graceOf = ({ lease, revision }) => (BigInt(lease) === (0x7632n << 48n) + BigInt(revision) ? 60 : 0);
@@ -35,7 +42,12 @@ export class KeyPane {
     return this.key !== null && this.draft !== (this.base?.value ?? null);
   }
 
-  async open(key) {
+  get #isWritable() {
+    return !mode.isReadOnly && may.write(this.key);
+  }
+
+  /** Open a key. `tab` is "value" or "history". */
+  async open(key, tab = "value") {
     Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, missed: null });
     let kv;
     try {
@@ -46,15 +58,16 @@ export class KeyPane {
     if (this.key !== key) return;
     this.isReading = false;
     if (this.missed?.kv.revision > (kv?.revision ?? 0)) kv = this.missed.kind === "DELETE" ? null : this.missed.kv;
-    Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, expires: null, tab: "value" });
+    Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, lease: kv?.lease ?? "0", expires: null, tab });
     await this.#findDraft(kv);
-    this.format = formatFor(this.draft ?? "");
+    this.format = this.#formatOfDraft();
     this.#draw();
     this.#fetchExpiry();
   }
 
   close() {
     this.key = null;
+    this.historyShown?.abort();
     fill(this.element, h("div", { class: "empty" }, h("p", {}, t("Select a key to view its value."))));
   }
 
@@ -62,14 +75,20 @@ export class KeyPane {
   async #findDraft(kv) {
     const saved = JSON.parse(sessionStorage.getItem(`draft ${toBase64(this.key)}`) ?? "null");
     if (!saved) return;
-    this.draft = fromBase64(saved.value);
+    Object.assign(this, { draft: fromBase64(saved.value), lease: kv?.lease ?? saved.lease ?? "0" });
     if (saved.revision === (kv?.revision ?? 0)) return;
     const before = saved.revision ? await get(this.key, saved.revision).catch(() => null) : null;
     this.base = before ?? { key: this.key, value: "", lease: "0", version: 0, created: 0, revision: saved.revision };
   }
 
   #savedDraft() {
-    return JSON.stringify({ revision: this.base?.revision ?? 0, value: toBase64(this.draft) });
+    return JSON.stringify({ revision: this.base?.revision ?? 0, value: toBase64(this.draft), lease: this.lease });
+  }
+
+  /** An invalid draft may no longer look like JSON or YAML, so fall back on the stored value's format. */
+  #formatOfDraft() {
+    const [own, stored] = [this.draft, this.base?.value].map((value) => formatFor(this.key, value ?? ""));
+    return own === "text" && FORMATS[stored].write && FORMATS[stored].syntax ? stored : own;
   }
 
   #keepDraft() {
@@ -91,8 +110,11 @@ export class KeyPane {
     }
     const isClean = !this.isDirty;
     this.latest = kind === "DELETE" ? null : kv;
+    if (this.latest) this.lease = kv.lease;
     if (isClean && this.latest) {
-      Object.assign(this, { base: kv, draft: kv.value });
+      const isNew = this.draft === null;
+      Object.assign(this, { base: kv, draft: kv.value, expires: null });
+      if (isNew) this.format = this.#formatOfDraft();
       this.#draw();
       this.element.classList.remove("fresh");
       void this.element.offsetWidth; // force a reflow to restart the animation
@@ -115,7 +137,8 @@ export class KeyPane {
   // -- drawing --------------------------------------------------------------------------------------
 
   #draw() {
-    if (this.draft === null) return this.#drawNothing();
+    this.historyShown?.abort();
+    this.historyShown = new AbortController();
     const tabs = [["value", t("Value")], ["history", t("History")]].map(([name, text]) =>
       h("button", { type: "button", role: "tab", "aria-selected": String(name === this.tab), onclick: () => { this.tab = name; this.#draw(); } }, text));
     this.notice = h("div", { class: "notice", role: "status", hidden: true });
@@ -123,15 +146,19 @@ export class KeyPane {
       this.#head(),
       this.notice,
       h("div", { class: "tabs", role: "tablist" }, tabs),
-      this.tab === "value" ? this.#editor() : showHistory(this.latest ?? this.base, (value) => this.#restore(value)));
+      this.tab === "history" ? showHistory(this.key, this.latest, (kv) => this.#restore(kv), this.historyShown.signal)
+        : this.draft === null ? this.#nothing() : this.#editor());
     this.#drawNotice();
     this.#showExpiry();
   }
 
-  #drawNothing() {
-    fill(this.element, this.#title(),
-      h("div", { class: "empty" }, h("p", {}, t("This key does not exist or has been deleted.")),
-        changeButton(t("Create key"), () => { this.draft = ""; this.base = null; this.#draw(); }, "primary")));
+  #nothing() {
+    const create = () => {
+      Object.assign(this, { draft: "", base: null, lease: "0" });
+      this.#draw();
+    };
+    return h("div", { class: "empty" }, h("p", {}, t("This key does not exist. If it was deleted, its earlier values are under History.")),
+      may.write(this.key) && changeButton(t("Create key"), create, "primary"));
   }
 
   #drawFault(error) {
@@ -151,53 +178,72 @@ export class KeyPane {
       [t("version"), kv.version], [t("mod revision"), kv.revision], [t("create revision"), kv.created], [t("size"), size(kv.value.length)],
     ].map(([name, value]) => h("span", {}, `${name} `, h("b", {}, value.toLocaleString())));
     const act = (action) => () => attempt(() => action(kv, this));
+    const remove = async ({ key }) => (await confirmDeletion(key)) && this.leave();
+    const isOwn = may.write(this.key);
     const actions = this.latest && [
-      changeButton(t("Set TTL"), act(setTimeToLive)), changeButton(t("Rename"), act(copyOrRename(false))),
-      changeButton(t("Copy"), act(copyOrRename(true))), changeButton(t("Delete"), act(removeKeys), "danger"),
+      isOwn && changeButton(t("Set TTL"), act(setTimeToLive)), isOwn && changeButton(t("Rename"), act(copyOrRename(false))),
+      may.writeSome() && changeButton(t("Copy"), act(copyOrRename(true))), isOwn && changeButton(t("Delete"), act(remove), "danger"),
     ];
     return [this.#title(), h("div", { class: "facts" }, facts, this.expiry), h("div", { class: "actions" }, actions)];
   }
 
   #editor() {
+    if (FORMATS[this.format].read(this.draft) === null) this.format = this.#formatOfDraft();
     const format = FORMATS[this.format];
     const text = format.read(this.draft);
+    const isText = format.write && this.format !== "hex";
+    const endings = isText ? endingNames(textOf(this.draft)) : [];
+    // One-line JSON is shown indented, so the stored value decides the line endings, not the text shown.
+    this.withEndings = endingsLike(isText ? textOf(this.draft) : "");
     this.input = h("textarea", {
       class: "value", spellcheck: "false", autocomplete: "off", wrap: "off", "aria-label": t("Value"),
-      readonly: !format.write || mode.isReadOnly, oninput: () => this.#typed(), onkeydown: (event) => this.#key(event), value: text,
+      readonly: !format.write || !this.#isWritable, oninput: () => this.#typed(), onkeydown: (event) => this.#key(event), value: text,
     });
     this.fault = h("span", { class: "fault", role: "status" });
-    this.save = changeButton(t("Save…"), () => this.#save(), "primary", { title: "Ctrl S" });
+    this.save = changeButton(t("Save…"), () => attempt(() => this.#save()), "primary", { title: "Ctrl S", hidden: !may.write(this.key) });
     this.discard = button(t("Discard"), () => this.#discard());
     const choose = (name) => { this.format = name; this.#draw(); };
+    const indent = () => {
+      if (FORMATS.json.check(this.input.value)) return;
+      this.input.value = prettyPrint(this.input.value);
+      this.input.dispatchEvent(new Event("input"));
+    };
     this.#showState();
     return h("div", { class: "editor" },
       h("div", { class: "bar" },
         select(formatsOf(this.draft), this.format, choose, { "aria-label": t("Format") }),
-        this.format === "json" && changeButton(t("Pretty-print"), () => { this.input.value = prettyPrint(this.input.value); this.#typed(); }),
-        iconButton("copy", t("Copy the value to the clipboard"), () => toClipboard(this.input.value)),
-        this.fault),
-      this.input,
-      h("div", { class: "bar end" }, this.discard, this.save));
+        this.format === "json" && may.write(this.key) && changeButton(t("Pretty-print"), indent),
+        iconButton("copy", t("Copy the value to the clipboard"), () => toClipboard(this.withEndings(this.input.value))),
+        endings.some((name) => name !== "LF") && h("span", { class: "quiet endings" }, t("Line endings: {names}", { names: endings.join(", ") }))),
+      highlighted(this.input, format.syntax),
+      h("div", { class: "bar end" }, this.fault, this.discard, this.save));
   }
 
   #key(event) {
     if ((event.ctrlKey || event.metaKey) && event.key === "s") {
       event.preventDefault();
-      if (!this.save.disabled && !mode.isReadOnly) this.#save();
+      if (!this.save.disabled && this.#isWritable) attempt(() => this.#save());
     }
   }
 
   #typed() {
-    const bytes = FORMATS[this.format].write(this.input.value, this.base?.value ?? "");
+    const bytes = FORMATS[this.format].write(this.withEndings(this.input.value), this.base?.value ?? "");
     if (bytes !== null) this.draft = bytes;
     this.#keepDraft();
     this.#showState();
   }
 
   #showState() {
-    const fault = FORMATS[this.format].fault(this.input.value);
-    this.fault.textContent = fault;
-    this.save.disabled = !(this.isDirty || !this.base) || (this.format === "hex" && Boolean(fault));
+    const { check } = FORMATS[this.format];
+    const { input, fault } = this;
+    const showFault = async () => {
+      const { value } = input;
+      const error = await check(value);
+      if (value === input.value) fault.textContent = error;
+    };
+    clearTimeout(this.checking);
+    if (check) this.checking = setTimeout(() => attempt(showFault), CHECK_DELAY_MS);
+    this.save.disabled = !(this.isDirty || !this.base) || (this.format === "hex" && Boolean(check(input.value)));
     this.discard.disabled = !this.isDirty;
     this.discard.hidden = mode.isReadOnly && !this.isDirty;
   }
@@ -235,16 +281,26 @@ export class KeyPane {
   // -- writing --------------------------------------------------------------------------------------
 
   async #save() {
-    const difference = showDiff(readable(this.base?.value ?? ""), readable(this.draft));
-    const title = this.base ? t("Write this change?") : t("Create this key?");
-    const isDone = await ask(title, difference, [[t("Write"), "primary", () => this.#write(this.base)]], { wide: true });
+    const { base, draft } = this;
+    const lease = base ? "0" : this.lease;
+    // Switching to the text or hex view does not turn off validation.
+    const format = FORMATS[this.format].syntax && FORMATS[this.format].write ? this.format : formatFor(this.key, base?.value ?? draft);
+    const invalid = await syntaxWarning(format, draft).catch((error) => t("The syntax could not be checked: {error}", { error: error.message }));
+    const isExpired = lease !== "0" && !(await isLeaseAlive(lease));
+    const warnings = [invalid, isExpired && t("This key had a lease, which has expired. If you recreate the key, it will never expire, and a lock would be held forever.")].filter(Boolean);
+    const body = h("div", { class: "plan" }, warnings.map((warning) => h("p", { class: "notice", role: "alert" }, warning)),
+      lease !== "0" && !isExpired && h("p", {}, t("The new key has the same lease, and is deleted when that lease expires.")),
+      showDiff(base && diffText(base.value), diffText(draft)));
+    const verb = isExpired ? t("Create without a lease") : invalid ? t("Write anyway") : t("Write");
+    const answer = [verb, warnings.length ? "danger" : "primary", () => this.#write(base, isExpired ? "0" : lease)];
+    const isDone = await ask(base ? t("Write this change?") : t("Create this key?"), body, [answer], { wide: true });
     if (isDone === "changed") await this.#resolveConflict();
   }
 
-  /** Save the draft if the key still matches `base`. Returns "changed" on a conflict. */
-  async #write(base) {
+  /** Save the draft if the key still matches `base`. `lease` applies only to a new key. Returns "changed" on a conflict. */
+  async #write(base, lease = "0") {
     const value = this.draft;
-    const outcome = await write(this.key, value, { revision: base?.revision ?? 0, keepLease: Boolean(base) });
+    const outcome = await write(this.key, value, { revision: base?.revision ?? 0, lease, keepLease: Boolean(base) });
     // If the stored value equals the draft, an earlier attempt succeeded and its response was lost.
     const isThere = outcome.written || outcome.there?.value === value;
     if (!isThere) {
@@ -258,8 +314,9 @@ export class KeyPane {
   async #written() {
     sessionStorage.removeItem(`draft ${toBase64(this.key)}`);
     const kv = await get(this.key);
-    Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null });
+    Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, lease: kv?.lease ?? "0", expires: null });
     this.#draw();
+    this.#fetchExpiry();
     note(t("Saved at revision {revision}.", { revision: kv?.revision ?? "?" }), null, "good");
   }
 
@@ -269,8 +326,8 @@ export class KeyPane {
     const theirs = this.latest;
     if (!theirs) return;
     const body = h("div", {},
-      h("h3", {}, t("Changes by the other client")), showDiff(readable(this.base?.value ?? ""), readable(theirs.value)),
-      h("h3", {}, t("Your version compared with the current value")), showDiff(readable(theirs.value), readable(this.draft)));
+      h("h3", {}, t("Changes by the other client")), showDiff(diffText(this.base?.value ?? ""), diffText(theirs.value)),
+      h("h3", {}, t("Your version compared with the current value")), showDiff(diffText(theirs.value), diffText(this.draft)));
     const choice = await ask(t("Another client changed this key"), body, [
       [t("Discard my changes"), "", "theirs"],
       [t("Overwrite"), "danger", () => this.#write(theirs)],
@@ -297,9 +354,9 @@ export class KeyPane {
     note(t("Changes discarded."), [t("Undo"), undo]);
   }
 
-  /** Load an older value into the editor. It is saved like any other edit. */
-  #restore(value) {
-    Object.assign(this, { draft: value, tab: "value", format: formatFor(value) });
+  /** Load an older version into the editor. It is saved like any other edit. */
+  #restore({ value, lease }) {
+    Object.assign(this, { draft: value, lease: this.latest?.lease ?? lease, tab: "value", format: formatFor(this.key, value) });
     this.#keepDraft();
     this.#draw();
   }

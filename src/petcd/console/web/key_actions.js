@@ -1,19 +1,13 @@
-// Key actions other than editing: create, rename, copy, set a TTL and delete. Each action has a
-// confirmation dialog, and a deletion can be undone from the history.
+// Dialogs for a single key: create, rename, copy and set a TTL.
 
-import { createAll, grant, pages, read, remove, rename, write } from "./api.js";
-import { bytesOf, endOf, show, textOf } from "./bytes.js";
-import { ask, h, labelled, note } from "./dom.js";
-import { count, t } from "./words.js";
+import { grant, rename, write } from "./api.js";
+import { bytesOf, show, textOf } from "./bytes.js";
+import { ask, h, labelled } from "./dom.js";
+import { nameIn } from "./folders.js";
+import { formatFor, syntaxWarning } from "./formats.js";
+import { t } from "./words.js";
 
 const SECONDS = { type: "number", min: 0, step: 1, inputmode: "numeric", placeholder: t("no expiry") };
-
-/** Return the key name in an input as bytes. An unedited name keeps its original bytes, even if binary. */
-function nameIn(input, key = "") {
-  const name = input.value === show(key) ? key : bytesOf(input.value);
-  if (!name) throw new Error(t("Enter a key name."));
-  return name;
-}
 
 const leaseFor = async (input) => (Number(input.value) > 0 ? grant(Number(input.value)) : "0");
 
@@ -22,9 +16,15 @@ export async function createKey(start, go) {
   const value = h("textarea", { rows: 6, spellcheck: "false" });
   const seconds = h("input", SECONDS);
   const body = h("div", {}, labelled(t("Key"), key), labelled(t("Value"), value), labelled(t("TTL in seconds"), seconds));
+  let warnedOf = null;
   const create = async () => {
-    const name = nameIn(key);
-    const { written } = await write(name, bytesOf(value.value), { revision: 0, lease: await leaseFor(seconds) });
+    const [name, bytes] = [nameIn(key), bytesOf(value.value)];
+    const warning = await syntaxWarning(formatFor(name, bytes), bytes);
+    if (warning && warnedOf !== bytes) {
+      warnedOf = bytes;
+      throw new Error(t("{warning}. Choose Create again to save it anyway.", { warning }));
+    }
+    const { written } = await write(name, bytes, { revision: 0, lease: await leaseFor(seconds) });
     if (!written) throw new Error(t("This key already exists. Choose another name, or edit the existing key."));
     go(name);
   };
@@ -50,30 +50,6 @@ export const copyOrRename = (isCopy) => async (kv, pane) => {
     pane.go(to);
   };
   const title = isCopy ? t("Copy this key") : t("Rename this key");
-  await ask(title, labelled(t("New name"), name), [[isCopy ? t("Copy") : t("Rename"), "primary", change]]);
+  const hint = kv.lease === "0" ? "" : t("The new key has the same lease, and is deleted when that lease expires.");
+  await ask(title, labelled(t("New name"), name, hint), [[isCopy ? t("Copy") : t("Rename"), "primary", change]]);
 };
-
-/** Delete a key, or all keys with a prefix, after showing how many keys are affected. */
-export async function removeKeys({ key }, pane, isPrefix = false) {
-  const end = isPrefix ? endOf(key) : "";
-  const there = isPrefix ? (await read(key, end, { count_only: true })).count : 1;
-  const number = count(there, "{n} key", "{n} keys");
-  const text = isPrefix ? t("{number} with the prefix", { number }) : t("This key will be deleted:");
-  const body = h("p", {}, text, " ", h("code", {}, show(key)));
-  let gone;
-  const isDone = await ask(t("Delete {number}?", { number }), body, [
-    [t("Delete {number}", { number }), "danger", async () => { gone = await remove(key, end); }],
-  ]);
-  if (!isDone) return;
-  const undo = async () => {
-    let restored = 0;
-    for await (const page of pages(key, end, gone.before)) restored += await createAll(page.kvs.map(withoutLease));
-    note(t("{number} restored.", { number: count(restored, "{n} key", "{n} keys") }), null, "good");
-  };
-  note(t("{number} deleted.", { number: count(gone.deleted, "{n} key", "{n} keys") }),
-    [t("Undo"), () => undo().catch((error) => note(error.message, null, "bad"))]);
-  pane?.leave();
-}
-
-/** Restored keys have no lease, because the original lease may have expired. */
-const withoutLease = ({ key, value }) => ({ key, value });

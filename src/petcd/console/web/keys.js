@@ -1,11 +1,14 @@
 // The keys page: the key tree or search results on the left, and the selected key on the right.
 
 import { readable, search } from "./api.js";
-import { bytesOf, endOf, fromPath, show, toPath } from "./bytes.js";
-import { attempt, changeButton, fill, h, icon, iconButton, select } from "./dom.js";
+import { bytesOf, endOf, fromPath, show, textOf, toPath } from "./bytes.js";
+import { findDeletions } from "./deletions.js";
+import { attempt, button, changeButton, fill, h, icon, iconButton, select } from "./dom.js";
+import { confirmDeletion, copyOrRenameFolder, exportFolder } from "./folders.js";
 import { KeyPane } from "./key.js";
-import { createKey, removeKeys } from "./key_actions.js";
+import { createKey } from "./key_actions.js";
 import { live } from "./live.js";
+import { may } from "./permissions.js";
 import { Rows } from "./rows.js";
 import { Tree } from "./tree.js";
 import { rangeName } from "./users.js";
@@ -20,26 +23,35 @@ export class KeysPage {
   #fresh = new Map(); // recently changed keys
   #hits = null; // search results, or null while the tree is shown
   #searching = null;
+  #barPrefix = null; // the prefix that the folder bar shows
+  #wantsSearch = false; // the search shortcut was pressed while the search field was not visible
 
   constructor() {
     const draw = (row) => this.#draw(row);
     const choose = (row) => this.#choose(row);
-    this.rows = new Rows({ label: t("Keys"), role: "tree", draw, choose, step: (row, key) => this.#step(row, key), near: (row) => this.#near(row) });
+    this.rows = new Rows({ label: t("Keys"), role: "tree", draw, choose, step: (row, key) => this.#step(row, key), near: (row) => this.#near(row), painted: () => this.#showFolderBar() });
     this.pane = new KeyPane({ leave: () => this.#go(""), go: (key) => this.#go(key) });
     this.input = h("input", {
-      type: "search", placeholder: t("Search"), "aria-label": t("Search"), autocomplete: "off", spellcheck: "false",
+      type: "search", placeholder: t("Search (press /)"), "aria-label": t("Search"), "aria-keyshortcuts": "/ Control+K Meta+K", autocomplete: "off", spellcheck: "false",
       oninput: () => this.#search(), onkeydown: (event) => event.key === "ArrowDown" && this.rows.element.focus(),
     });
-    this.scope = select([["names", t("in keys")], ["start", t("by prefix")], ["values", t("in values")]], "names", () => this.#search(), { "aria-label": t("Search scope") });
+    this.scope = select([["names", t("in keys")], ["start", t("by prefix")], ["values", t("in values")], ["deleted", t("deleted keys")]], "names", () => this.#search(), { "aria-label": t("Search scope") });
     this.statusLine = h("div", { class: "told quiet", role: "status" });
+    this.folderBar = h("div", { class: "folder", role: "group", "aria-label": t("Folder"), hidden: true });
+    const add = iconButton("add", t("New key"), () => attempt(() => createKey(this.#folder(), (key) => this.#go(key))), { class: "primary change" });
     this.element = h("div", { class: "keys" },
       h("section", { class: "list", "aria-label": t("Keys") },
-        h("div", { class: "bar" }, h("div", { class: "search" }, icon("search"), this.input, this.scope),
-          iconButton("add", t("New key"), () => attempt(() => createKey(this.#folder(), (key) => this.#go(key))), { class: "primary change" })),
-        this.rows.element, this.statusLine),
+        h("div", { class: "bar" }, h("div", { class: "search" }, icon("search"), this.input, this.scope), add),
+        this.rows.element, this.folderBar, this.statusLine),
       this.pane.element);
     this.#tree.onchange = () => this.#show();
     live.listen((changes) => this.#take(changes));
+    may.listen(() => {
+      add.hidden = !may.writeSome();
+      this.#barPrefix = null;
+      this.#showFolderBar();
+    });
+    addEventListener("keydown", (event) => this.#shortcut(event));
   }
 
   /** Reload the tree with the ranges that the current user can read. */
@@ -53,8 +65,9 @@ export class KeysPage {
   async show(path) {
     const key = fromPath(path);
     this.element.classList.toggle("with-key", Boolean(key));
+    if (this.#wantsSearch) this.#focusSearch();
     if (!key) return this.pane.close();
-    if (key !== this.pane.key) await this.pane.open(key);
+    if (key !== this.pane.key) await this.pane.open(key, this.#hits && this.scope.value === "deleted" ? "history" : "value");
     if (this.#hits) return;
     await attempt(() => this.#tree.reveal(key));
     const at = this.rows.find((row) => row.key === key);
@@ -78,7 +91,30 @@ export class KeysPage {
     this.rows.show(rows);
     if (this.#hits) return;
     const all = this.#tree.total;
-    this.statusLine.textContent = rows.length ? count(all, "{n} key", "{n} keys") : t("There are no keys yet.");
+    if (!may.readRanges().length) this.statusLine.textContent = t("Your user has no permission to read keys. Ask an administrator for a role.");
+    else if (this.#tree.root.isOfRanges) this.statusLine.textContent = t("Only the keys that your user can read are shown.");
+    else this.statusLine.textContent = rows.length ? count(all, "{n} key", "{n} keys") : t("There are no keys yet.");
+  }
+
+  /** Offer the folder operations for the active folder, or for the prefix that is being searched. */
+  #showFolderBar() {
+    const row = this.rows.active;
+    const searched = this.scope.value === "start" && this.#hits?.length ? bytesOf(this.input.value) : "";
+    const prefix = this.#hits ? searched : row?.isBranch ? row.key : (row?.more ?? row?.parent)?.key ?? "";
+    if (prefix === this.#barPrefix) return;
+    this.#barPrefix = prefix;
+    this.folderBar.hidden = !prefix || !may.read(prefix, endOf(prefix));
+    const isOwn = may.write(prefix, endOf(prefix));
+    const act = (work) => () => attempt(async () => {
+      await work();
+      if (this.#hits) this.#search();
+    });
+    const named = (label) => ({ title: label, "aria-label": label });
+    fill(this.folderBar, h("code", { title: show(prefix) }, show(prefix)), h("div", { class: "bar" },
+      button(t("Export"), act(() => exportFolder(prefix)), "", named(t("Export all keys with this prefix"))),
+      may.writeSome() && changeButton(t("Copy"), act(() => copyOrRenameFolder(prefix, true)), "", named(t("Copy all keys with this prefix"))),
+      isOwn && changeButton(t("Rename"), act(() => copyOrRenameFolder(prefix, false)), "", named(t("Rename all keys with this prefix"))),
+      isOwn && changeButton(t("Delete"), act(() => confirmDeletion(prefix, endOf(prefix))), "danger", named(t("Delete all keys with this prefix")))));
   }
 
   #draw(row) {
@@ -87,7 +123,8 @@ export class KeysPage {
     const classes = [`deep-${Math.min(row.depth ?? 0, 12)}`, isFresh && "fresh", row.key === this.pane.key && "chosen", row.isBranch && "branch"];
     const about = { class: classes.filter(Boolean).join(" "), title: show(row.key), "aria-selected": String(row.key === this.pane.key) };
     if (this.#hits) {
-      return { ...about, content: [h("span", { class: "name" }, this.#marked(row.key)), row.excerpt && h("span", { class: "excerpt" }, this.#marked(row.excerpt, true))] };
+      return { ...about, content: [h("span", { class: "name" }, this.#marked(row.key)), row.excerpt && h("span", { class: "excerpt" }, this.#marked(row.excerpt, true)),
+        row.deletedAt && h("span", { class: "count" }, t("Deleted at revision {revision}", { revision: row.deletedAt.toLocaleString() }))] };
     }
     const name = row.key ? show(row.key.slice(row.parent?.key.length ?? 0)) : rangeName({ key: row.start, end: row.end });
     const content = [row.isBranch ? icon("open") : h("span", { class: "leaf" }), h("span", { class: "name" }, name || "/")];
@@ -144,16 +181,34 @@ export class KeysPage {
 
   // -- search ---------------------------------------------------------------------------------------
 
+  /** "/" outside of text fields, or Ctrl+K or Cmd+K anywhere, moves to the search field from any page. */
+  #shortcut(event) {
+    const hasModifier = event.ctrlKey || event.metaKey;
+    const isSlash = event.key === "/" && !hasModifier && !event.target.closest?.("input, textarea, select");
+    if (!(isSlash || (hasModifier && event.key === "k")) || document.querySelector("dialog[open]")) return;
+    event.preventDefault();
+    if (this.input.checkVisibility()) return this.#focusSearch();
+    this.#wantsSearch = true;
+    this.#go("");
+  }
+
+  #focusSearch() {
+    this.#wantsSearch = false;
+    this.input.focus();
+    this.input.select();
+  }
+
   async #search() {
     this.#searching?.abort();
     const stop = (this.#searching = new AbortController());
     const text = bytesOf(this.input.value);
-    if (!text) {
+    if (!text && this.scope.value !== "deleted") {
       this.#hits = null;
       return this.#show();
     }
     await new Promise((go) => setTimeout(go, 80)); // debounce typing
     if (stop.signal.aborted) return;
+    if (this.scope.value === "deleted") return this.#searchDeleted(stop.signal);
     const started = performance.now();
     const hits = [];
     let scanned = 0;
@@ -174,6 +229,28 @@ export class KeysPage {
     }
   }
 
+  /** List the most recently deleted keys whose name contains the search text. */
+  async #searchDeleted(signal) {
+    const text = this.input.value;
+    const matches = (key) => {
+      const name = textOf(key) ?? show(key);
+      return (text === text.toLowerCase() ? name.toLowerCase() : name).includes(text);
+    };
+    let isCut = false;
+    const take = (deletions) => {
+      const found = deletions.filter(({ key }) => matches(key)).map(({ key, revision }) => ({ key, deletedAt: revision, depth: 0 }));
+      const hits = [...new Map([...this.#hits, ...found].map((hit) => [hit.key, hit])).values()].sort((a, b) => b.deletedAt - a.deletedAt);
+      isCut ||= hits.length > HITS_MAX;
+      this.#hits = hits.slice(0, HITS_MAX);
+      this.#show();
+      const number = count(this.#hits.length, "{n} match", "{n} matches");
+      this.statusLine.textContent = isCut ? t("Showing the first {hits}; refine the search to see others", { hits: number }) : t("{hits} so far. Compacted history cannot be searched.", { hits: number });
+    };
+    this.#hits = [];
+    take([]);
+    if (this.ranges.length) await findDeletions(may.readRanges(), take, signal).catch((error) => (this.statusLine.textContent = error.message));
+  }
+
   #searchRanges(text) {
     if (this.scope.value === "start") return [{ start: text, end: endOf(text) }];
     return this.ranges.map(({ start, end }) => ({ start, end }));
@@ -184,7 +261,6 @@ export class KeysPage {
     const hits = count(found, "{n} match", "{n} matches");
     const isMore = next && found >= HITS_MAX;
     const text = isMore ? t("Showing the first {hits}; refine the search to see others", { hits }) : next ? t("{hits} so far, still searching…", { hits }) : t("{hits} in {ms} ms", { hits, ms });
-    fill(this.statusLine, text, " ", scanned ? `(${count(scanned, "{n} key scanned", "{n} keys scanned")})` : "",
-      this.scope.value === "start" && found > 0 && !next && changeButton(t("Delete all matching keys"), () => attempt(() => removeKeys({ key: bytesOf(this.input.value) }, null, true)), "link"));
+    fill(this.statusLine, text, " ", scanned ? `(${count(scanned, "{n} key scanned", "{n} keys scanned")})` : "");
   }
 }

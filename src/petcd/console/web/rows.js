@@ -13,9 +13,10 @@ export class Rows {
   #drawing = false;
 
   /** `draw(row)` returns {content, ...attributes}. `choose(row)` handles a click or Enter, and
-   * `step(row, key)` the left and right arrows. `near(row)` is called when a row scrolls into view. */
-  constructor({ label, role, draw, choose, step = () => {}, near = () => {} }) {
-    Object.assign(this, { draw, choose, step, near, role });
+   * `step(row, key)` the left and right arrows. `near(row)` is called when a row scrolls into view,
+   * and `painted()` after each redraw. */
+  constructor({ label, role, draw, choose, step = () => {}, near = () => {}, painted = () => {} }) {
+    Object.assign(this, { draw, choose, step, near, painted, role });
     // Rows can be redrawn between mousedown and mouseup, so clicks are resolved by position.
     this.space = h("div", { class: "space", onclick: (event) => this.#click(event) });
     this.element = h("div", {
@@ -69,6 +70,7 @@ export class Rows {
     fill(this.space, seen);
     this.element.setAttribute("aria-activedescendant", this.#rows.length ? `row-${this.#active}` : "");
     this.#rows.slice(first, last).forEach(this.near);
+    this.painted();
   }
 
   #element(at) {

@@ -1,117 +1,67 @@
-// Exports and imports keys in the format of `petcd dump` and `petcd load` (docs/getting-
-// started/keys.md).
-//
-// Import also accepts key lines without a header, the fields `key_base64` and `value_base64`, and a
-// single JSON object such as {"a": "1"}.
+// The page that exports keys to a file and imports keys from a file.
 
-import { createAll, get, grant, pages, read, timeToLive, write } from "./api.js";
-import { bytesOf, endOf, fromBase64, textOf, toBase64 } from "./bytes.js";
-import { ask, attempt, button, h, labelled, note, select } from "./dom.js";
-import { count, t } from "./words.js";
-
-const keys = (number) => count(number, "{n} key", "{n} keys");
+import { call } from "./api.js";
+import { bytesOf, show } from "./bytes.js";
+import { attempt, button, h, labelled, select } from "./dom.js";
+import { exportFolder } from "./folders.js";
+import { readImport } from "./import_formats.js";
+import { keyCount } from "./jobs.js";
+import { may } from "./permissions.js";
+import { confirmPlan, overwriteField, planWrites, runPlan } from "./plans.js";
+import { t } from "./words.js";
 
 export class TransferPage {
   constructor() {
     this.start = h("input", { type: "text", placeholder: "/config/", autocomplete: "off", spellcheck: "false" });
     this.file = h("input", { type: "file", accept: ".jsonl,.json,.txt" });
-    this.existing = select([["keep", t("Keep the current value")], ["replace", t("Overwrite with the value from the file")]], "keep", () => null);
-    this.statusLine = h("p", { class: "quiet", role: "status" });
+    this.overwrite = overwriteField();
+    this.leases = select([["skip", t("Skip the key")], ["recreate", t("Recreate the lease with its full TTL")]], "skip", () => null, { name: "leases" });
+    this.fault = h("p", { class: "fault", role: "alert" });
+    const importCard = h("section", { class: "card change" }, h("h2", {}, t("Import")),
+      labelled(t("File"), this.file, t("The output of petcd dump or etcdctl get -w json, or a JSON object of keys and values.")),
+      this.overwrite.element, labelled(t("If a key's lease does not exist in this cluster"), this.leases),
+      h("div", { class: "actions" }, button(t("Preview changes"), () => attempt(() => this.#import()), "primary")), this.fault);
     this.element = h("div", { class: "page narrow" },
       h("header", { class: "bar" }, h("h1", {}, t("Import and export"))),
       h("section", { class: "card" }, h("h2", {}, t("Export")), labelled(t("Key prefix"), this.start, t("Leave empty for all keys.")),
-        h("div", { class: "actions" }, button(t("Save as a file"), () => attempt(() => this.#export()), "primary")), this.statusLine),
-      h("section", { class: "card change" }, h("h2", {}, t("Import")), labelled(t("File"), this.file), labelled(t("If a key already exists"), this.existing),
-        h("div", { class: "actions" }, button(t("Preview changes"), () => attempt(() => this.#import()), "primary"))));
-  }
-
-  async #export() {
-    const start = bytesOf(this.start.value);
-    const end = endOf(start);
-    const { count: all, revision } = await read(start, end, { count_only: true });
-    const parts = [line({ dump: 1, api: 3, revision, time: `${new Date().toISOString().slice(0, 19)}Z` })];
-    const leases = new Set(["0"]);
-    let written = 0;
-    for await (const { kvs } of pages(start, end, revision)) {
-      const fresh = [...new Set(kvs.map(({ lease }) => lease))].filter((lease) => !leases.has(lease));
-      parts.push(...(await Promise.all(fresh.map(leaseLine))), ...kvs.map(keyLine));
-      fresh.forEach((lease) => leases.add(lease));
-      written += kvs.length;
-      this.statusLine.textContent = t("{written} of {all}", { written: written.toLocaleString(), all: keys(all) });
-    }
-    parts.push(line({ end: true }));
-    const link = h("a", { href: URL.createObjectURL(new Blob(parts)), download: `keys-at-${revision}.jsonl` });
-    link.click();
-    URL.revokeObjectURL(link.href);
+        h("div", { class: "actions" }, button(t("Save as a file"), () => attempt(() => exportFolder(bytesOf(this.start.value))), "primary"))),
+      importCard);
+    may.listen(() => (importCard.hidden = !may.writeSome()));
   }
 
   async #import() {
-    const [file] = this.file.files;
-    if (!file) throw new Error(t("Choose a file first."));
-    const pairs = parse(await file.text());
-    const others = [];
-    const fresh = [];
-    for (const pair of pairs) {
-      const there = await get(pair.key);
-      if (!there) fresh.push(pair);
-      else if (there.value !== pair.value) others.push({ ...pair, there });
+    const file = await this.#readFile().catch((error) => void (this.fault.textContent = `${error.message} ${t("Nothing was imported.")}`));
+    if (!file) return;
+    this.fault.textContent = "";
+    const { pairs, ttls, warnings } = file;
+    const plan = await planWrites(pairs, { overwrites: this.overwrite.isChosen(), inheritsLease: true });
+    const recreates = this.leases.value === "recreate";
+    if (plan.steps.some(({ lease }) => lease !== "0")) {
+      if (!recreates) warnings.push(t("Keys whose lease does not exist in this cluster will be skipped."));
+      else if (!ttls.size) warnings.push(t("etcdctl does not export TTLs, so leases cannot be recreated and their keys will be skipped. To choose a TTL, use petcd load --leased-keys."));
     }
-    const isReplacing = this.existing.value === "replace";
-    const rows = [t("{number} to create", { number: keys(fresh.length) }), isReplacing ? t("{number} to overwrite", { number: keys(others.length) }) : t("{number} to skip (existing value differs)", { number: keys(others.length) }),
-      t("{number} already up to date", { number: keys(pairs.length - fresh.length - others.length) })];
-    const load = async () => {
-      const leases = new Map(); // granted with their full TTL; leases from an earlier attempt may have expired
-      for (const { lease } of fresh) if (lease && !leases.has(lease)) leases.set(lease, await grant(lease.granted));
-      let done = await createAll(fresh.map((pair) => ({ ...pair, lease: leases.get(pair.lease) })));
-      for (const { key, value, there } of isReplacing ? others : []) {
-        done += (await write(key, value, { revision: there.revision, keepLease: true })).written ? 1 : 0;
-      }
-      note(t("{number} written.", { number: keys(done) }), null, "good");
-    };
-    await ask(t("Import this file?"), h("ul", {}, rows.map((text) => h("li", {}, text))), [[t("Import"), "primary", load]]);
+    if (!(await confirmPlan(plan, t("Import this file?"), t("Import"), warnings))) return;
+    const report = await runPlan(plan, t("Importing keys"), (lease) => recreates && recreateLease(lease, ttls.get(lease)));
+    report.show(t("{number} written.", { number: keyCount(report.written) }), () => attempt(() => this.#import()));
+  }
+
+  async #readFile() {
+    const [chosen] = this.file.files;
+    if (!chosen) throw new Error(t("Choose a file first."));
+    const file = readImport(new Uint8Array(await chosen.arrayBuffer()));
+    const denied = file.pairs.find(({ key }) => !may.read(key) || !may.write(key));
+    if (denied) throw new Error(t("Your user needs read and write permission for {key}.", { key: show(denied.key) }));
+    return file;
   }
 }
 
-const line = (fields) => `${JSON.stringify(fields)}\n`;
-const data = (bytes) => textOf(bytes) ?? { base64: toBase64(bytes) };
-const keyLine = ({ key, value, lease }) => line({ key: data(key), value: data(value), ...(lease !== "0" && { lease: BigInt(lease).toString(16) }) });
-
-async function leaseLine(lease) {
-  const { TTL = 0, grantedTTL = 0 } = await timeToLive(lease);
-  return line({ lease: BigInt(lease).toString(16), granted: Number(grantedTTL), remaining: Number(TTL) });
-}
-
-/** Parse the key-value pairs in a file. Throws an Error with the number of the first invalid line. */
-function parse(text) {
-  const lines = text.replace(/^\ufeff/, "").split(/\r?\n/);
-  const whole = attemptJson(text);
-  if (whole && typeof whole === "object" && !Array.isArray(whole) && !("key" in whole || "key_base64" in whole || whole.dump === 1)) {
-    return Object.entries(whole).map(([key, value]) => ({ key: bytesOf(key), value: bytesOf(typeof value === "string" ? value : JSON.stringify(value)) }));
-  }
-  const rows = lines.map((text) => (text.trim() ? Object(attemptJson(text)) : {}));
-  if (rows[0].api === 2) throw new Error(t("The console cannot import a v2 API dump. Use petcd load instead. Nothing was imported."));
-  if (rows[0].dump && !rows.some((row) => row.end)) throw new Error(t("The file is truncated. Nothing was imported."));
-  const leases = new Map(rows.filter((row) => "granted" in row).map((row) => [row.lease, row]));
-  return rows.flatMap((row, at) => {
-    const isOther = !("key" in row || "key_base64" in row) && (row.dump || row.end || "granted" in row);
-    if (!lines[at].trim() || isOther) return [];
-    const part = (name) => {
-      const found = row[name];
-      const base64 = found?.base64 ?? row[`${name}_base64`];
-      return typeof found === "string" ? bytesOf(found) : typeof base64 === "string" ? fromBase64(base64) : null;
-    };
-    const [key, value] = [part("key"), part("value")];
-    if (!key || value === null) throw new Error(t("Line {number} does not contain both a key and a value. Nothing was imported.", { number: at + 1 }));
-    const lease = leases.get(row.lease);
-    if (row.lease && !lease) throw new Error(t("Line {number} refers to a lease that the file does not define. Nothing was imported.", { number: at + 1 }));
-    return lease?.remaining < 0 ? [] : [{ key, value, lease }]; // skip keys whose lease has expired
-  });
-}
-
-function attemptJson(text) {
+/** Grant a lease with its original ID, as `petcd load` does. Returns false if the file has no TTL for the lease. */
+async function recreateLease(lease, seconds) {
+  if (!seconds) return false;
   try {
-    return JSON.parse(text);
-  } catch {
-    return null;
+    await call("v3/lease/grant", { ID: lease, TTL: seconds });
+  } catch (error) {
+    if (!error.message.includes("lease already exists")) throw error;
   }
+  return true;
 }

@@ -1,0 +1,511 @@
+"""The console's editor, folder operations and import, in a real browser."""
+
+import base64
+import json
+from collections.abc import Iterator
+
+import pytest
+from browser import Browser
+
+import petcd
+from petcd.cli.keys import lines
+
+VALUE = "textarea.value"
+BIG_LEASE = (1 << 62) + 1  # a JavaScript number would round this ID
+CONTROL = "\ue009"
+# Counts the page's write transactions, and lets a test hold back or fail the one with a number.
+INTERCEPT = """
+const [number, action] = arguments;
+const send = fetch;
+window.writes = 0;
+window.fetch = async (url, request) => {
+  if (!request.body?.includes("request_put") || ++writes !== number) return send(url, request);
+  if (action === "hold") await new Promise((go) => (window.release = go));
+  const response = await send(url, request);
+  if (action === "lose the response") throw new TypeError("Failed to fetch");
+  return response;
+};
+"""
+
+Client = petcd.Client[str]
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    session = Browser(tmp_path_factory.mktemp("browser"))
+    session.resize(1440, 900)
+    yield session
+    session.close()
+
+
+def open_keys(browser: Browser, server: petcd.Server) -> None:
+    if browser.text("nav"):
+        browser.run("sessionStorage.clear()")
+    browser.go("about:blank")
+    browser.go(f"{server.endpoint}/console/#/keys")
+
+
+@pytest.fixture
+def page(browser: Browser, petcd_server: petcd.Server) -> Iterator[Browser]:
+    open_keys(browser, petcd_server)
+    browser.see("live", ".state")
+    yield browser
+    assert browser.complaints() == []
+
+
+def stored(client: Client, prefix: str | bytes = "") -> dict[bytes, tuple[bytes, int]]:
+    return {kv.raw_key: (kv.raw_value, kv.lease) for kv in client.range(prefix=prefix)}
+
+
+def put_all(client: Client, keys: list[str]) -> None:
+    for at in range(0, len(keys), 100):
+        client.transaction(then=[petcd.Put(key, "v") for key in keys[at : at + 100]])
+
+
+def grant(page: Browser, lease: int) -> int:
+    script = "return fetch('/v3/lease/grant', {method: 'POST', body: arguments[0]}).then(r => r.ok)"
+    assert page.run(script, json.dumps({"ID": str(lease), "TTL": 600}))
+    return lease
+
+
+def open_key(page: Browser, key: str) -> None:
+    page.run("location.hash = `#/keys/${arguments[0]}`", key)
+    page.wait("document.querySelector('h2.key')?.innerText === arguments[0]", key)
+
+
+def choose(page: Browser, selector: str, value: str) -> None:
+    page.wait("document.querySelector(arguments[0])", selector)
+    page.run(
+        """const select = document.querySelector(arguments[0]);
+        select.value = arguments[1];
+        select.dispatchEvent(new Event("change"))""",
+        selector,
+        value,
+    )
+
+
+def replace_text(page: Browser, old: str, new: str) -> None:
+    """Select `old` in the editor and type over it."""
+    page.run(
+        """const input = document.querySelector("textarea.value");
+        const at = input.value.indexOf(arguments[0]);
+        input.focus();
+        input.setSelectionRange(at, at + arguments[0].length)""",
+        old,
+    )
+    page.devtools("Input.insertText", text=new)
+
+
+def save(page: Browser, verb: str = "Write") -> None:
+    page.click("Save")
+    page.click(verb, "dialog button")
+    page.wait("!document.querySelector('dialog')")
+
+
+def folder_action(page: Browser, prefix: str, verb: str) -> None:
+    choose(page, ".search select", "start")
+    page.type("input[type=search]", prefix)
+    page.wait("document.querySelector('.folder code')?.textContent === arguments[0]", prefix)
+    page.click(verb, ".folder button")
+
+
+def preview_transfer(page: Browser, target: str, existing: str = "keep") -> None:
+    page.type("dialog input", target)
+    choose(page, "dialog select", existing)
+    page.click("Preview changes", "dialog button")
+
+
+def preview_import(page: Browser, data: bytes) -> None:
+    page.run("location.hash = '#/transfer'")
+    page.wait("document.querySelector('input[type=file]')")
+    page.run(
+        """const files = new DataTransfer();
+        files.items.add(new File([Uint8Array.from(atob(arguments[0]), c => c.charCodeAt(0))], "f"));
+        document.querySelector("input[type=file]").files = files.files""",
+        base64.b64encode(data).decode(),
+    )
+    page.click("Preview changes")
+
+
+def tokens(page: Browser) -> list[list[str]]:
+    page.wait("document.querySelector('.colors span')")
+    spans = "[...document.querySelectorAll('.colors span')]"
+    return page.run(f"return {spans}.map((span) => [span.className.slice(6), span.textContent])")
+
+
+# -- the editor ------------------------------------------------------------------------------------
+
+
+def test_json_is_highlighted_and_invalid_json_needs_a_confirmation(
+    page: Browser, petcd_client: Client
+) -> None:
+    petcd_client["a"] = '{"n": 12345678901234567890, "s": "<b>"}\n'
+    open_key(page, "a")
+    assert tokens(page) == [
+        ["name", '"n"'],
+        ["literal", "12345678901234567890"],
+        ["name", '"s"'],
+        ["string", '"<b>"'],
+    ]
+    replace_text(page, "<b>", "x")
+    save(page)
+    assert petcd_client["a"] == '{"n": 12345678901234567890, "s": "x"}\n'
+    replace_text(page, '"x"', "x")
+    page.see("JSON", ".editor .fault")
+    choose(page, ".editor select", "text")
+    page.click("Save")
+    page.see("This value is not valid JSON", "dialog .notice")
+    page.click("Write anyway")
+    page.wait("!document.querySelector('dialog')")
+    assert '"s": x' in petcd_client["a"]
+
+
+def test_yaml_is_highlighted_and_validated(page: Browser, petcd_client: Client) -> None:
+    text = "# hi\nurl: http://a#b\nrun: |\n  x: 1\nlist:\n  - id: 80\nref: !Ref other\n---\nb: 1\n"
+    petcd_client["a"] = text
+    open_key(page, "a")
+    assert tokens(page)[:8] == [
+        ["comment", "# hi"],
+        ["name", "url"],
+        ["name", "run"],
+        ["string", "  x: 1"],
+        ["name", "list"],
+        ["name", "id"],
+        ["literal", "80"],
+        ["name", "ref"],
+    ]
+    replace_text(page, "80", "81")
+    page.click("Save")
+    page.see("+  - id: 81", "dialog .diff")
+    assert not page.text("dialog .notice")
+    page.click("Cancel")
+    replace_text(page, "list", "url")
+    page.see("duplicated mapping key (line 5, column 1)", ".editor .fault")
+    page.click("Save")
+    page.see("This value is not valid YAML", "dialog .notice")
+    page.click("Cancel")
+    page.click("New key")
+    page.type("dialog input[type=text]", "new.yml")
+    page.type("dialog textarea", "a: [")
+    page.click("Create", "dialog button")
+    page.see("This value is not valid YAML", "dialog .fault")
+    assert stored(petcd_client) == {b"a": (text.encode(), 0)}
+    page.click("Create", "dialog button")
+    page.see("new.yml", "h2.key")
+
+
+def test_line_endings_are_preserved(page: Browser, petcd_client: Client) -> None:
+    cases = {  # "x" is replaced by the two lines "y" and "z"
+        "crlf": ("a\r\nx\r\n", "a\r\ny\r\nz\r\n"),
+        "no-final-newline": ("a\r\nx", "a\r\ny\r\nz"),
+        "cr": ("a\rx\r", "a\ry\rz\r"),
+        "mixed": ("a\nx\r\nb\nc\rd", "a\ny\r\nz\r\nb\nc\rd"),
+    }
+    for key, (before, after) in cases.items():
+        petcd_client[key] = before
+        open_key(page, key)
+        page.see("Line endings: ", ".endings")
+        replace_text(page, "x", "y\nz")
+        save(page)
+        assert petcd_client[key] == after
+
+
+def test_a_deleted_key_is_found_and_restored_from_its_history(
+    page: Browser, petcd_client: Client
+) -> None:
+    petcd_client.compact(petcd_client.put("other", "1").revision)
+    first = petcd_client.put("gone", "first").revision
+    del petcd_client["gone"]
+    petcd_client["gone"] = "second"
+    del petcd_client["gone"]
+    del petcd_client["other"]
+    choose(page, ".search select", "deleted")
+    page.type("input[type=search]", "gon")
+    page.see("1 match so far", ".told")
+    page.click("gone", ".row")
+    page.see(f"Deleted at revision {first + 3}", ".past")
+    page.see("second", ".past summary")
+    page.click("Older")
+    page.click(str(first), "summary")
+    page.click("Load this value into the editor")
+    save(page)
+    assert stored(petcd_client) == {b"gone": (b"first", 0)}
+    page.click("History")
+    page.click("Look for versions from before a deletion")
+    page.see("second", ".past summary")
+
+
+def test_a_recreated_key_gets_its_lease_back_or_a_warning(
+    page: Browser, petcd_client: Client
+) -> None:
+    revision = petcd_client.put("lock", "me", lease=grant(page, BIG_LEASE)).revision
+    del petcd_client["lock"]
+    open_key(page, "lock")
+    page.click("History")
+    page.click(str(revision), "summary")
+    page.click("Load this value into the editor")
+    save(page)
+    assert stored(petcd_client) == {b"lock": (b"me", BIG_LEASE)}
+    petcd_client.leases.revoke(BIG_LEASE)
+    page.see("This key has been deleted", ".notice")
+    page.click("Save")
+    page.see("This key had a lease, which has expired", "dialog .notice")
+    page.see("Create without a lease", "dialog button")
+
+
+def test_a_renamed_or_copied_key_keeps_its_lease(page: Browser, petcd_client: Client) -> None:
+    petcd_client.put("a", "1", lease=grant(page, BIG_LEASE))
+    open_key(page, "a")
+    for verb, name in (("Rename", "b"), ("Copy", "c")):
+        page.click(verb, ".actions button")
+        page.see("The new key has the same lease", "dialog")
+        page.type("dialog input", name)
+        page.click(verb, "dialog button")
+        page.see(name, "h2.key")
+    assert stored(petcd_client) == {b"b": (b"1", BIG_LEASE), b"c": (b"1", BIG_LEASE)}
+
+
+def test_search_has_keyboard_shortcuts(page: Browser, petcd_client: Client) -> None:
+    is_focused = "document.activeElement.matches('.search input')"
+    page.click("Files", "nav a")
+    page.see("Import and export", "h1")
+    page.press("/")
+    page.wait(is_focused)
+    page.press("a", "/")
+    assert page.run("return document.activeElement.value") == "a/"
+    petcd_client["a"] = "1"
+    open_key(page, "a")
+    page.type(VALUE, "/")
+    assert not page.run(f"return {is_focused}")
+    page.type(VALUE, f"{CONTROL}k", clear=False)
+    page.wait(is_focused)
+
+
+# -- folders ---------------------------------------------------------------------------------------
+
+
+def test_a_prefix_with_over_1000_keys_is_deleted_and_restored(
+    page: Browser, petcd_client: Client
+) -> None:
+    put_all(petcd_client, [*(f"big/{number}" for number in range(1001)), "big0"])
+    folder_action(page, "big/", "Delete")
+    page.see("Delete 1,001 keys?", "dialog")
+    petcd_client["big/late"] = "v"
+    before = stored(petcd_client)
+    page.click("Delete 1,001 keys", "dialog button")
+    page.see("Nothing was deleted", "dialog .notice")
+    assert stored(petcd_client) == before
+    page.click("Delete 1,002 keys", "dialog button")
+    page.see("1,002 keys deleted", ".note")
+    assert list(stored(petcd_client)) == [b"big0"]
+    page.click("Undo")
+    page.see("1,002 keys restored", ".note")
+    assert stored(petcd_client) == before
+
+
+def test_undo_reattaches_live_leases_and_reports_the_other_keys(
+    page: Browser, petcd_client: Client
+) -> None:
+    petcd_client.put("d/alive", "1", lease=grant(page, BIG_LEASE))
+    petcd_client.put("d/expired", "1", lease=grant(page, 7))
+    petcd_client["d/plain"] = petcd_client["d/recreated"] = "1"
+    page.see("4 keys", ".told")
+    page.click("Delete all keys with this prefix")
+    page.click("Delete 4 keys", "dialog button")
+    page.see("4 keys deleted", ".note")
+    petcd_client.leases.revoke(7)
+    petcd_client["d/recreated"] = "2"
+    page.click("Undo")
+    page.see("2 keys restored", "dialog")
+    assert "1 key skipped: the lease has expired.\nd/expired" in page.text("dialog")
+    assert "different value or lease.\nd/recreated" in page.text("dialog")
+    assert stored(petcd_client) == {
+        b"d/alive": (b"1", BIG_LEASE),
+        b"d/plain": (b"1", 0),
+        b"d/recreated": (b"2", 0),
+    }
+
+
+def test_a_folder_is_copied_and_exported(page: Browser, petcd_client: Client) -> None:
+    petcd_client.put(b"a/\xff", b"\x00\xfe", lease=grant(page, -BIG_LEASE))
+    petcd_client["a/held"] = petcd_client["a/old"] = petcd_client["a0"] = "new"
+    petcd_client["b/old"] = "old"
+    petcd_client.put("b/held", "old", lease=grant(page, 7))
+    folder_action(page, "a/", "Copy")
+    preview_transfer(page, "a/inner/")
+    page.see("The old and the new prefix overlap", "dialog .fault")
+    preview_transfer(page, "b", "replace")
+    page.see("1 key to overwrite", "dialog")
+    page.click("Copy", "dialog button")
+    page.see("2 keys copied", "dialog")
+    page.see("would become permanent.\nb/held", "dialog")
+    assert stored(petcd_client, "b") == {
+        b"b/held": (b"old", 7),
+        b"b/old": (b"new", 0),
+        b"b/\xff": (b"\x00\xfe", -BIG_LEASE),
+    }
+    page.click("Close", "dialog button")
+    page.run("URL.createObjectURL = (file) => { window.file = file; return 'data:,' }")
+    page.click("Export", ".folder button")
+    saved = [lines.read(text, 3) for text in str(page.wait("window.file?.text()")).splitlines()]
+    assert [line for line in saved if isinstance(line, lines.Pair)] == [
+        lines.Pair(b"a/held", b"new"),
+        lines.Pair(b"a/old", b"new"),
+        lines.Pair(b"a/\xff", b"\x00\xfe", -BIG_LEASE),
+    ]
+
+
+def test_renaming_a_folder_loses_no_concurrent_change(page: Browser, petcd_client: Client) -> None:
+    put_all(petcd_client, ["a/edited", "a/deleted", "a/exists", "a/taken"])
+    petcd_client.put("a/lock", "v", lease=grant(page, BIG_LEASE))
+    petcd_client["b/exists"] = "theirs"
+    folder_action(page, "a/", "Rename")
+    preview_transfer(page, "b/")
+    page.see("4 keys to create", "dialog")
+    petcd_client["a/edited"] = petcd_client["a/new"] = petcd_client["b/taken"] = "theirs"
+    del petcd_client["a/deleted"]
+    page.click("Rename", "dialog button")
+    page.see("1 key renamed", "dialog")
+    assert "3 keys skipped: another client made a change" in page.text("dialog")
+    assert "The old prefix a/ still has 4 keys" in page.text("dialog")
+    assert stored(petcd_client) == {
+        **dict.fromkeys([b"a/edited", b"a/new", b"b/exists", b"b/taken"], (b"theirs", 0)),
+        **dict.fromkeys([b"a/exists", b"a/taken"], (b"v", 0)),
+        b"b/lock": (b"v", BIG_LEASE),
+    }
+
+
+def test_a_rename_that_fails_half_way_is_reported_and_continued(
+    page: Browser, petcd_client: Client
+) -> None:
+    put_all(petcd_client, [f"a/{number}" for number in range(210)])
+    page.run(INTERCEPT, 2, "lose the response")
+    folder_action(page, "a/", "Rename")
+    preview_transfer(page, "b/")
+    page.see("210 keys to create", "dialog")
+    page.click("Rename", "dialog button")
+    page.see("The operation did not finish", "dialog")
+    for text in ("100 keys renamed", "100 keys may or may not", "10 keys not processed"):
+        assert text in page.text("dialog")
+    page.click("Continue", "dialog button")
+    page.see("10 keys to create", "dialog")
+    page.click("Rename", "dialog button")
+    page.see("10 keys renamed", ".note")
+    assert set(stored(petcd_client)) == {b"b/%d" % number for number in range(210)}
+
+
+@pytest.mark.petcd(users={"root": "r", "ann": "a"})
+def test_a_restricted_user_is_offered_only_permitted_actions(
+    browser: Browser, petcd_server: petcd.Server
+) -> None:
+    with petcd_server.client() as root:
+        root["app/a"] = root["own/a"] = "1"
+        root.roles.add("ann")
+        root.roles.grant("ann", "read", prefix="app/")
+        root.roles.grant("ann", "readwrite", prefix="own/")
+        root.users.grant("ann", "ann")
+    open_keys(browser, petcd_server)
+    browser.type("input[name=username]", "ann")
+    browser.type("input[type=password]", "a")
+    browser.click("Log in", "dialog button")
+    browser.see("own/", ".row")
+    for prefix, folder, key in (
+        ("app/", "Export Copy", "Copy"),
+        ("own/", "Export Copy Rename Delete", "Set TTL Rename Copy Delete"),
+    ):
+        open_key(browser, f"{prefix}a")
+        browser.see(prefix, ".folder code")
+        assert browser.text(".folder .bar").split() == folder.split()
+        assert browser.text(".pane .actions").split() == key.split()
+        assert ("Save" in browser.text(".editor")) == (prefix == "own/")
+    browser.click("Copy", ".folder button")
+    preview_transfer(browser, "app/")
+    browser.see("needs read and write permission", "dialog .fault")
+
+
+# -- import ----------------------------------------------------------------------------------------
+
+
+def test_an_import_is_batched_shows_progress_and_can_be_stopped(
+    page: Browser, petcd_client: Client
+) -> None:
+    page.run(INTERCEPT, 2, "hold")
+    preview_import(page, json.dumps({f"k{number}": "v" for number in range(250)}).encode())
+    page.click("Import", "dialog button")
+    page.see("100 of 250 keys", "dialog")
+    page.click("Stop", "dialog button")
+    page.run("release()")
+    page.see("50 keys not processed", "dialog")
+    page.click("Continue", "dialog button")
+    page.click("Import", "dialog button")
+    page.see("50 keys written. 200 keys already up to date.", ".note")
+    assert len(stored(petcd_client)) == 250
+    reads = "performance.getEntriesByType('resource').filter((e) => e.name.includes('/kv/')).length"
+    assert page.run("return writes") == 3
+    assert page.run(f"return {reads}") < 20
+
+
+@pytest.mark.petcd(max_txn_ops=8, max_request_bytes=4000)
+def test_an_import_adapts_to_the_limits_of_the_server(page: Browser, petcd_client: Client) -> None:
+    values = {f"k{number}": "v" * (1500 if number > 15 else 1) for number in range(20)}
+    petcd_client["k0"] = "old"
+    page.run("location.hash = '#/transfer'")
+    choose(page, "select[name=existing]", "replace")
+    preview_import(page, json.dumps({**values, "huge": "v" * 5000, "last": 2**64}).encode())
+    page.click("Import", "dialog button")
+    page.see("request size limit.\nhuge", "dialog")
+    assert {kv.key: kv.value for kv in petcd_client.range(prefix="")} == {
+        **values,
+        "last": str(2**64),
+    }
+
+
+def test_the_output_of_etcdctl_is_imported(page: Browser, petcd_client: Client) -> None:
+    kvs = [
+        {"key": "/w==", "create_revision": 2, "mod_revision": 2, "version": 1, "value": "AP4="},
+        {"key": "YWxpdmU=", "value": "MQ==", "lease": grant(page, BIG_LEASE)},
+        {"key": "ZGVhZA==", "value": "MQ==", "lease": BIG_LEASE + 1},
+    ]
+    header = {"cluster_id": 14841639068965178418, "revision": 4, "raft_term": 2}
+    first = json.dumps({"header": header, "kvs": kvs, "more": True, "count": 9})
+    second = json.dumps({"header": header, "kvs": [{"key": "ZW1wdHk="}], "count": 1}, indent=2)
+    for data, error in (
+        (first[:-9].encode(), "Line 1: The file is truncated"),
+        (json.dumps({"header": header, "count": 3}).encode(), "without --count-only"),
+        ('{"a": "é"}'.encode("latin-1"), "Save it as UTF-8"),
+        (b'\n{"key": "a", "value": "1", "Lease": "7"}', 'Line 2: The field "Lease" is unknown'),
+    ):
+        preview_import(page, data)
+        page.see(error, ".card .fault")
+    preview_import(page, f"{first}\r\n{second}\r\n".encode("utf-16"))
+    page.see("exported with --limit", "dialog")
+    page.click("Import", "dialog button")
+    page.see("the lease has expired.\ndead", "dialog")
+    assert stored(petcd_client) == {
+        b"alive": (b"1", BIG_LEASE),
+        b"empty": (b"", 0),
+        b"\xff": (b"\x00\xfe", 0),
+    }
+
+
+def test_an_import_never_makes_a_leased_key_permanent(page: Browser, petcd_client: Client) -> None:
+    petcd_client["alive"] = "old"
+    petcd_client.put("held", "old", lease=grant(page, BIG_LEASE))
+    dump = [
+        lines.Head(3, 1, ""),
+        *(lines.Lease(BIG_LEASE, 600, 9), lines.Pair(b"alive", b"new", BIG_LEASE)),
+        *(lines.Lease(7, 500, 9), lines.Pair(b"missing", b"new", 7)),
+        *(lines.Lease(8, 0, -1), lines.Pair(b"expired", b"new", 8)),
+        *(lines.Pair(b"held", b"new"), lines.End()),
+    ]
+    expected = dict.fromkeys([b"alive", b"held"], (b"new", BIG_LEASE))
+    page.run("location.hash = '#/transfer'")
+    choose(page, "select[name=existing]", "replace")
+    for leases, skipped, more in (("skip", 2, {}), ("recreate", 1, {b"missing": (b"new", 7)})):
+        choose(page, "select[name=leases]", leases)
+        preview_import(page, b"".join(map(lines.written, dump)))
+        page.click("Import", "dialog button")
+        page.see(f"{skipped} key{'s' * (skipped > 1)} skipped: the lease has expired", "dialog")
+        page.click("Close", "dialog button")
+        assert stored(petcd_client) == expected | more
+    assert petcd_client.leases.status(7).ttl == 500
