@@ -65,6 +65,7 @@ nav:
       - etcdctl: getting-started/etcdctl.md
       - HTTP and curl: getting-started/curl.md
       - Web console: getting-started/console.md
+      - Edit keys in the console: getting-started/console-keys.md
       - Browse, export and compare keys: getting-started/keys.md
   - Operating:
       - Clusters: operating/cluster.md
