@@ -95,9 +95,9 @@ export class Live {
   }
 
   async #reloadPermissions() {
-    const [before, after] = [this.ranges, Math.min(...this.revisions)];
+    const [before, after] = [JSON.stringify(this.ranges), Math.min(...this.revisions)];
     await this.ondenied();
-    if (this.ranges !== before) this.#observers.forEach((observer) => observer({ after, reason: "denied" }));
+    if (JSON.stringify(this.ranges) !== before) this.#observers.forEach((observer) => observer({ after, reason: "denied" }));
   }
 
   /** Deliver events until the stream ends. Returns "flood" or "compacted" if that is why it ended. */
