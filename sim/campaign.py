@@ -77,12 +77,17 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
     )
 
 
+def prepare_worker() -> None:
+    """Exempts a worker process's modules from the garbage collection that precedes each run."""
+    gc.freeze()
+
+
 def run_all(worlds: Sequence[Options], jobs: int) -> Iterator[Outcome]:
     """Run worlds, the outcomes as they come."""
     if jobs <= 1 or len(worlds) <= 1:
         yield from map(run_seed, worlds)
         return
-    with get_context("spawn").Pool(jobs) as pool:
+    with get_context("spawn").Pool(jobs, prepare_worker) as pool:
         yield from pool.imap_unordered(run_seed, worlds)
 
 

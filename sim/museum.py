@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from sim.bugs import EXHIBITS, Exhibit
 from sim.bugs.switch import Patch, applied
-from sim.campaign import run_seed
+from sim.campaign import prepare_worker, run_seed
 from sim.options import Options
 
 # What an exhibit is shown in, unless its options say otherwise: nothing but keys and faults.
@@ -124,7 +124,7 @@ def tour(names: Sequence[str], jobs: int) -> Iterator[Finding]:
     for name in names:
         exhibit = EXHIBITS[name]
         groups.setdefault((options_of(exhibit, 0), exhibit.stage), []).append(name)
-    with get_context("spawn").Pool(jobs, maxtasksperchild=4) as pool:
+    with get_context("spawn").Pool(jobs, prepare_worker, maxtasksperchild=4) as pool:
         for findings in pool.imap_unordered(look_for_all, groups.values()):
             yield from findings
 

@@ -172,5 +172,6 @@ EXHIBITS = (
         DIVERGED,
         _old_lease_keeps_the_key,
         stage=_leases_in_use,
+        first_seed=6,
     ),
 )

@@ -103,6 +103,7 @@ EXHIBITS = (
         _FORGOTTEN,
         _damaged_log_begun_anew,
         options={"kinds": "bit-rot,misplaced-write", "interval_s": 1.0},
+        first_seed=25,
     ),
     Exhibit(
         "size of a record believed",
@@ -111,6 +112,7 @@ EXHIBITS = (
         ("MemoryError",),
         _size_of_a_record_believed,
         options={"kinds": "bit-rot", "interval_s": 1.0},
+        first_seed=10,
     ),
     Exhibit(
         "history not compared at the start",

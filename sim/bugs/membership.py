@@ -149,7 +149,7 @@ EXHIBITS = (
         ("two changes of the configuration under way", "a leader lacks a committed entry"),
         _two_changes_at_once,
         options=_CHANGES,
-        first_seed=3,
+        first_seed=8,
     ),
     Exhibit(
         "learner counts for the majority",
@@ -166,6 +166,7 @@ EXHIBITS = (
         _DISAGREE,
         _update_promotes,
         options={**_CHANGES, "kinds": "learner-added,member-updated,kill"},
+        first_seed=2,
     ),
     Exhibit(
         "removed member counts on",
@@ -189,6 +190,7 @@ EXHIBITS = (
             "duration_s": 12.0,
         },
         stage=_news_is_slow,
+        first_seed=2,
     ),
     Exhibit(
         "replaced member still votes",

@@ -100,7 +100,7 @@ EXHIBITS = (
         _STALE,
         _read_before_the_first_commit,
         options={"kinds": "kill,bad-weather", "interval_s": 0.7},
-        first_seed=4,
+        first_seed=5,
     ),
     Exhibit(
         "read without confirmation",
@@ -109,7 +109,7 @@ EXHIBITS = (
         _STALE,
         _read_without_confirmation,
         options={"kinds": "pause,leader-isolated,split", "interval_s": 1.0},
-        first_seed=4,
+        first_seed=5,
     ),
     Exhibit(
         "read round reuses its id",
@@ -123,6 +123,7 @@ EXHIBITS = (
             "operations_per_s": 100.0,
             "clients": 30,
         },
+        first_seed=5,
     ),
     Exhibit(
         "read does not wait for apply",

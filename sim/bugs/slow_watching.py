@@ -107,6 +107,7 @@ EXHIBITS = (
         ("a watcher was left in silence",),
         _drain_forgotten,
         options=_SLOW,
+        first_seed=2,
     ),
     Exhibit(
         "progress for those behind",
@@ -123,6 +124,7 @@ EXHIBITS = (
         ("a fragment without the rest",),
         _last_fragment_promises_more,
         options=_SLOW,
+        first_seed=2,
     ),
     Exhibit(
         "fragments without a flag",
@@ -131,5 +133,6 @@ EXHIBITS = (
         ("a watch split a revision",),
         _fragments_without_a_flag,
         options=_SLOW,
+        first_seed=2,
     ),
 )

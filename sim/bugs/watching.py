@@ -93,6 +93,7 @@ EXHIBITS = (
         "A watcher that carries on loses the last events before it.",
         ("a watch left out an event", "a watcher was left in silence"),
         _nearly_in_sync_is_in_sync,
+        first_seed=4,
     ),
     Exhibit(
         "watch of the future begins now",
@@ -100,5 +101,6 @@ EXHIBITS = (
         "A watch at a revision that does not exist yet is told of earlier ones.",
         ("a watch began too early",),
         _future_begins_now,
+        first_seed=3,
     ),
 )
