@@ -137,7 +137,7 @@ def install(group: str) -> None:
             pip("--editable", str(ROOT))
     else:
         with progress(f"installing the dependency group {group!r}"):
-            pip(*lines)
+            pip("--no-compile", *lines)  # most modules of these tools are never imported
     stamp_file(group).write_text(stamp_of(group))
 
 

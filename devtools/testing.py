@@ -1,11 +1,12 @@
 """`./dev test` and `./dev lint`: runs the phases of a test tier and reports their durations.
 
-    fast tier    lint       ruff and mypy
-                 fast       unit tests and smoke tests, from the source
-    slow tier    build      the compiled wheel and the current etcd releases
-                 slow       long unit tests and fuzz tests, from the source
-                 wheel      process tests and public-API tests on the installed wheel, with etcd 3.5
-                 etcd-3.7   the tests that compare with etcd, on the installed wheel, with etcd 3.7
+    fast tier  lint         ruff and mypy
+               fast         unit tests and smoke tests, from the source
+    slow tier  build        the compiled wheel and the current etcd releases
+               slow         long unit tests and fuzz tests, from the source
+               wheel        process tests and public-API tests on the installed wheel, with etcd 3.5
+               etcd-3.7     the tests that compare with etcd, on the installed wheel, with etcd 3.7
+               seeded-bugs  the simulator's seeded bugs, in the background during all other phases
 
 Each pytest phase is one run of `pytest --phase=NAME`. tests/support/tiers.py selects its files.
 """
@@ -17,7 +18,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -37,7 +38,8 @@ from devtools.output import DevError, say
 TOOLING = ("dev", "devtools")  # mypy's other paths are listed in pyproject.toml
 LINTED = ("src", "bench", "sim", "faults", "examples", "package", "tools", "tests", *TOOLING)
 FAST_TIER = ("lint", "fast")
-SLOW_TIER = ("build", "slow", "wheel", "etcd-3.7")
+BACKGROUND_PHASE = "seeded-bugs"
+SLOW_TIER = ("build", "slow", "wheel", "etcd-3.7", BACKGROUND_PHASE)
 TIER_FLAGS = {
     "--slow": SLOW_TIER,
     "--all": FAST_TIER + SLOW_TIER,
@@ -133,6 +135,18 @@ def lint() -> int:
     return max(run(check, activated()) for check in checks)
 
 
+def lint_and_collect() -> int:
+    """Runs lint, and meanwhile has pytest cache the bytecode of all tests on another core.
+
+    In a fresh checkout, every worker would otherwise rewrite the assertions of every test file.
+    The test phases report any collection error.
+    """
+    command = [str(PYTHON), "-m", "pytest", "--collect-only", "-p", "no:cacheprovider"]
+    env, quiet = pytest_environment(VENV), subprocess.DEVNULL
+    with subprocess.Popen(command, cwd=ROOT, env=env, stdout=quiet, stderr=quiet):
+        return lint()
+
+
 def run(command: Sequence[str], env: dict[str, str]) -> int:
     """Runs `command` in the checkout. On Ctrl-C, waits for its summary and then raises."""
     interrupts: list[int] = []
@@ -162,14 +176,47 @@ def build(request: Request, wheel_venv: Path) -> int:
 
 def run_phase(phase: str, request: Request, wheel_venv: Path) -> int:
     if phase == "lint":
-        return lint()
+        return lint_and_collect()
     if phase == "build":
         return build(request, wheel_venv)
     venv = wheel_venv if phase in WHEEL_PHASES else VENV
     options = ["--installed-wheel"] if phase in WHEEL_PHASES else []
     if not request.paths:
         options.append(f"--phase={phase}")
+    if venv == VENV and "wheel" in request.phases:
+        options.append("--wheel-follows")
     return run(pytest_command(request, venv, *options), pytest_environment(venv))
+
+
+@contextlib.contextmanager
+def in_background(command: Sequence[str]) -> Iterator[Callable[[], int]]:
+    """Starts `command`, and yields a function that waits, prints the output and returns the code.
+
+    Leaving the context kills the command and its children if they still run.
+    """
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        process = subprocess.Popen(
+            command,
+            cwd=ROOT,
+            env=pytest_environment(VENV),
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            process_group=0,
+        )
+
+        def finish() -> int:
+            code = process.wait()
+            output.seek(0)
+            print(output.read(), end="", flush=True)
+            return code if code >= 0 else 128 - code
+
+        try:
+            yield finish
+        finally:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
 
 
 def children_cpu_s() -> float:
@@ -178,14 +225,22 @@ def children_cpu_s() -> float:
 
 
 def run_phases(request: Request, wheel_venv: Path) -> Iterator[Result]:
-    """Runs the phases in order. A failure does not stop later phases, unless `-x` was given."""
-    for phase in request.phases:
-        say(f"phase {phase}")
-        start_s, cpu_before_s = time.monotonic(), children_cpu_s()
-        code = run_phase(phase, request, wheel_venv)
-        yield Result(phase, code, time.monotonic() - start_s, children_cpu_s() - cpu_before_s)
-        if code not in (0, NO_TESTS_COLLECTED) and "-x" in request.pytest_arguments:
-            return
+    """Runs the phases in order. A failure does not stop later phases, unless `-x` was given.
+
+    The background phase runs at low priority from the start, on the CPU time that the other phases
+    leave idle. Its reported time is only the wait for its end.
+    """
+    with contextlib.ExitStack() as stack:
+        if BACKGROUND_PHASE in request.phases:
+            command = pytest_command(request, VENV, f"--phase={BACKGROUND_PHASE}", "-n0")
+            finish = stack.enter_context(in_background(command))
+        for phase in request.phases:
+            say(f"phase {phase}")
+            start_s, cpu_before_s = time.monotonic(), children_cpu_s()
+            code = finish() if phase == BACKGROUND_PHASE else run_phase(phase, request, wheel_venv)
+            yield Result(phase, code, time.monotonic() - start_s, children_cpu_s() - cpu_before_s)
+            if code not in (0, NO_TESTS_COLLECTED) and "-x" in request.pytest_arguments:
+                return
 
 
 def exit_code(results: Sequence[Result]) -> int:
@@ -200,10 +255,10 @@ def exit_code(results: Sequence[Result]) -> int:
 def summary(results: Sequence[Result]) -> str:
     """Returns a table with the duration and the outcome of each phase, and their total."""
     wall_s, cpu_s = sum(each.wall_s for each in results), sum(each.cpu_s for each in results)
-    lines = [f"{'phase':<10} {'time':>7} {'CPU':>7}"]
+    lines = [f"{'phase':<11} {'time':>7} {'CPU':>7}"]
     for each in [*results, Result("total", exit_code(results), wall_s, cpu_s)]:
         outcome = {0: "passed", NO_TESTS_COLLECTED: "no tests"}.get(each.code, "FAILED")
-        lines.append(f"{each.phase:<10} {each.wall_s:5.0f} s {each.cpu_s:5.0f} s  {outcome}")
+        lines.append(f"{each.phase:<11} {each.wall_s:5.0f} s {each.cpu_s:5.0f} s  {outcome}")
     return "\n".join(lines)
 
 

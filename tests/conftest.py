@@ -32,6 +32,9 @@ def pytest_addoption(parser):
         "--etcd", choices=etcd_versions.CHOICES, help="the etcd that conformance tests compare with"
     )
     group.addoption(
+        "--wheel-follows", action="store_true", help="omit tests that the wheel phase will run"
+    )
+    group.addoption(
         "--installed-wheel",
         action="store_true",
         help="fail unless petcd is a compiled wheel that is installed outside the checkout",
@@ -67,10 +70,11 @@ def relative(path: Path) -> str:
 def pytest_ignore_collect(collection_path, config):
     """Skips the files of other phases without importing them."""
     phase = config.option.phase
-    is_test_file = collection_path.match("test_*.py")
-    if phase and is_test_file and not tiers.may_run(relative(collection_path), phase):
-        return True
-    return None
+    if not phase or not collection_path.match("test_*.py"):
+        return None
+    path = relative(collection_path)
+    is_left = config.option.wheel_follows and tiers.is_left_to_wheel(path, phase)
+    return True if is_left or not tiers.may_run(path, phase) else None
 
 
 def chosen_etcd(config) -> str | None:

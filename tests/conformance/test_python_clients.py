@@ -59,7 +59,7 @@ def python_with(client: Client) -> Path:
         if not stamp.exists() or stamp.read_text() != wanted:
             run([sys.executable, "-m", "venv", "--clear", "--without-pip", str(folder)])
             pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin" / "python")]
-            run([*pip, "install", "--quiet", *client.requirements])
+            run([*pip, "install", "--quiet", "--no-compile", *client.requirements])
             stamp.write_text(wanted)
     return folder / "bin" / "python"
 

@@ -50,6 +50,10 @@ NEWER_ETCD_DIFFERS = {
     "test_discovery.py::test_three_members_find_each_other_and_the_fourth_becomes_a_proxy"
     "[etcd-v2_token]": NO_V2,
     "test_etcd_joins.py::test_it_gets_the_keys": NO_V2,
+    "test_etcdctl_states.py::test_a_rolling_restart": "involves no newer etcd",
+    "test_etcdctl_states.py::test_check_perf": (
+        "compares the wording of two etcdctl programs, which does not depend on the server"
+    ),
     "test_etcdctl_v3.py::test_our_etcdctl_at_petcd": "involves no newer etcd",
     "test_etcdctl_v3.py::test_etcdctl_through_a_proxy": NO_V2,
     "test_founding.py::test_a_start_that_cannot_be_ends_as_that_of_etcd"

@@ -11,11 +11,13 @@ file, or a directory with a trailing slash.
     all others                             all
 
 A unit test is long if it uses Hypothesis, is marked `slow`, or is listed in LONG_UNIT_TESTS.
-`fast` and `slow` run from the source. `wheel` and `etcd-3.7` run on the installed compiled wheel,
-where tests cannot patch or subclass what a compiled module defines.
+The phase `seeded-bugs` runs only simulation/test_museum.py.
+`fast`, `slow` and `seeded-bugs` run from the source. `wheel` and `etcd-3.7` run on the installed
+compiled wheel, where tests cannot patch or subclass what a compiled module defines.
 """
 
-FAST, SLOW, WHEEL, ETCD_3_7 = PHASES = ("fast", "slow", "wheel", "etcd-3.7")
+PHASES = ("fast", "slow", "wheel", "etcd-3.7", "seeded-bugs")
+FAST, SLOW, WHEEL, ETCD_3_7, SEEDED_BUGS = PHASES
 
 # Unit tests of the commands, the console, the client and the docs. They also run on the wheel.
 PUBLIC_API = (
@@ -29,6 +31,10 @@ PUBLIC_API = (
     "unit/server/test_curl_page.py",
 )
 
+# Tests that run on both builds even in a single run of `./dev test`, because they test compiled
+# modules directly. Such a run executes the other PUBLIC_API tests only on the wheel.
+BOTH_BUILDS = ("smoke/", "unit/client/")
+
 # Unit tests that start petcd as a process. They run only on the wheel.
 STARTS_PROCESSES = (
     "unit/embedded/test_pytest_plugin.py",
@@ -40,7 +46,6 @@ STARTS_PROCESSES = (
 NEEDS_SOURCE = (
     "conformance/test_package.py",  # builds packages from the checkout
     "conformance/test_wheel.py",  # builds the pure-Python wheel from the checkout
-    "simulation/test_museum.py",  # patches bugs into compiled modules
     "unit/cli/test_compile.py",  # needs a petcd that is not compiled yet
     "unit/cli/test_startup.py",  # lists the modules that pure Python imports
 )
@@ -64,11 +69,10 @@ LONG_UNIT_TESTS = (
     "unit/wire/test_messages.py",
 )
 
-# These files start first, so that no long file is left over at the end of a phase. The simulations
-# lead because they run at low priority and use the CPU time that the other tests leave.
+# These files start first, so that no long file is left over at the end of a phase. The simulation
+# leads because it runs at low priority and uses the CPU time that the other tests leave.
 LONG_FIRST = (
     "simulation/test_campaign.py",
-    "simulation/test_museum.py",
     "robustness/test_migration.py",
     "robustness/test_hazards.py",
     "robustness/test_deployments.py",
@@ -89,6 +93,8 @@ LONG_FIRST = (
 
 def phases_of(path: str, *, is_long: bool = False) -> set[str]:
     """Returns the phases that run a test in the file `path`."""
+    if path == "simulation/test_museum.py":  # patches bugs into modules that the wheel compiles
+        return {SEEDED_BUGS}
     if path.startswith("smoke/"):
         return {FAST, WHEEL}
     if path.startswith("unit/") and not path.startswith(STARTS_PROCESSES):
@@ -103,6 +109,11 @@ def phases_of(path: str, *, is_long: bool = False) -> set[str]:
 def may_run(path: str, phase: str) -> bool:
     """Returns whether `phase` can include any test in the file `path`."""
     return phase in phases_of(path) | phases_of(path, is_long=True)
+
+
+def is_left_to_wheel(path: str, phase: str) -> bool:
+    """Returns whether `phase` can omit the file `path`, if the `wheel` phase runs later."""
+    return phase in (FAST, SLOW) and WHEEL in phases_of(path) and not path.startswith(BOTH_BUILDS)
 
 
 def start_order(path: str) -> int:

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -166,8 +167,8 @@ def test_docs_installs_its_group_and_runs_mkdocs(
     [
         ("", "lint fast"),
         ("-k docs -x", "lint fast"),
-        ("--slow", "build slow wheel etcd-3.7"),
-        ("-x --all", "lint fast build slow wheel etcd-3.7"),
+        ("--slow", "build slow wheel etcd-3.7 seeded-bugs"),
+        ("-x --all", "lint fast build slow wheel etcd-3.7 seeded-bugs"),
         ("--compiled", "build wheel"),
         ("--compiled tests/smoke", "build wheel"),
         ("tests/robustness -k kill", ""),
@@ -227,6 +228,37 @@ def test_the_wheel_phases_run_in_the_environment_of_the_wheel(
         assert command[0] == str(venv / "bin" / "python") and f"--phase={phase}" in command
         assert env["PATH"].startswith(f"{venv}/bin:")
         assert ("--installed-wheel" in command) == (venv == tmp_path)
+        assert ("--wheel-follows" in command) == (phase == "slow")
+    testing.run_phase("fast", testing.parse([]), tmp_path)
+    assert "--wheel-follows" not in runs.pop()[0]
+
+
+def test_the_background_phase_starts_first_and_its_failure_fails_the_run(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys
+) -> None:
+    started = tmp_path / "started"
+    script = f"open({str(started)!r}, 'w').close(); print('a bug was missed'); raise SystemExit(1)"
+
+    def wait_for_background(*_: object) -> int:
+        while not started.exists():
+            time.sleep(0.01)
+        return 0
+
+    monkeypatch.setattr(testing, "ensure_real_etcd", lambda: tmp_path)
+    monkeypatch.setattr(testing, "pytest_command", lambda *_: [sys.executable, "-c", script])
+    monkeypatch.setattr(testing, "run_phase", wait_for_background)
+    results = list(testing.run_phases(testing.parse(["--slow"]), tmp_path))
+    assert [(each.phase, each.code) for each in results if each.code] == [("seeded-bugs", 1)]
+    assert "a bug was missed" in capsys.readouterr().out
+
+
+def test_a_run_that_stops_early_does_not_wait_for_the_background_phase(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(testing, "ensure_real_etcd", lambda: tmp_path)
+    monkeypatch.setattr(testing, "pytest_command", lambda *_: ["sleep", "1000"])
+    monkeypatch.setattr(testing, "run_phase", lambda *_: 1)
+    assert len(list(testing.run_phases(testing.parse(["--slow", "-x"]), tmp_path))) == 1
 
 
 def test_an_unknown_dependency_group_is_reported() -> None:

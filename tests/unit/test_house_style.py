@@ -92,7 +92,9 @@ def long_functions(source: str, where: str) -> dict[str, int]:
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             assert node.end_lineno is not None
-            lines = node.end_lineno - node.lineno + 1 - docstring_lines(node)
+            lines = node.end_lineno - node.lineno + 1
+            if lines > FUNCTION_LINES_MAX:
+                lines -= docstring_lines(node)
             if lines > FUNCTION_LINES_MAX:
                 found[f"{where}:{node.name}"] = lines
     return found
@@ -117,7 +119,8 @@ def test_no_function_is_longer_than_70_lines() -> None:
 
 
 def test_no_file_is_longer_than_600_lines() -> None:
-    lines = {str(p.relative_to(ROOT)): file_lines(p.read_text()) for p in counted_files()}
+    long = (path for path in counted_files() if path.read_text().count("\n") > FILE_LINES_MAX)
+    lines = {str(path.relative_to(ROOT)): file_lines(path.read_text()) for path in long}
     found = {name: count for name, count in lines.items() if count > FILE_LINES_MAX}
     faults = over_the_allowance(found, ALLOWED_FILES)
     assert not faults, "\n" + "\n".join(faults)

@@ -31,6 +31,7 @@ def pytest_output(*arguments: str, **variables: str) -> str:
         ("unit/client/test_new.py", "fast wheel"),
         ("smoke/test_new.py", "fast wheel"),
         ("fuzz/test_new.py", "slow"),
+        ("simulation/test_museum.py", "seeded-bugs"),
         ("robustness/test_new.py", "wheel"),
         ("new_directory/test_new.py", "wheel"),
         ("conformance/test_new.py", "wheel etcd-3.7"),
@@ -45,9 +46,16 @@ def test_a_long_unit_test_moves_to_the_slow_tier() -> None:
     assert tiers.may_run("unit/mvcc/test_new.py", "slow")
 
 
+def test_a_phase_omits_only_files_that_the_wheel_phase_runs_completely() -> None:
+    left = {path for path in FILES if tiers.is_left_to_wheel(path, "fast")}
+    assert "unit/cli/test_etcdctl.py" in left and "unit/cli/test_compile.py" not in left
+    assert all("wheel" in tiers.phases_of(path, is_long=True) for path in left)
+    assert not any(tiers.is_left_to_wheel(path, "wheel") for path in FILES)
+
+
 def test_every_entry_in_the_tier_lists_matches_a_file() -> None:
     lists = (tiers.PUBLIC_API, tiers.STARTS_PROCESSES, tiers.NEEDS_SOURCE, tiers.LONG_UNIT_TESTS)
-    entries = [entry for each in (*lists, tiers.LONG_FIRST) for entry in each]
+    entries = [entry for each in (*lists, tiers.BOTH_BUILDS, tiers.LONG_FIRST) for entry in each]
     assert not [entry for entry in entries if not any(path.startswith(entry) for path in FILES)]
 
 
