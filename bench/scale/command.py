@@ -1,15 +1,20 @@
 """The command line of `./dev bench scale`, and its table of results."""
 
 import argparse
+import shutil
 from collections.abc import Callable
 
 from bench.connection import GrpcError
 from bench.h2load import LoadFailed
-from bench.scale.trial import Size, Trial
-from bench.servers import ServerFailed
+from bench.scale.trial import Size, Trial, megabytes
+from bench.servers import ROOT, ServerFailed
 
 SERVERS = ("petcd", "etcd")
 VALUE_BYTES_MAX = 1 << 20
+# The leader has its database and a snapshot, and the new member demands space for two more copies.
+COPIES_ON_DISK = 4
+ROW_OVERHEAD_BYTES = 100
+WAL_BYTES = 500_000_000
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
@@ -26,11 +31,21 @@ def options(arguments: list[str]) -> argparse.Namespace:
         "--value-bytes", type=int, default=64, metavar="N", help="size of each value (default: 64)"
     )
     parser.add_argument("--server", choices=SERVERS, help="benchmark only this server")
+    parser.add_argument(
+        "--quick", action="store_const", const=10_000, dest="keys", help="use 10,000 keys"
+    )
     chosen = parser.parse_args(arguments)
     if chosen.keys < 1:
         parser.error("--keys must be at least 1")
     if not 0 <= chosen.value_bytes <= VALUE_BYTES_MAX:
         parser.error(f"--value-bytes must be between 0 and {VALUE_BYTES_MAX}")
+    needed = WAL_BYTES + COPIES_ON_DISK * chosen.keys * (chosen.value_bytes + ROW_OVERHEAD_BYTES)
+    free = shutil.disk_usage(ROOT).free
+    if free < needed:
+        parser.error(
+            f"this store needs {megabytes(needed)} of disk space, but only {megabytes(free)} are "
+            "free; use fewer keys or smaller values"
+        )
     return chosen
 
 
