@@ -6,6 +6,7 @@ from bisect import bisect_left
 from typing import Final
 
 from petcd.mvcc.sorted_keys import SortedKeys
+from petcd.untracked import untracked
 
 # A lease holds up to this many keys in a plain list. Most leases have no key or one key.
 LIST_KEYS_MAX: Final = 512
@@ -17,7 +18,7 @@ class AttachedKeys:
     __slots__ = ("_few", "_many")
 
     def __init__(self) -> None:
-        self._few: list[bytes] = []
+        self._few: list[bytes] = untracked([])
         self._many: SortedKeys | None = None
 
     def __len__(self) -> int:

@@ -29,8 +29,10 @@ from petcd.server.start.opening import Opened
 
 # Thresholds for Python's cyclic garbage collector. Reference counting frees the objects of a
 # request, so the collector is only needed for rare reference cycles. With the default threshold of
-# 700 objects, the collector would run every few requests.
-GC_THRESHOLDS = (50_000, 20, 50)
+# 700 objects, the collector would run every few requests. The first two thresholds bound the
+# pauses: freeing a cycle, such as a closed connection, takes up to 2 us per object. The key
+# index is hidden from the collector (`petcd.untracked`).
+GC_THRESHOLDS = (20_000, 10, 250)
 # How long one thread may hold the GIL while another waits. After an fsync, the event loop must
 # reacquire the GIL. With Python's default interval of 5 ms, that wait could take many times longer
 # than the fsync itself.
