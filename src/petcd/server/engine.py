@@ -559,6 +559,7 @@ class Engine:
         self.proposals.pending.stop()
         self._jobs.stop()
         self._short_jobs.stop()
+        self._snapshots.stop()
         self._password_jobs.stop()
         self.logins.stop()
 

@@ -17,7 +17,7 @@ before LMDB opens it, by visiting every page reachable from its newest commit:
 
 Any single flipped bit in this structure is detected, unless it only changes a value's length within
 its allocated space or shortens a list of free pages. An unreferenced page is not corruption: LMDB
-can leak pages and never reuses them. Checking a million 250-byte rows takes 0.35 s.
+can leak pages and never reuses them. Checking a million small rows takes about 0.15 s.
 
 The check does not verify the contents of keys and values (members compare store hashes for that),
 does not work on a file in use, and repairs nothing.

@@ -27,13 +27,14 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from io import BytesIO
 from pathlib import Path
 from tempfile import mkstemp
 from typing import Any, Final, Protocol
 
+from petcd.buckets import Row
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.disk_space import DiskSpace
@@ -155,15 +156,22 @@ class SnapshotStore(Protocol):
         Its resources are freed immediately, so a transfer that is still using it fails.
         """
 
+    def stop(self) -> None:
+        """Make running and later calls of `save` and `stage` fail soon, because the member stops.
+
+        With a large database, these calls would otherwise delay the shutdown by minutes.
+        """
+
 
 class SnapshotFiles:
     """A `SnapshotStore` for the LMDB backend, using files in the database's directory."""
 
-    __slots__ = ("_backend", "_directory")
+    __slots__ = ("_backend", "_directory", "_is_stopped")
 
     def __init__(self, directory: str, backend: LmdbBackend) -> None:
         self._directory = directory
         self._backend = backend
+        self._is_stopped = False
 
     def export(self, view: View) -> Export:
         """Export the view as a temporary file, or as a stream if disk space is low.
@@ -200,15 +208,18 @@ class SnapshotFiles:
 
         The file is not synced, because it is useless after a crash.
         """
+
+        def expect(size_bytes: int) -> None:
+            self._check_running()
+            disk_space.expect(size_bytes)
+
         try:
             # The backend's size is only an estimate, so space is checked again for each chunk.
-            disk_space.expect(self._backend.size())
+            expect(self._backend.size())
             fd, path = mkstemp(_OUTGOING_SUFFIX, _OUTGOING_PREFIX, self._directory)
             try:
                 with open(fd, "wb") as file:
-                    return Saved(
-                        Path(path), write_snapshot(view, file, disk_space.expect), disk_space
-                    )
+                    return Saved(Path(path), write_snapshot(view, file, expect), disk_space)
             except BaseException:
                 _remove(path)
                 raise
@@ -221,7 +232,8 @@ class SnapshotFiles:
         """Convert the bbolt file to a separate LMDB file and apply `edit` to it."""
         path = os.path.join(self._directory, STAGED)
         with BoltFile(str(body)) as file:
-            write_database(path, read_checked_buckets(file))
+            buckets = read_checked_buckets(file)
+            write_database(path, ((name, self._until_stopped(rows)) for name, rows in buckets))
         staged = LmdbBackend(path)
         try:
             edit(staged)
@@ -252,6 +264,19 @@ class SnapshotFiles:
             with suppress(FileNotFoundError):
                 os.truncate(body, 0)
         _remove(body)
+
+    def stop(self) -> None:
+        """Make `save` and `stage` raise CopyFailed at their next chunk."""
+        self._is_stopped = True
+
+    def _check_running(self) -> None:
+        if self._is_stopped:
+            raise CopyFailed(self._directory, "the member is stopping")
+
+    def _until_stopped(self, chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
+        for rows in chunks:
+            self._check_running()
+            yield rows
 
 
 class MemorySnapshots:
@@ -299,6 +324,9 @@ class MemorySnapshots:
 
     def discard(self, body: Any) -> None:
         """Do nothing, because Python frees the snapshot's rows once they are unreferenced."""
+
+    def stop(self) -> None:
+        """Do nothing, because copying the rows of a memory backend is quick."""
 
 
 def snapshots_of(backend: Backend) -> SnapshotStore:

@@ -354,3 +354,27 @@ def test_damage_outside_the_copied_rows_fails_the_staging(tmp_path: Path, why: s
         snapshots.stage(body, edit)
     backend.close()
     assert not list(tmp_path.glob("db.staged*"))
+
+
+def test_a_stop_ends_saving_and_staging_and_leaves_no_file(tmp_path: Path) -> None:
+    disk = Disk(tmp_path)
+    body, _ = body_of(disk, tmp_path)
+    backend, snapshots = disk.open()
+    before = sorted(os.listdir(tmp_path))
+    view = backend.snapshot_view()
+
+    class StoppingView:
+        """Stops the member after the snapshot file has been created."""
+
+        scan = view.scan
+
+        def scan_chunks(self, *arguments: Any) -> Any:
+            snapshots.stop()
+            return view.scan_chunks(*arguments)
+
+    with pytest.raises(CopyFailed, match="the member is stopping"):
+        snapshots.save(StoppingView())
+    with pytest.raises(CopyFailed, match="the member is stopping"):
+        snapshots.stage(body, edit)
+    assert sorted(os.listdir(tmp_path)) == before
+    backend.close()
