@@ -20,7 +20,8 @@ from petcd.peer.url_picker import UrlPicker
 from petcd.raft.types import Message
 from petcd.transport.http import Header
 
-CHUNK_BYTES = 256 << 10
+CHUNK_BYTES = 1 << 20
+"""Each chunk costs a round trip to the executor, and so an iteration of the event loop."""
 STALL_MAX_S = 30.0
 """The upload fails if the peer accepts no data for this long."""
 RESPONSE_TIMEOUT_S = 300.0
