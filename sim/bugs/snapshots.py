@@ -109,8 +109,8 @@ def _tombstone_dropped_at_the_compaction() -> list[Patch]:
 def _revision_of_the_last_row() -> list[Patch]:
     """At a start, the revision is that of the last row, whatever was compacted behind it."""
 
-    def load(space: KeySpace, time_sliced: bool = False) -> Generator[int, None, None]:
-        yield from load_steps(space, time_sliced)
+    def load(space: KeySpace) -> Generator[int, None, None]:
+        yield from load_steps(space)
         last = b""
         for rows in space.backend.scan_chunks(KEY_BUCKET, b"", None, 1000):
             last = rows[-1][0]

@@ -13,12 +13,11 @@ time slices of a few milliseconds. Two keys in the meta bucket record the progre
 ``scheduledCompactRev`` is written when the compaction is applied, and ``finishedCompactRev`` when
 the last row is deleted. If the two differ after a crash, the compaction resumes at the next start.
 If a new compaction is applied while an earlier one is still deleting rows, the earlier one
-continues up to the new revision.
+finishes its pass, and a second pass deletes the rows up to the new revision.
 
-The key index keeps queues of superseded revisions and of tombstones. A compaction finds the rows to
-delete in these queues, so its cost depends on the number of deleted rows, not on the number of
-keys. A key's rows are deleted oldest first, so a crash never leaves an old value without its
-tombstone, which would bring a deleted key back.
+A compaction makes one pass over the keys that have history, so its cost does not depend on the
+number of other keys. A key's rows are deleted oldest first, so a crash never leaves an old value
+without its tombstone, which would bring a deleted key back.
 
 Before it deletes rows, a compaction hashes the history between the previous compact revision and C.
 The hash is skipped if the previous compaction is still running. etcd members compute this hash too,
@@ -43,11 +42,12 @@ older and newer etcd versions.
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from typing import Final
 
 from petcd.mvcc.errors import Compacted, FutureRevision
 from petcd.mvcc.hashing import SLICE_ROWS, HashJob, HashKV, hash_steps
+from petcd.mvcc.index import Dropped
 from petcd.mvcc.keyspace import KeySpace
 from petcd.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
 from petcd.mvcc.range import walk
@@ -60,12 +60,10 @@ from petcd.mvcc.revision import (
     row_key,
 )
 
-# Limits the work of one `Compactor.step`: the number of index queue entries that it processes plus
-# the rows that it deletes. Each entry or row costs 2 to 4 us.
+# Limits the work of one `Compactor.step`: the number of keys that it looks at plus the rows that it
+# deletes. Each key or row costs 1 to 3 us.
 SLICE_WORK: Final = 400
-# The maximum number of rows of a single key that compaction deletes while it processes one entry of
-# its work queue. No rows are left behind: the queue has an entry for every row to delete, so later
-# entries delete the key's remaining rows.
+# The maximum number of rows of a single key that compaction deletes before it checks `SLICE_WORK`.
 KEY_ROWS_MAX: Final = 64
 # The number of compaction hashes to retain, as in etcd.
 HASHES_MAX: Final = 10
@@ -75,7 +73,8 @@ class Compactor:
     """Runs compactions: records their progress, deletes old rows and computes their hashes."""
 
     __slots__ = (
-        "_failure", "_hashes_on", "_hashing", "_space", "finished", "hashes", "rows_dropped",
+        "_failure", "_hashes_on", "_hashing", "_space", "_trimmed", "_trimming", "_until",
+        "finished", "hashes", "rows_dropped",
     )  # fmt: skip
 
     def __init__(self, space: KeySpace, hash_compactions: bool) -> None:
@@ -86,6 +85,9 @@ class Compactor:
         # The revision of the last finished compaction. A compaction is running while this is below
         # compact_revision.
         self.finished = read_mark(space.backend, FINISHED_COMPACT)
+        # The current pass over the keys, its revision, and the revision of the last complete pass.
+        self._trimming: Iterator[tuple[bytes, list[Dropped]]] | None = None
+        self._until = self._trimmed = self.finished
         self.hashes: list[HashKV] = []  # ascending by revision
         self.rows_dropped = 0
 
@@ -146,11 +148,7 @@ class Compactor:
 
     def is_trimmed(self, revision: int) -> bool:
         """Return whether all rows that a compaction at ``revision`` deletes are gone."""
-        index = self._space.index
-        return not (
-            (index.superseded and index.superseded.first() <= revision)
-            or (index.tombstones and index.tombstones.first() < revision)
-        )
+        return revision <= self._trimmed
 
     def _hash_slice(self, hashing: Generator[None, None, HashKV]) -> None:
         try:
@@ -162,30 +160,30 @@ class Compactor:
                 self.hashes = [*self.hashes, found][-HASHES_MAX:]
 
     def _trim_slice(self) -> None:
-        index = self._space.index
-        until = self._space.trim_revision()
+        trimming = self._trimming
+        if trimming is None:
+            self._until = self._space.trim_revision()
+            if self._until <= self._trimmed:
+                return
+            trimming = self._trimming = self._space.index.trim_steps(self._until, KEY_ROWS_MAX)
         work = 0
-        superseded = index.superseded
-        while work < SLICE_WORK and superseded and superseded.first() <= until:
-            work += 1 + self._drop(superseded.pop(), until)
-        tombstones = index.tombstones
-        while work < SLICE_WORK and tombstones and tombstones.first() < until:
-            work += 1 + self._drop(tombstones.pop(), until)
+        for key, dropped in trimming:
+            if dropped:
+                self._drop(key, dropped)
+            work += 1 + len(dropped)
+            if work >= SLICE_WORK:
+                return
+        self._trimming, self._trimmed = None, self._until
 
-    def _drop(self, key: bytes, until: int) -> int:
-        """Delete up to ``KEY_ROWS_MAX`` of the key's rows that a compaction at ``until`` discards.
-
-        The oldest rows are deleted first. Returns the number of deleted rows.
-        """
+    def _drop(self, key: bytes, dropped: list[Dropped]) -> None:
+        """Delete the rows of the records that were removed from the key's history."""
         delete = self._space.backend.delete
-        dropped = self._space.index.trim(key, until, KEY_ROWS_MAX)
         for main, sub, is_tombstone in dropped:
             row = row_key(main, sub)
             delete(KEY_BUCKET, row + TOMBSTONE if is_tombstone else row)
         if self._space.hidden.revisions:
             self._space.hidden.forget(key, [main for main, _, _ in dropped])
         self.rows_dropped += len(dropped)
-        return len(dropped)
 
 
 def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, None, HashKV]:

@@ -76,8 +76,7 @@ class HiddenRows:
         found = index.at(key, main)
         if found is None or found[0] != main or self.has(key, main):
             return
-        entry = index.live.get(key)
-        if entry is not None and entry[2] == main:
+        if index.live_main(key) == main:
             self.live.add(key)
         deleted = index.deleted_at(key, main)
         rows = (main, deleted) if deleted else (main,)

@@ -2,10 +2,11 @@
 
 Values stay in the backend. The index maps keys to revisions::
 
-    live     map   key -> (create, version, main, sub, key)     the key's current version
+    live     map   key -> packed entry (see `entry`)            the key's current version
     ordered  sorted list of the live keys                       range lookups by rank
     history  map   key -> bytearray of 16-byte records          older revisions, ascending
     dead     sorted list of deleted keys that still have history
+    to_trim  queue of the keys that have history                compaction
     turnover recently created and deleted keys                  ranges at recent revisions
 
     record = main, 8 bytes BE | sub * 2 + (1 if tombstone), 8 bytes BE
@@ -15,15 +16,11 @@ Invariants:
 * ``history[key]`` holds all retained revisions of the key except the live one, in ascending order.
   All are older than the live revision. The last record of a deleted key is a tombstone.
 * ``ordered`` = sorted(live) and ``dead`` = sorted(history - live).
-* Python's garbage collector does not have to scan any per-key object. Entries are bytearrays, which
-  it never tracks, or tuples of ints and bytes, which it stops tracking after its first pass.
-* The fifth element of a ``live`` tuple is the same bytes object as the dict's key, so that all
-  other structures can share that object instead of holding copies. The extra element costs no
-  memory: tuples of four and five elements both take 80 bytes.
-* ``superseded`` lists (main, key) for each revision that was superseded at ``main``, and
-  ``tombstones`` lists (main, key) for each tombstone, both in revision order. A compaction at
-  revision C therefore does not scan all keys. It takes the entries at or below C from
-  ``superseded``, and the entries below C from ``tombstones``.
+* ``to_trim`` holds each key of ``history`` once, except the key that ``trim_steps`` is trimming.
+  A compaction therefore never looks at a key that has no history.
+* ``live`` and ``ordered`` share one bytes object per key. ``history``, ``to_trim`` and ``dead`` may
+  hold a second copy. An old revision takes no memory besides its record.
+* Python's garbage collector does not scan any per-key object or reference (see `untracked`).
 
 A read at a revision uses the newest record at or below that revision. If the record is a tombstone,
 the key did not exist. This lookup is correct for every revision at or above the highest revision
@@ -36,135 +33,82 @@ Source: the semantics follow etcd's server/mvcc/key_index.go; the data layout is
 
 from __future__ import annotations
 
-from array import array
-from collections import deque
 from collections.abc import Generator, Iterator
-from itertools import islice
 from struct import Struct
 from typing import Final
 
-from petcd.mvcc.key_map import KeyMap
+from petcd.mvcc.entry import Entry, Packed, pack_entry, unpack_entry, unpack_revision
+from petcd.mvcc.key_map import SHARDS, KeyMap
+from petcd.mvcc.key_queue import KeyQueue
 from petcd.mvcc.revision import SUB_END
 from petcd.mvcc.sorted_keys import SortedKeys
 from petcd.mvcc.turnover import Turnover
-
-# The index entry for one version of a key: (create revision, version, main revision, sub revision,
-# key).
-Entry = tuple[int, int, int, int, bytes]
 
 RECORD_BYTES: Final = 16
 _pack: Final = Struct(">QQ").pack
 _pack_two: Final = Struct(">QQQQ").pack
 _unpack_from: Final = Struct(">QQ").unpack_from
 
-# The number of keys to sort between two yields. Sorting takes 1 to 2 us per key.
+# The number of keys to add to a sorted list between two yields. A key takes up to 2 us.
 SLICE_KEYS: Final = 1000
-# A RevisionQueue frees memory once this many entries have been popped from its front.
-QUEUE_TRIM: Final = 65536
 
-
-class RevisionQueue:
-    """A FIFO queue of (main revision, key) in ascending revision order. An entry takes 16 bytes."""
-
-    __slots__ = ("_head", "_keys", "_mains")
-
-    def __init__(self) -> None:
-        self._mains = array("q")
-        self._keys: deque[bytes] = deque()
-        self._head = 0
-
-    def __len__(self) -> int:
-        return len(self._keys)
-
-    def push(self, main: int, key: bytes) -> None:
-        """Append an entry. ``main`` must not be lower than that of any earlier entry."""
-        self._mains.append(main)
-        self._keys.append(key)
-
-    def first(self) -> int:
-        """Return the lowest main revision. The queue must not be empty."""
-        return self._mains[self._head]
-
-    def newest(self) -> int:
-        """Return the main revision of the last entry that was pushed.
-
-        That entry may already have been popped. Returns 0 if nothing was pushed, or if all entries
-        were popped and their memory was freed.
-        """
-        return self._mains[-1] if self._mains else 0
-
-    def pop(self) -> bytes:
-        """Remove the first entry and return its key."""
-        self._head += 1
-        if self._head >= QUEUE_TRIM and self._head * 2 >= len(self._mains):
-            del self._mains[: self._head]
-            self._head = 0
-        return self._keys.popleft()
+# A record that compaction has removed: (main, sub, is_tombstone).
+Dropped = tuple[int, int, bool]
 
 
 class KeyIndex:
     """Maps each key to its revisions, and keeps the live and the deleted keys sorted."""
 
-    __slots__ = ("dead", "history", "live", "ordered", "superseded", "tombstones", "turnover")
+    __slots__ = ("_deletions", "dead", "history", "live", "ordered", "to_trim", "turnover")
 
     def __init__(self) -> None:
-        self.live: KeyMap[Entry] = KeyMap()
+        self.live: KeyMap[Packed] = KeyMap()
         self.ordered = SortedKeys()
         self.history: KeyMap[bytearray] = KeyMap()
         self.dead = SortedKeys()
-        self.superseded = RevisionQueue()
-        self.tombstones = RevisionQueue()
+        self.to_trim = KeyQueue()
         self.turnover = Turnover(0)
+        self._deletions = 0
+
+    def parts(self) -> list[object]:
+        """Return the large parts of the index, to be freed one at a time, last part first.
+
+        The sorted lists are freed last, and the keys with them, because their parts are smallest.
+        """
+        lists = self.ordered.parts() + self.dead.parts() + self.to_trim.parts()
+        return lists + self.live.parts() + self.history.parts()
 
     # ------------------------------------------------------------ writing
 
-    def supersede(self, entry: Entry, main: int) -> None:
-        """Add a key's current index entry to the key's history of older revisions.
-
-        ``main`` is the revision of the write that replaces this entry.
-        """
-        key = entry[4]
-        record = _pack(entry[2], entry[3] << 1)
-        records = self.history.get(key)
-        if records is None:
-            self.history[key] = bytearray(record)
-        else:
-            records += record
-        self.superseded.push(main, key)
-
     def add(self, key: bytes, main: int, sub: int) -> None:
         """Record a put of a key that does not currently exist."""
-        self.live[key] = (main, 1, main, sub, key)
+        self.live.add(key, pack_entry(main, 1, main, sub))
         self.ordered.add(key)
         self.turnover.note(main, key, True)
-        if key in self.history:
+        if self.history.size and key in self.history:
             self.dead.remove(key)
-            self._succeed_tombstone(key, main)
 
-    def _succeed_tombstone(self, key: bytes, main: int) -> None:
-        """Queue the key's tombstone for compaction if the key is put again in the same revision.
-
-        A compaction at ``main`` normally retains a tombstone at ``main``, but must delete this one,
-        because the put supersedes it. An older tombstone needs no extra queue entry, because any
-        compaction that reaches the put already deletes that tombstone.
-        """
-        records = self.history[key]
-        if _unpack_from(records, len(records) - RECORD_BYTES)[0] == main:
-            self.superseded.push(main, key)
+    def overwrite(self, entry: Entry, main: int, sub: int) -> None:
+        """Record a put of a live key, whose current index entry is ``entry``."""
+        create, version, old_main, old_sub, key = entry
+        self.live.replace(key, pack_entry(create, version + 1, main, sub))
+        self._append(key, _pack(old_main, old_sub << 1))
 
     def add_tombstone(self, entry: Entry, main: int, sub: int) -> None:
         """Add a tombstone for a live key. The caller must then call ``move_to_dead``."""
         key = entry[4]
         self.live.pop(key)
-        two_records = _pack_two(entry[2], entry[3] << 1, main, sub << 1 | 1)
+        self._append(key, _pack_two(entry[2], entry[3] << 1, main, sub << 1 | 1))
+        self._deletions += 1
+        self.turnover.note(main, key, False)
+
+    def _append(self, key: bytes, new_records: bytes) -> None:
         records = self.history.get(key)
         if records is None:
-            self.history[key] = bytearray(two_records)
+            self.history.add(key, bytearray(new_records))
+            self.to_trim.push(key)
         else:
-            records += two_records
-        self.superseded.push(main, key)
-        self.tombstones.push(main, key)
-        self.turnover.note(main, key, False)
+            records += new_records
 
     def move_to_dead(self, keys: list[bytes]) -> None:
         """Move deleted keys, given in ascending order, from ``ordered`` to ``dead``."""
@@ -174,58 +118,55 @@ class KeyIndex:
     # ------------------------------------------------------------ loading
 
     def load_put(self, key: bytes, main: int, sub: int, create: int, version: int) -> None:
-        """Load a put row. Rows come in revision order; ``finish_load`` sorts the keys later."""
-        live = self.live
-        entry = live.get(key)
-        if entry is not None:
-            self.supersede(entry, main)
-            key = entry[4]
-        elif key in self.history:
-            self._succeed_tombstone(key, main)
-        live[key] = (main if create == main else create, version, main, sub, key)
+        """Load a put row. Rows come in revision order; ``finish_load_steps`` sorts the keys."""
+        packed = pack_entry(create, version, main, sub)
+        old = self.live.add(key, packed)
+        if old is not None:
+            self.live.replace(key, packed)
+            self._supersede(key, old)
 
     def load_tombstone(self, key: bytes, main: int, sub: int) -> None:
         """Load a tombstone row. The key's earlier rows may have been compacted."""
-        entry = self.live.get(key)
-        if entry is not None:
-            self.add_tombstone(entry, main, sub)
-            return
-        self.history[key] = (self.history.get(key) or bytearray()) + _pack(main, sub << 1 | 1)
-        self.tombstones.push(main, key)
+        old = self.live.pop(key)
+        if old is not None:
+            self._supersede(key, old)
+        self._append(key, _pack(main, sub << 1 | 1))
 
-    def finish_load(self) -> None:
-        """Build the sorted lists of live and deleted keys after all rows are loaded."""
-        self.ordered = SortedKeys(self.live)
-        self.dead = SortedKeys(key for key in self.history if key not in self.live)
+    def _supersede(self, key: bytes, old: Packed) -> None:
+        main, sub = unpack_revision(old)
+        self._append(key, _pack(main, sub << 1))
 
     def finish_load_steps(self) -> Generator[None, None, None]:
-        """Build the sorted key lists like ``finish_load``, but yield every few milliseconds.
+        """Build the sorted lists of live and deleted keys after all rows are loaded, in steps."""
+        live = self.live
+        yield from _fill_steps(self.ordered, live.chunks(SLICE_KEYS), live.chunks(SLICE_KEYS, 1))
+        yield from _fill_steps(self.dead, self._dead_chunks(SHARDS), self._dead_chunks(1))
 
-        This takes longer in total than ``finish_load``, but lets other work run in between.
-        """
-        self.ordered, self.dead = SortedKeys(), SortedKeys()
-        for count, key in enumerate(self.live, 1):
-            self.ordered.add(key)
-            if count % SLICE_KEYS == 0:
-                yield
-        for count, key in enumerate(self.history, 1):
-            if key not in self.live:
-                self.dead.add(key)
-            if count % SLICE_KEYS == 0:
-                yield
+    def _dead_chunks(self, shards: int) -> Iterator[list[bytes]]:
+        for keys in self.history.chunks(SLICE_KEYS, shards):
+            yield [key for key in keys if key not in self.live]
 
     # ------------------------------------------------------------ reading
+
+    def entry(self, key: bytes) -> Entry:
+        """Return the index entry of a key that is live."""
+        return unpack_entry(self.live[key], key)
+
+    def live_main(self, key: bytes) -> int:
+        """Return the main revision of the key's current value, or 0 if the key does not exist."""
+        packed = self.live.get(key)
+        return 0 if packed is None else unpack_revision(packed)[0]
 
     def at(self, key: bytes, revision: int, sub_end: int = SUB_END) -> tuple[int, int] | None:
         """Return the (main, sub) of the key's value at ``revision``, or None if it had none.
 
         Changes of ``revision`` itself count only if their sub revision is below ``sub_end``.
         """
-        entry = self.live.get(key)
-        if entry is not None and (
-            entry[2] < revision or (entry[2] == revision and entry[3] < sub_end)
-        ):
-            return entry[2], entry[3]
+        packed = self.live.get(key)
+        if packed is not None:
+            main, sub = unpack_revision(packed)
+            if main < revision or (main == revision and sub < sub_end):
+                return main, sub
         records = self.history.get(key)
         if records is None:
             return None
@@ -243,8 +184,8 @@ class KeyIndex:
             main, mark = _unpack_from(records, i)
             if not mark & 1:
                 found.append(int(main))
-        entry = self.live.get(key)
-        return found if entry is None else [*found, entry[2]]
+        current = self.live_main(key)
+        return [*found, current] if current else found
 
     def deleted_at(self, key: bytes, main: int) -> int:
         """Return the revision of the delete that removed the value which ``key`` got at ``main``.
@@ -278,10 +219,10 @@ class KeyIndex:
         This order is faster than sorted order, because no keys have to be compared. The iteration
         ends if the number of keys changes or a new tombstone appears.
         """
-        keys, newest, size = iter(self.live), self.tombstones.newest(), len(self.live)
-        while self.tombstones.newest() == newest and len(self.live) == size:
-            chunk = list(islice(keys, count))
-            if not chunk:
+        chunks, deletions, size = self.live.chunks(count), self._deletions, len(self.live)
+        while self._deletions == deletions and len(self.live) == size:
+            chunk = next(chunks, None)
+            if chunk is None:
                 return
             yield chunk
         yield None
@@ -301,7 +242,27 @@ class KeyIndex:
 
     # ------------------------------------------------------------ trimming
 
-    def trim(self, key: bytes, revision: int, limit: int) -> list[tuple[int, int, bool]]:
+    def trim_steps(self, revision: int, limit: int) -> Iterator[tuple[bytes, list[Dropped]]]:
+        """Call `trim` for every key that has history, and yield each key with the result.
+
+        A key is yielded again if it has more than ``limit`` records to remove. Writes above
+        ``revision`` may happen between the steps. The generator must run to its end.
+        """
+        for _ in range(self.to_trim.size):
+            key = self.to_trim.pop()
+            while True:
+                dropped = self.trim(key, revision, limit)
+                # Decide before yielding: a write may create the key's history anew, and queue it.
+                has_history = key in self.history
+                if has_history and len(dropped) == limit:
+                    yield key, dropped
+                    continue
+                if has_history:
+                    self.to_trim.push(key)
+                yield key, dropped
+                break
+
+    def trim(self, key: bytes, revision: int, limit: int) -> list[Dropped]:
         """Remove up to ``limit`` of the key's records that a compaction at ``revision`` deletes.
 
         These are the records superseded at or below ``revision``, and a tombstone below
@@ -311,12 +272,12 @@ class KeyIndex:
         Returns (main, sub, is_tombstone) for each record, oldest first. The caller must delete the
         rows in that order, so that a crash never leaves an old value without its tombstone.
         """
-        records = self.history.get(key)
-        if records is None:
-            return []
+        records = self.history[key]
         n = _records_until(records, revision)
-        entry = self.live.get(key)
-        if n and (entry is None or entry[2] > revision):
+        if not n:
+            return []
+        current = self.live_main(key)
+        if not current or current > revision:
             main, mark = _unpack_from(records, (n - 1) * RECORD_BYTES)
             if not mark & 1 or main == revision:
                 n -= 1
@@ -329,9 +290,21 @@ class KeyIndex:
             del records[: n * RECORD_BYTES]
         else:
             self.history.pop(key)
-            if entry is None:
+            if not current:
                 self.dead.remove(key)
         return dropped
+
+
+def _fill_steps(
+    keys: SortedKeys, chunks: Iterator[list[bytes]], sample_chunks: Iterator[list[bytes]]
+) -> Generator[None, None, None]:
+    """Fill ``keys`` from the chunks of a `KeyMap`. ``sample_chunks`` are those of one shard."""
+    sample = SortedKeys()
+    for chunk in sample_chunks:
+        for key in chunk:
+            sample.add(key)
+        yield
+    yield from keys.fill_steps(chunks, sample, SHARDS)
 
 
 def _records_until(records: bytearray, revision: int) -> int:

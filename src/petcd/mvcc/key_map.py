@@ -9,8 +9,10 @@ The iteration order is arbitrary and differs between processes.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, islice
 from typing import Final, Generic, TypeVar
+
+from petcd.untracked import untracked
 
 _V = TypeVar("_V")
 
@@ -21,10 +23,10 @@ _HASH_MASK: Final = (1 << 28) - 1
 
 
 class KeyMap(Generic[_V]):
-    """Maps keys to values, which must not be None. `size` is the number of keys."""
+    """Maps keys to integers or byte strings. `size` is the number of keys."""
 
     def __init__(self) -> None:
-        self._shards: list[dict[bytes, _V]] = [{} for _ in range(SHARDS)]
+        self._shards: list[dict[bytes, _V]] = [untracked({}) for _ in range(SHARDS)]
         self.size = 0
 
     def __len__(self) -> int:
@@ -44,6 +46,29 @@ class KeyMap(Generic[_V]):
         if key not in shard:
             self.size += 1
         shard[key] = value
+
+    def replace(self, key: bytes, value: _V) -> None:
+        """Change the value of a key that is present."""
+        self._shards[(hash(key) & _HASH_MASK) % SHARDS][key] = value
+
+    def add(self, key: bytes, value: _V) -> _V | None:
+        """Add the key if it is absent, and return None. Otherwise return its unchanged value."""
+        shard = self._shards[(hash(key) & _HASH_MASK) % SHARDS]
+        size = len(shard)
+        present = shard.setdefault(key, value)
+        if len(shard) == size:
+            return present
+        self.size += 1
+        return None
+
+    def chunks(self, count: int, shards: int = SHARDS) -> Iterator[list[bytes]]:
+        """Yield the keys of the first `shards` dicts, `count` at a time.
+
+        The keys of one dict are a random sample of all keys.
+        """
+        keys = chain.from_iterable(self._shards[:shards])
+        while chunk := list(islice(keys, count)):
+            yield chunk
 
     def parts(self) -> list[object]:
         """Return the objects that hold the entries. An entry is freed with its part."""

@@ -30,8 +30,9 @@ from struct import Struct
 from typing import Final
 
 from petcd.buckets import Buckets
+from petcd.mvcc.entry import Entry, unpack_entry, unpack_revision
 from petcd.mvcc.hidden_rows import HiddenRows
-from petcd.mvcc.index import Entry, KeyIndex
+from petcd.mvcc.index import KeyIndex
 from petcd.mvcc.key_map import KeyMap
 from petcd.mvcc.lease_book import LeaseBook
 from petcd.mvcc.revision import (
@@ -161,18 +162,17 @@ class KeySpace:
         counts = self.counts
         counts.puts += 1
         counts.put_bytes += len(key) + len(value)
-        entry = index.live.get(key)
+        packed = index.live.get(key)
         prev: tuple[int, int] | None
-        if entry is None:
+        if packed is None:
             kv = self._encoder.encode(key, main, main, 1, value, lease)
             index.add(key, main, sub)
             prev = None
         else:
-            create, version, prev_main, prev_sub, key = entry
-            version += 1
-            kv = self._encoder.encode(key, create, main, version, value, lease)
-            index.supersede(entry, main)
-            index.live[key] = (create, version, main, sub, key)
+            entry = unpack_entry(packed, key)
+            create, version, prev_main, prev_sub, _ = entry
+            kv = self._encoder.encode(key, create, main, version + 1, value, lease)
+            index.overwrite(entry, main, sub)
             prev = (prev_main, prev_sub) if prev_main < main else index.at(key, main - 1)
         row = _pack_row(main, SUB_ZERO) if sub == 0 else row_key(main, sub)
         self.backend.put(KEY_BUCKET, row, kv)
@@ -194,10 +194,10 @@ class KeySpace:
         self.sub += len(keys)
         self._write_tombstones(keys, main, sub)
         for key in keys:
-            entry: Entry = index.live[key]
+            entry = index.entry(key)
             index.add_tombstone(entry, main, sub)
             if entry[0] < main:
-                self._deleted.append(entry[4])
+                self._deleted.append(key)
             if self.lease_of.size:
                 self._move_to_lease(key, 0)
             if self.hidden.revisions:
@@ -290,8 +290,11 @@ class KeySpace:
 
     def is_current(self, entry: Entry) -> bool:
         """Return whether an index entry is complete and describes its key's live value."""
-        live = self.index.live.get(entry[4])
-        return live is not None and entry[1] > 0 and live[2] == entry[2] and live[3] == entry[3]
+        packed = self.index.live.get(entry[4])
+        if packed is None or entry[1] <= 0:
+            return False
+        main, sub = unpack_revision(packed)
+        return main == entry[2] and sub == entry[3]
 
     def key_count(self) -> int:
         """Return the number of keys at ``revision``."""
@@ -305,9 +308,8 @@ class KeySpace:
 
     def _surviving(self, start: bytes) -> Iterator[bytes]:
         """Yield the live keys from ``start`` on that were created at or before ``revision``."""
-        live = self.index.live
         for key in self.index.ordered.following(start):
-            if live[key][0] <= self.revision:
+            if self.index.entry(key)[0] <= self.revision:
                 yield key
 
     def row(self, main: int, sub: int) -> bytes:
@@ -318,8 +320,11 @@ class KeySpace:
 
     def current(self, key: bytes) -> bytes | None:
         """Return the key's current encoded KeyValue, or None. A transaction sees its own writes."""
-        entry = self.index.live.get(key)
-        return None if entry is None else self.row(entry[2], entry[3])
+        packed = self.index.live.get(key)
+        if packed is None:
+            return None
+        main, sub = unpack_revision(packed)
+        return self.row(main, sub)
 
     def shown(self, keys: list[bytes]) -> list[bytes]:
         """Return the given live keys, except those whose value is hidden from v3 clients."""

@@ -42,22 +42,15 @@ def read_mark(backend: Buckets, name: bytes) -> int:
     return -1 if value is None else int(unpack_row(value)[0])
 
 
-def load_steps(space: KeySpace, time_sliced: bool = False) -> Generator[int, None, None]:
-    """Fill an empty keyspace from its backend, yielding the number of rows read so far.
-
-    With `time_sliced`, the final sort of the keys also runs in time slices, so that other work can
-    continue.
-    """
+def load_steps(space: KeySpace) -> Generator[int, None, None]:
+    """Fill an empty keyspace from its backend, yielding the number of rows read so far."""
     count = 0
     for rows in space.backend.scan_chunks(KEY_BUCKET, b"", None, CHUNK_ROWS):
         _load_rows(space, rows)
         count += len(rows)
         yield count
-    if time_sliced:
-        for _ in space.index.finish_load_steps():
-            yield count
-    else:
-        space.index.finish_load()
+    for _ in space.index.finish_load_steps():
+        yield count
     backend = space.backend
     space.compact_revision = max(
         read_mark(backend, FINISHED_COMPACT), read_mark(backend, SCHEDULED_COMPACT)
@@ -78,9 +71,7 @@ def attach_steps(space: KeySpace) -> Generator[None, None, None]:
 
 def parts_of(space: KeySpace) -> list[object]:
     """Return the large parts of a keyspace. Once it is dropped, they can be freed one at a time."""
-    index = space.index
-    maps = index.live.parts() + index.history.parts() + space.lease_of.parts()
-    return maps + index.ordered.parts() + index.dead.parts()
+    return space.index.parts() + space.lease_of.parts()
 
 
 def _load_rows(space: KeySpace, rows: list[tuple[bytes, bytes]]) -> None:

@@ -36,19 +36,21 @@ Source: etcd's server/etcdserver/apply.go (Range) and server/mvcc/kvstore_txn.go
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+from array import array
+from collections.abc import Generator, Iterator
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
 from typing import Final
 
+from petcd.mvcc.entry import Entry, unpack_entry
 from petcd.mvcc.errors import Compacted, FutureRevision
-from petcd.mvcc.index import Entry
 from petcd.mvcc.keyspace import KeySpace
 from petcd.mvcc.revision import SUB_END
 from petcd.mvcc.validation import has_filters
 from petcd.mvcc.value_order import sort_by_value
 from petcd.slices import SLICE_BYTES
+from petcd.untracked import untracked
 from petcd.wire.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
@@ -56,7 +58,7 @@ from petcd.wire.varint import uvarint
 # The number of keys to read between two yields. Reading one key takes 2 to 4 us.
 SLICE_KEYS: Final = 350
 # The memory that sorting or filtering holds for each selected key.
-_PICKED_BYTES: Final = 16
+_PICKED_BYTES: Final = 20
 # The protobuf tag of RangeResponse.kvs.
 RANGE_KVS: Final = b"\x12"
 
@@ -88,11 +90,11 @@ class RangeResult:
 
 Steps = Generator[None, None, RangeResult]
 
-# Maps each numeric sort target to a function that gets the value to sort by from an index entry.
-_RANKS: dict[int, Callable[[Entry], int]] = {
-    SortTarget.VERSION: itemgetter(1),
-    SortTarget.CREATE: itemgetter(0),
-    SortTarget.MOD: itemgetter(2),
+# The position in an index entry of the number that each numeric sort target sorts by.
+_RANK_FIELDS: Final[dict[int, int]] = {
+    SortTarget.CREATE: 0,
+    SortTarget.VERSION: 1,
+    SortTarget.MOD: 2,
 }
 
 
@@ -186,12 +188,12 @@ def entries_at(
     live = index.live
     entries: list[Entry] = []
     for key in keys:
-        entry = live.get(key)
-        if entry is not None and (
-            entry[2] < revision or (entry[2] == revision and entry[3] < sub_end)
-        ):
-            entries.append(entry)
-            continue
+        packed = live.get(key)
+        if packed is not None:
+            entry = unpack_entry(packed, key)
+            if entry[2] < revision or (entry[2] == revision and entry[3] < sub_end):
+                entries.append(entry)
+                continue
         found = index.at(key, revision, sub_end)
         if found is not None:
             entries.append((0, 0, found[0], found[1], key))
@@ -329,20 +331,21 @@ class _Reader:
             yield from self._in_key_order(wanted)
         return self._result(wanted < count, count)
 
+    def _entries(self, keys: list[bytes]) -> list[Entry]:
+        return entries_at(self._space, keys, self._revision, self._sub_end)
+
     def _one_key(self) -> RangeResult:
         request, space = self._request, self._space
-        found = space.index.at(request.key, self._revision, self._sub_end)
+        entries = self._entries([request.key])
         hidden = space.hidden
-        if found is None or (hidden.revisions and hidden.has(request.key, found[0])):
+        if not entries or (hidden.revisions and hidden.has(request.key, entries[0][2])):
             return self._result(False, 0)
         if request.count_only:
             return self._result(False, 1)
-        entry = space.index.live.get(request.key)
-        if entry is None or entry[2] != found[0] or entry[3] != found[1]:
-            entry = (0, 0, found[0], found[1], request.key)
+        entry = entries[0]
         kv = kv_from_memory(space, entry) if request.keys_only else b""
         if not kv:
-            kv = space.row(found[0], found[1])
+            kv = space.row(entry[2], entry[3])
             if request.keys_only:
                 kv = kv_without_value(kv)
         if not self._filtered or self._passes(_completed(entry, kv)):
@@ -360,8 +363,7 @@ class _Reader:
             keys = index.ordered.by_rank(high - wanted, high)[::-1]
         else:
             keys = index.ordered.by_rank(low, low + wanted)
-        live = index.live
-        return [live[key] for key in keys]
+        return [index.entry(key) for key in keys]
 
     def _in_key_order(self, wanted: int) -> Generator[None, None, None]:
         """Append the KeyValues of the range's first ``wanted`` keys to the result.
@@ -377,20 +379,22 @@ class _Reader:
     def _by_walk(self) -> Steps:
         """Serve the request by scanning the index entries of the whole range.
 
-        The scan counts the keys and applies the filters. The selected entries are then sorted, and
-        rows are read from the backend for the entries within the request's limit.
+        The scan counts the keys and applies the filters. The selected keys are then sorted, and
+        rows are read from the backend for the keys within the request's limit.
         """
         request = self._request
         limit = max(request.limit, 0)
         early = limit and request.sort_order == SortOrder.NONE and not self._filtered
-        picked, count = yield from self._pick(limit + 1 if early else 0)
+        picked: list[bytes] = untracked([])
+        ranks = array("q")
+        count = yield from self._pick(limit + 1 if early else 0, picked, ranks)
         if not request.count_only:
-            entries = yield from self._sort(picked)
-            wanted = islice(entries, limit or None)
+            keys = yield from self._sort(picked, ranks)
+            wanted = islice(keys, limit or None)
             while chunk := list(islice(wanted, SLICE_KEYS)):
                 if self._read:
                     yield
-                yield from self._emit(chunk)
+                yield from self._emit(self._entries(chunk))
         return self._result(0 < limit < len(picked), count)
 
     def _walk(self) -> Iterator[list[Entry]]:
@@ -403,13 +407,16 @@ class _Reader:
             else:
                 yield entries
 
-    def _pick(self, keep: int) -> Generator[None, None, tuple[list[Entry], int]]:
-        """Return the entries that pass the filters and the number of keys in the whole range.
+    def _pick(
+        self, keep: int, picked: list[bytes], ranks: array[int]
+    ) -> Generator[None, None, int]:
+        """Add the keys that pass the filters to ``picked``, and count the keys of the whole range.
 
-        If ``keep`` is not 0, at most that many entries are returned.
+        If ``keep`` is not 0, at most that many keys are added. For a numeric sort target, the
+        number by which each of these keys is sorted is added to ``ranks``.
         """
         request = self._request
-        picked: list[Entry] = []
+        field = _RANK_FIELDS.get(request.sort_target)
         count = 0
         complete = self._filtered or request.sort_target != SortTarget.KEY
         for number, entries in enumerate(self._walk()):
@@ -422,11 +429,13 @@ class _Reader:
                 entries = yield from self._complete(entries)
             if self._filtered:
                 entries = [entry for entry in entries if self._passes(entry)]
-            picked += entries
-            self._space.counts.read_bytes += _PICKED_BYTES * len(entries)
             if keep:
-                del picked[keep:]
-        return picked, count
+                del entries[keep - len(picked) :]
+            picked += [entry[4] for entry in entries]
+            if field is not None:
+                ranks.extend(map(itemgetter(field), entries))
+            self._space.counts.read_bytes += _PICKED_BYTES * len(entries)
+        return count
 
     def _complete(self, entries: list[Entry]) -> Generator[None, None, list[Entry]]:
         """Return the index entries with any missing create revision and version filled in.
@@ -461,28 +470,31 @@ class _Reader:
             or (request.min_create_revision and create < request.min_create_revision)
         )
 
-    def _sort(self, entries: list[Entry]) -> Generator[None, None, Iterator[Entry]]:
-        """Sort index entries by the request's sort target, and return an iterator over the result.
+    def _sort(self, keys: list[bytes], ranks: array[int]) -> Generator[None, None, Iterator[bytes]]:
+        """Sort the result of `_pick` by the request's sort target, and iterate over the keys.
 
-        ``entries`` must be in key order, and ties keep that order. For a numeric sort target, the
-        entries are sorted in chunks, and the iterator merges the chunks as it is consumed.
+        Ties stay in key order. For a numeric sort target, the keys are sorted in chunks, and the
+        iterator merges the chunks as it is consumed.
         """
         target = self._request.sort_target
         descending = self._request.sort_order == SortOrder.DESCEND
         if target == SortTarget.KEY:
-            return reversed(entries) if descending else iter(entries)
+            return reversed(keys) if descending else iter(keys)
         if target == SortTarget.VALUE:
             limit = max(self._request.limit, 0)
-            return iter((yield from sort_by_value(entries, self._value_of, limit, descending)))
-        rank = _RANKS[target]
-        runs: list[list[Entry]] = []
-        for i in range(0, len(entries), SLICE_KEYS):
+            return iter((yield from sort_by_value(keys, self._value_of, limit, descending)))
+        rank = ranks.__getitem__
+        runs: list[array[int]] = []  # positions in `keys`
+        for i in range(0, len(keys), SLICE_KEYS):
             if i:
                 yield
-            runs.append(sorted(entries[i : i + SLICE_KEYS], key=rank, reverse=descending))
-        return merge(*runs, key=rank, reverse=descending)
+            positions = range(i, min(i + SLICE_KEYS, len(keys)))
+            runs.append(array("I", sorted(positions, key=rank, reverse=descending)))
+        merged = runs[0] if len(runs) == 1 else merge(*runs, key=rank, reverse=descending)
+        return map(keys.__getitem__, merged)
 
-    def _value_of(self, entry: Entry) -> bytes:
+    def _value_of(self, key: bytes) -> bytes:
+        entry = self._entries([key])[0]
         value = kv_value(self._space.row(entry[2], entry[3]))
         # The sort retains one value for each `SLICE_BYTES` of values that it reads.
         self._space.counts.read_bytes += len(value) * min(len(value), SLICE_BYTES) // SLICE_BYTES

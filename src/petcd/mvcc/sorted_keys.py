@@ -11,9 +11,9 @@ With a million keys, nearly every comparison is a cache miss. A new key is there
 with the bounds, which fit in the CPU cache, and new keys are later sorted into their run in
 batches.
 
-Invariants: there is at least one run. A run has at least ``RUN_KEYS // 8`` keys unless it is the
-only run. ``_sizes`` holds the number of keys in each run, including fresh keys, and
-``_group_sizes`` holds the total for each group of ``GROUP_RUNS`` runs.
+Invariants: there is at least one run. A change that leaves a run with fewer than ``RUN_KEYS // 8``
+keys merges it with a neighbour. ``_sizes`` holds the number of keys in each run, including fresh
+keys, and ``_group_sizes`` holds the total for each group of ``GROUP_RUNS`` runs.
 
 The caller must ensure that an added key is not already in the set.
 """
@@ -21,8 +21,10 @@ The caller must ensure that an added key is not already in the set.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from typing import Final
+
+from petcd.untracked import untracked
 
 # Keys are stored in blocks of adjacent keys, called runs, and a run that grows too large is split.
 # This is the number of keys per run after a split. Sorting a run of twice this size takes about 0.3
@@ -44,21 +46,21 @@ class Run:
     __slots__ = ("fresh", "keys", "keys_max")
 
     def __init__(self, keys: list[bytes], keys_max: int) -> None:
-        self.keys = keys
-        self.fresh: list[bytes] = []
+        self.keys = untracked(keys)
+        self.fresh: list[bytes] = untracked([])
         self.keys_max = keys_max
 
     def in_order(self) -> list[bytes]:
         """Sort the newly added keys into the run's key list, and return that list (not a copy)."""
         keys, fresh = self.keys, self.fresh
         if fresh:
-            self.fresh = []
             if len(fresh) <= FEW_KEYS:
                 for key in fresh:
                     insort(keys, key)
             else:
                 keys.extend(fresh)
                 keys.sort()
+            fresh.clear()
         return keys
 
 
@@ -143,6 +145,33 @@ class SortedKeys:
 
     # ------------------------------------------------------------ writing
 
+    def fill_steps(
+        self, chunks: Iterable[list[bytes]], sample: SortedKeys, sample_share: int
+    ) -> Generator[None, None, None]:
+        """Fill an empty set with the keys of ``chunks``, and yield after each chunk.
+
+        ``sample`` holds a random selection of one in ``sample_share`` of these keys. The bounds are
+        taken from the sample, so no run has to be sorted or split.
+        """
+        assert not self._size, self._size
+        bounds, runs = self._bounds, self._runs
+        stride = max(1, RUN_KEYS // sample_share)
+        for count, key in enumerate(sample, 1):
+            if count % stride == 0:
+                bounds.append(key)
+                runs.append(Run([], 0))
+            if count % RUN_KEYS == 0:
+                yield
+        fresh = [run.fresh for run in runs]
+        for chunk in chunks:
+            _distribute(chunk, bounds, fresh)
+            yield
+        for run in runs:
+            run.keys_max = self._next_keys_max(max(len(run.fresh), RUN_KEYS))
+        self._sizes = [len(keys) for keys in fresh]
+        self._size = sum(self._sizes)
+        self._sum_groups(0)
+
     def add(self, key: bytes) -> None:
         """Add a key that is not in the set."""
         n = bisect_right(self._bounds, key)
@@ -220,16 +249,29 @@ class SortedKeys:
         count = max(1, (len(keys) + RUN_KEYS // 2) // RUN_KEYS)
         runs = []
         for n in range(count):
-            self._runs_created += 1
-            keys_max = RUN_KEYS * 3 // 2 + self._runs_created * _SCATTER % RUN_KEYS
+            keys_max = self._next_keys_max(RUN_KEYS)
             runs.append(Run(keys[len(keys) * n // count : len(keys) * (n + 1) // count], keys_max))
         self._runs[first:stop] = runs
         self._bounds[first : stop - 1] = [run.keys[0] for run in runs[1:]]
+        self._sizes[first:stop] = [len(run.keys) for run in runs]
+        self._sum_groups(first // GROUP_RUNS)
+
+    def _next_keys_max(self, size: int) -> int:
+        """Return the size beyond which a new block of ``size`` keys is split."""
+        self._runs_created += 1
+        return size + RUN_KEYS // 2 + self._runs_created * _SCATTER % RUN_KEYS
+
+    def _sum_groups(self, group: int) -> None:
+        """Recompute ``_group_sizes`` from position ``group`` on."""
         sizes = self._sizes
-        sizes[first:stop] = [len(run.keys) for run in runs]
-        group = first // GROUP_RUNS
         starts = range(group * GROUP_RUNS, len(sizes), GROUP_RUNS)
         self._group_sizes[group:] = [sum(sizes[at : at + GROUP_RUNS]) for at in starts]
+
+
+def _distribute(keys: list[bytes], bounds: list[bytes], fresh: list[list[bytes]]) -> None:
+    find = bisect_right
+    for key in keys:
+        fresh[find(bounds, key)].append(key)
 
 
 def _remove(keys: list[bytes], key: bytes) -> None:

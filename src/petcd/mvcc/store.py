@@ -41,6 +41,7 @@ from petcd.buckets import Buckets
 from petcd.mvcc import txn
 from petcd.mvcc.compaction import Compactor, exists_any_steps
 from petcd.mvcc.delete import delete_steps, read_prev_kvs
+from petcd.mvcc.entry import unpack_revision
 from petcd.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound, StoreReplaced
 from petcd.mvcc.hashing import HashJob, HashKV, hash_steps
 from petcd.mvcc.history import prev_kv, read_history
@@ -50,7 +51,7 @@ from petcd.mvcc.loading import attach_steps, load_steps
 from petcd.mvcc.pin import Pin
 from petcd.mvcc.range import RangeResult, Steps, range_now, range_steps
 from petcd.mvcc.range_chunk import RangeChunk, read_chunk
-from petcd.mvcc.revision import KEY_BUCKET, SUB_END, SUB_ZERO, Change, row_key
+from petcd.mvcc.revision import KEY_BUCKET, SUB_END, Change, row_key
 from petcd.mvcc.step_budget import StepBudget
 from petcd.mvcc.txn_response import DELETE_RESPONSE, TxnReading, TxnResult, Unread, deleted_parts
 from petcd.slices import SLICE_BYTES
@@ -153,7 +154,7 @@ class Store:
         of rows read so far, every few milliseconds.
         """
         space = KeySpace(source, self._space.leases)
-        yield from load_steps(space, time_sliced=True)
+        yield from load_steps(space)
         return space
 
     def adopt(self, space: KeySpace) -> KeySpace:
@@ -208,12 +209,11 @@ class Store:
         if space.sub:
             found = space.index.at(key, space.revision)
             return None if found is None else space.row(found[0], found[1])
-        entry = self._live.get(key)
-        if entry is None:
+        packed = self._live.get(key)
+        if packed is None:
             return None
-        sub = entry[3]
-        row = entry[2].to_bytes(8, "big") + SUB_ZERO if sub == 0 else row_key(entry[2], sub)
-        return self._backend_get(KEY_BUCKET, row)
+        main, sub = unpack_revision(packed)
+        return self._backend_get(KEY_BUCKET, row_key(main, sub))
 
     def has(self, key: bytes) -> bool:
         """Return whether the key currently exists."""
@@ -570,11 +570,7 @@ class Store:
         space.pin(compacted)
         try:
             while not self._compactor.is_trimmed(compacted):
-                if not self._compactor.step():
-                    # The compaction is recorded as finished, yet rows that it should have deleted
-                    # remain, so the data is corrupt. Stop waiting and compute the hash anyway: it
-                    # will differ from the other members' hashes.
-                    break
+                self._compactor.step()
                 yield
             exists_any = yield from exists_any_steps(space, revision)
         finally:

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
+from petcd.mvcc.entry import Entry
 from petcd.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
-from petcd.mvcc.index import Entry
 from petcd.mvcc.keyspace import KeySpace
 from petcd.mvcc.range import SLICE_KEYS, entries_at, open_end, walk
 from petcd.mvcc.sorted_keys import SortedKeys

@@ -202,15 +202,14 @@ def test_one_key_with_a_long_history_goes_in_slices(store):
     assert revisions(store) == [5001]
 
 
-def test_queue_gives_its_memory_back(store):
-    queue = store._space.index.superseded
-    for _ in range(3):
-        for _ in range(70_000):
-            queue.push(1, b"k")
-        for _ in range(70_000):
-            queue.pop()
-    assert len(queue) == 0
-    assert len(queue._mains) < 140_000
+def test_keys_without_history_cost_a_compaction_nothing(store):
+    for number in range(5 * compaction.SLICE_WORK):
+        store.put_plain(b"%d" % number, b"")
+    store.put_plain(b"0", b"")
+    assert store._space.index.to_trim.size == 1
+    store.compact_fully(store.revision)
+    assert store.compacted_rows == 1
+    assert store._space.index.to_trim.size == 0
 
 
 class Failing(Exception):

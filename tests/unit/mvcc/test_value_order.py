@@ -5,7 +5,6 @@ import random
 import pytest
 
 from petcd.mvcc import value_order
-from petcd.mvcc.index import Entry
 from petcd.mvcc.value_order import sort_by_value
 
 
@@ -14,10 +13,10 @@ def test_slices_are_sorted_like_all_at_once(seed: int, monkeypatch: pytest.Monke
     rng = random.Random(seed)
     monkeypatch.setattr(value_order, "SLICE_VALUES", rng.choice([1, 2, 3, 100]))
     monkeypatch.setattr(value_order, "SLICE_BYTES", rng.choice([1, 7, 1000]))
-    entries: list[Entry] = [(1, 1, n, 0, b"%03d" % n) for n in range(rng.randrange(40))]
-    values = {entry: b"v" * rng.randrange(4) + b"%d" % rng.randrange(3) for entry in entries}
+    keys = [b"%03d" % n for n in range(rng.randrange(40))]
+    values = {key: b"v" * rng.randrange(4) + b"%d" % rng.randrange(3) for key in keys}
     descending, limit = rng.random() < 0.5, rng.choice([0, 1, 5, 50])
-    steps = sort_by_value(entries, values.__getitem__, limit, descending)
+    steps = sort_by_value(keys, values.__getitem__, limit, descending)
     slices = 1
     while True:
         try:
@@ -26,6 +25,6 @@ def test_slices_are_sorted_like_all_at_once(seed: int, monkeypatch: pytest.Monke
         except StopIteration as done:
             found = done.value
             break
-    expected = sorted(entries, key=values.__getitem__, reverse=descending)
+    expected = sorted(keys, key=values.__getitem__, reverse=descending)
     assert found == expected[: limit or None]
-    assert slices >= len(entries) // 100
+    assert slices >= len(keys) // 100

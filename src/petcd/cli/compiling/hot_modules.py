@@ -25,7 +25,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
-        "delete", "key_map", "step_budget", "txn_plan",
+        "delete", "entry", "key_map", "key_queue", "step_budget", "txn_plan",
         "watch_events", "watch_groups", "watch_hub", "watch_ranges", "watch_stream",
         "watch_delivery", "watch_output",
     ),
@@ -73,7 +73,10 @@ HOT: dict[str, tuple[str, ...]] = {
 HOTTEST: dict[str, tuple[str, ...]] = {
     "wire": ("varint", "walking", "hot", "hot_responses", "hot_puts", "hot_client"),
     "raft": ("sizes",),
-    "mvcc": ("revision", "index", "key_map", "keyspace", "range", "store", "txn", "txn_plan"),
+    "mvcc": (
+        "revision", "entry", "index", "key_map", "keyspace", "loading", "range", "store", "txn",
+        "txn_plan",
+    ),
     "storage": ("wal_record", "pending_writes"),
     "scheduling": ("scheduler",),
     "transport": ("scheduled_connection", "server_connection"),
