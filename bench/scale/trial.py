@@ -18,7 +18,7 @@ from bench.h2load import LoadFailed
 from bench.million import SETTLE_S, compact_all, probing
 from bench.requests import MILLION_PREFIX, RANGE, prefix_end
 from bench.scale.keys import write_keys
-from bench.servers import Server
+from bench.servers import Server, ServerFailed
 from petcd.wire.kv import RangeRequest, RangeResponse
 
 QUOTA_FLAG = f"--quota-backend-bytes={256 << 30}"
@@ -39,6 +39,20 @@ class Size(NamedTuple):
 
 def megabytes(size_bytes: int) -> str:
     return f"{size_bytes / 1e6:,.0f} MB"
+
+
+async def join(added: Server, leader: Server) -> None:
+    """Add, start and promote a member. Raises ServerFailed as soon as either member exits."""
+    joining = asyncio.ensure_future(add_by_hand(added, [leader, added], leader, PHASE_TIMEOUT_S))
+    try:
+        while not joining.done():
+            for member in (leader, added):
+                if member.process is not None and member.process.poll() is not None:
+                    raise ServerFailed(f"{member.name} has exited: {member.log()}")
+            await asyncio.wait([joining], timeout=1.0)
+        joining.result()
+    finally:
+        joining.cancel()
 
 
 class Trial:
@@ -94,7 +108,7 @@ class Trial:
             self._peak_memory("of the new member", added),
         ):
             started_s, leader_cpu_s = time.perf_counter(), leader.usage().cpu_s
-            await add_by_hand(added, [leader, added], leader, PHASE_TIMEOUT_S)
+            await join(added, leader)
             took_s = time.perf_counter() - started_s
         self._report("New member votes and serves after", f"{took_s:.1f} s")
         self._report(
