@@ -102,10 +102,14 @@ def save(page: Browser, verb: str = "Write") -> None:
     page.wait("!document.querySelector('dialog')")
 
 
-def folder_action(page: Browser, prefix: str, verb: str) -> None:
+def search_prefix(page: Browser, prefix: str) -> None:
     choose(page, ".search select", "start")
     page.type("input[type=search]", prefix)
     page.wait("document.querySelector('.folder code')?.textContent === arguments[0]", prefix)
+
+
+def folder_action(page: Browser, prefix: str, verb: str) -> None:
+    search_prefix(page, prefix)
     page.click(verb, ".folder button")
 
 
@@ -129,6 +133,8 @@ def preview_import(page: Browser, data: bytes) -> None:
 
 def tokens(page: Browser) -> list[list[str]]:
     page.wait("document.querySelector('.colors span')")
+    # The visible lines are colored once the editor has been laid out.
+    page.run("return new Promise((go) => requestAnimationFrame(() => requestAnimationFrame(go)))")
     spans = "[...document.querySelectorAll('.colors span')]"
     return page.run(f"return {spans}.map((span) => [span.className.slice(6), span.textContent])")
 
@@ -147,7 +153,11 @@ def test_json_is_highlighted_and_invalid_json_needs_a_confirmation(
         ["name", '"s"'],
         ["string", '"<b>"'],
     ]
-    replace_text(page, "<b>", "x")
+    height = "return document.querySelector('.colors > div').offsetHeight"
+    before = page.run(height)
+    replace_text(page, "<b>", "<b>" + " long" * 200)
+    assert page.run(height) == before  # the colored copy does not wrap, just like the textarea
+    replace_text(page, "<b>" + " long" * 200, "x")
     save(page)
     assert petcd_client["a"] == '{"n": 12345678901234567890, "s": "x"}\n'
     replace_text(page, '"x"', "x")
@@ -391,6 +401,7 @@ def test_a_rename_that_fails_half_way_is_reported_and_continued(
     page.see("10 keys to create", "dialog")
     page.click("Rename", "dialog button")
     page.see("10 keys renamed", ".note")
+    page.wait("document.querySelector('.told').innerText.startsWith('0 matches')")
     assert set(stored(petcd_client)) == {b"b/%d" % number for number in range(210)}
 
 
@@ -414,7 +425,7 @@ def test_a_restricted_user_is_offered_only_permitted_actions(
         ("own/", "Export Copy Rename Delete", "Set TTL Rename Copy Delete"),
     ):
         open_key(browser, f"{prefix}a")
-        browser.see(prefix, ".folder code")
+        search_prefix(browser, prefix)
         assert browser.text(".folder .bar").split() == folder.split()
         assert browser.text(".pane .actions").split() == key.split()
         assert ("Save" in browser.text(".editor")) == (prefix == "own/")
@@ -440,9 +451,9 @@ def test_an_import_is_batched_shows_progress_and_can_be_stopped(
     page.click("Import", "dialog button")
     page.see("50 keys written. 200 keys already up to date.", ".note")
     assert len(stored(petcd_client)) == 250
-    reads = "performance.getEntriesByType('resource').filter((e) => e.name.includes('/kv/')).length"
+    txns = "performance.getEntriesByType('resource').filter((e) => e.name.endsWith('txn')).length"
     assert page.run("return writes") == 3
-    assert page.run(f"return {reads}") < 20
+    assert page.run(f"return {txns}") < 20
 
 
 @pytest.mark.petcd(max_txn_ops=8, max_request_bytes=4000)
@@ -472,6 +483,7 @@ def test_the_output_of_etcdctl_is_imported(page: Browser, petcd_client: Client) 
     for data, error in (
         (first[:-9].encode(), "Line 1: The file is truncated"),
         (json.dumps({"header": header, "count": 3}).encode(), "without --count-only"),
+        (b'{"kvs": [{"key": "YQ==", "lease": 9.095e18}]}', "floating-point number"),
         ('{"a": "é"}'.encode("latin-1"), "Save it as UTF-8"),
         (b'\n{"key": "a", "value": "1", "Lease": "7"}', 'Line 2: The field "Lease" is unknown'),
     ):

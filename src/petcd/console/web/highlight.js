@@ -51,7 +51,7 @@ function inBlockScalars(lines) {
 /** Return an element that shows the textarea `input` with highlighting. `syntax` is "json", "yaml" or undefined. */
 export function highlighted(input, syntax) {
   if (!syntax) return h("div", { class: "code" }, input);
-  const colors = h("pre", {});
+  const colors = h("div", {});
   const backdrop = h("div", { class: "colors", "aria-hidden": "true" }, colors);
   let lines, isScalar;
   const draw = () => {

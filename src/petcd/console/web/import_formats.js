@@ -78,7 +78,8 @@ function readDumpLine(file, fields) {
   if (file.hasEnd && !fields.dump) throw new Error(t("There is data after the end marker."));
   if ("dump" in fields) {
     if (file.hasHeader && !file.hasEnd) throw new Error(t("The file is truncated."));
-    if (fields.dump !== 1 || fields.api !== 3) throw new Error(t("The console imports only v3 API dumps in format 1. Use petcd load instead."));
+    if (fields.api === 2) throw new Error(t("The console cannot import a v2 API dump. Use petcd load instead."));
+    if (fields.dump !== 1 || fields.api !== 3) throw new Error(t("The header line is not valid. The field dump must be the number 1, and api must be the number 3."));
     Object.assign(file, { hasHeader: true, hasEnd: false });
   } else if (fields.end === true) file.hasEnd = true;
   else if ("granted" in fields) {
@@ -120,6 +121,7 @@ function base64(text) {
 
 /** Return a lease ID as a decimal string. A client that chooses its own lease ID may choose a negative one. */
 function leaseId(given, isHex = false) {
+  if (typeof given === "number" && !Number.isSafeInteger(given)) throw new Error(t("A lease ID is written as a floating-point number, so its last digits are lost. Import the unmodified output of etcdctl."));
   try {
     const id = isHex ? BigInt(`0x${given.replace(/^-/, "")}`) * (given.startsWith("-") ? -1n : 1n) : BigInt(given);
     if (id === BigInt.asIntN(64, id)) return String(id);

@@ -5,7 +5,7 @@
 //   draft    the editor's content, stored in sessionStorage on every keystroke until it is saved
 //   lease    the lease of the version that the draft came from; a recreated key is attached to it
 
-import { get, timeToLive, write } from "./api.js";
+import { get, read, timeToLive, write } from "./api.js";
 import { isLeaseAlive } from "./batches.js";
 import { fromBase64, show, size, textOf, toBase64 } from "./bytes.js";
 import { showDiff } from "./diff.js";
@@ -48,16 +48,16 @@ export class KeyPane {
 
   /** Open a key. `tab` is "value" or "history". */
   async open(key, tab = "value") {
-    Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, missed: null });
-    let kv;
+    Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, readAt: 0, missed: null });
+    let kv, revision;
     try {
-      kv = await get(key);
+      ({ kvs: [kv = null], revision } = await read(key));
     } catch (error) {
       return this.key === key && this.#drawFault(error);
     }
     if (this.key !== key) return;
-    this.isReading = false;
-    if (this.missed?.kv.revision > (kv?.revision ?? 0)) kv = this.missed.kind === "DELETE" ? null : this.missed.kv;
+    Object.assign(this, { isReading: false, readAt: revision });
+    if (this.missed?.kv.revision > revision) kv = this.missed.kind === "DELETE" ? null : this.missed.kv;
     Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, lease: kv?.lease ?? "0", expires: null, tab });
     await this.#findDraft(kv);
     this.format = this.#formatOfDraft();
@@ -103,7 +103,7 @@ export class KeyPane {
 
   /** Apply a watch event if it concerns this key. */
   take({ kind, kv }) {
-    if (kv.key !== this.key || kv.revision <= (this.latest?.revision ?? 0)) return;
+    if (kv.key !== this.key || kv.revision <= Math.max(this.readAt, this.latest?.revision ?? 0)) return;
     if (this.isReading) {
       this.missed = { kind, kv };
       return;
@@ -129,9 +129,9 @@ export class KeyPane {
   async catchUp() {
     const { key, latest } = this;
     if (key === null) return;
-    const kv = await get(key);
+    const { kvs: [kv], revision } = await read(key);
     if (kv) this.take({ kind: "PUT", kv });
-    else if (latest && latest === this.latest) this.take({ kind: "DELETE", kv: { key, revision: latest.revision + 1 } });
+    else if (latest && latest === this.latest) this.take({ kind: "DELETE", kv: { key, revision } });
   }
 
   // -- drawing --------------------------------------------------------------------------------------

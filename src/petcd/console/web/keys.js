@@ -15,6 +15,7 @@ import { rangeName } from "./users.js";
 import { count, t } from "./words.js";
 
 const FRESH_MS = 4000;
+const REFRESH_MS = 1000;
 const HITS_MAX = 1000;
 const BEFORE_HIT = 12; // characters of a value shown before a match
 
@@ -42,7 +43,7 @@ export class KeysPage {
     this.element = h("div", { class: "keys" },
       h("section", { class: "list", "aria-label": t("Keys") },
         h("div", { class: "bar" }, h("div", { class: "search" }, icon("search"), this.input, this.scope), add),
-        this.rows.element, this.folderBar, this.statusLine),
+        this.folderBar, this.rows.element, this.statusLine),
       this.pane.element);
     this.#tree.onchange = () => this.#show();
     live.listen((changes) => this.#take(changes));
@@ -96,23 +97,23 @@ export class KeysPage {
     else this.statusLine.textContent = rows.length ? count(all, "{n} key", "{n} keys") : t("There are no keys yet.");
   }
 
-  /** Offer the folder operations for the active folder, or for the prefix that is being searched. */
+  /** Offer the folder operations for the active folder, or for the prefix that is being searched.
+   * The bar stays above the tree when no folder is active, so that a click never moves the rows. */
   #showFolderBar() {
     const row = this.rows.active;
     const searched = this.scope.value === "start" && this.#hits?.length ? bytesOf(this.input.value) : "";
     const prefix = this.#hits ? searched : row?.isBranch ? row.key : (row?.more ?? row?.parent)?.key ?? "";
+    this.folderBar.hidden = Boolean(this.#hits) && !prefix;
     if (prefix === this.#barPrefix) return;
     this.#barPrefix = prefix;
-    this.folderBar.hidden = !prefix || !may.read(prefix, endOf(prefix));
-    const isOwn = may.write(prefix, endOf(prefix));
-    const act = (work) => () => attempt(async () => {
-      await work();
-      if (this.#hits) this.#search();
-    });
+    const isReadable = may.read(prefix, endOf(prefix));
+    const isFolder = isReadable && prefix !== "";
+    const isOwn = isFolder && may.write(prefix, endOf(prefix));
+    const act = (work) => () => attempt(work);
     const named = (label) => ({ title: label, "aria-label": label });
-    fill(this.folderBar, h("code", { title: show(prefix) }, show(prefix)), h("div", { class: "bar" },
-      button(t("Export"), act(() => exportFolder(prefix)), "", named(t("Export all keys with this prefix"))),
-      may.writeSome() && changeButton(t("Copy"), act(() => copyOrRenameFolder(prefix, true)), "", named(t("Copy all keys with this prefix"))),
+    fill(this.folderBar, h("code", { title: show(prefix) }, show(prefix) || t("All keys")), h("div", { class: "bar" },
+      button(t("Export"), act(() => exportFolder(prefix)), "", { ...named(t("Export all keys with this prefix")), disabled: !isReadable }),
+      isFolder && may.writeSome() && changeButton(t("Copy"), act(() => copyOrRenameFolder(prefix, true)), "", named(t("Copy all keys with this prefix"))),
       isOwn && changeButton(t("Rename"), act(() => copyOrRenameFolder(prefix, false)), "", named(t("Rename all keys with this prefix"))),
       isOwn && changeButton(t("Delete"), act(() => confirmDeletion(prefix, endOf(prefix))), "danger", named(t("Delete all keys with this prefix")))));
   }
@@ -163,6 +164,7 @@ export class KeysPage {
   // -- changes --------------------------------------------------------------------------------------
 
   #take(changes) {
+    this.#refreshPrefixSearch(changes);
     if (!changes) return attempt(() => Promise.all([this.#tree.begin(this.ranges), this.pane.catchUp()]));
     for (const change of changes) {
       this.#tree.take(change);
@@ -172,6 +174,17 @@ export class KeysPage {
     this.#show();
     clearTimeout(this.aging);
     this.aging = setTimeout(() => this.#age(), FRESH_MS);
+  }
+
+  /** Repeat a search by prefix after matching keys were created or deleted, for example by a folder operation. */
+  #refreshPrefixSearch(changes) {
+    if (!this.#hits || this.scope.value !== "start") return;
+    const prefix = bytesOf(this.input.value);
+    if (changes && !changes.some(({ kind, isNew, kv }) => (isNew || kind === "DELETE") && kv.key.startsWith(prefix))) return;
+    this.refreshing ??= setTimeout(() => {
+      this.refreshing = null;
+      this.#search();
+    }, REFRESH_MS);
   }
 
   #age() {
