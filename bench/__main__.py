@@ -29,6 +29,7 @@ from bench.report import Report, Runs, machine, text, write_json, write_pages
 from bench.requests import MILLION_STRIDE, PutTxns
 from bench.scale import command as scale
 from bench.servers import ROOT, SCRATCH, ServerFailed, real_version
+from bench.usage import command as usage
 
 SERVERS = ("petcd", "etcd")
 FAILURES = (LoadFailed, ServerFailed, GrpcError, OSError, TimeoutError)
@@ -41,6 +42,7 @@ SUITES = {
     "failover": (failover.options, failover.run),
     "backup": (backup.options, backup.run),
     "scale": (scale.options, scale.run),
+    "usage": (usage.options, usage.run),
 }
 
 

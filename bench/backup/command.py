@@ -1,9 +1,9 @@
 """The command line of `./dev bench backup`."""
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping
 
-from bench.backup.scenarios import SCENARIOS
+from bench.backup.scenarios import SCENARIOS, Result
 from bench.connection import GrpcError
 from bench.h2load import LoadFailed
 from bench.scenario_options import scenario_options
@@ -25,11 +25,20 @@ def options(arguments: list[str]) -> argparse.Namespace:
 
 async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
     """Run the chosen scenarios, pass each line of output to `say`, and return the exit code."""
+    return await run_scenarios(SCENARIOS, chosen, say)
+
+
+async def run_scenarios(
+    scenarios: Mapping[str, Callable[[float], Awaitable[Result]]],
+    chosen: argparse.Namespace,
+    say: Callable[[str], None],
+) -> int:
+    """Run scenarios that each take the fraction of their full load. Return the exit code."""
     missed: list[str] = []
-    for name in chosen.names or SCENARIOS:
-        say(f"{name}: {SCENARIOS[name].__doc__}")
+    for name in chosen.names or scenarios:
+        say(f"{name}: {scenarios[name].__doc__}")
         try:
-            result = await SCENARIOS[name](QUICK_SCALE if chosen.quick else 1.0)
+            result = await scenarios[name](QUICK_SCALE if chosen.quick else 1.0)
         except (ServerFailed, LoadFailed, GrpcError, OSError, TimeoutError) as error:
             say(f"  failed: {str(error) or type(error).__name__}")
             missed.append(name)

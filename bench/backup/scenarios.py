@@ -80,13 +80,13 @@ async def cost(scale: float) -> Result:
 
 async def _cpu_per_put_us(server: Server, load: Drive) -> float:
     """Return the CPU time of all threads per put, including the work that follows the responses."""
-    before_ns = _cpu_ns(server)
+    before_ns = cpu_ns(server)
     await drive(server, [same_put() for _ in range(load.connections)], load)
     await asyncio.sleep(0.2)
-    return (_cpu_ns(server) - before_ns) / 1e3 / load.requests
+    return (cpu_ns(server) - before_ns) / 1e3 / load.requests
 
 
-def _cpu_ns(server: Server) -> int:
+def cpu_ns(server: Server) -> int:
     """Return the process's CPU time. `Server.usage` has a resolution of only 10 ms."""
     assert server.process is not None
     return time.clock_gettime_ns(~server.process.pid << 3 | 2)  # Linux's per-process CPU clock

@@ -45,6 +45,7 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
 )
 from petcd.wire.lock import LockRequest, UnlockRequest
+from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
 NOBODY, FORGED, EXPIRED = "no token", "bad token", "expired token"
@@ -141,6 +142,8 @@ def in_transactions(row: Row) -> list[Row]:
 
 _NOT_NOW = e.LeaderKey(key=b"w/1", rev=1, lease=6)  # its create revision is another
 OTHERS = (
+    Row("Usage/Usage", UsageRequest(), USERS),
+    Row("Usage/Top", TopRequest(), USERS),
     Row("KV/RangeStream", RangeRequest(key=b"a"), (READER, ROOT)),
     Row("KV/RangeStream", RangeRequest(key=b"a", range_end=b"b", serializable=True), ONLY_ROOT),
     Row("KV/RangeStream", RangeRequest(key=b"a", range_end=BEHIND, count_only=True), ONLY_ROOT),
@@ -243,7 +246,8 @@ CONSOLE = (
     Row("Console/MoveLeader", m.MoveLeaderRequest(targetID=1), ONLY_ROOT, "bad leader"),
 )
 # By path of the JSON gateway: the rows of a method hold for its paths, too.
-JSON_PATHS = {
+JSON_PATHS = {"/console/api/usage": "Usage/Usage", "/console/api/top": "Usage/Top"}
+JSON_PATHS |= {
     PREFIX + path: f"{service.rpartition('.')[2]}/{entry[0]}"
     for service, paths in GATEWAY_TABLE.items()
     for path, entry in paths.items()

@@ -39,7 +39,9 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "member": (
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "buckets", "slices", "version"),
     ),
+    "usage": ("wire", "mvcc", "buckets", "transport.call_meter"),
     "api": (
+        *("usage", "buckets"),
         "scheduling",
         *("wire", "member", "mvcc", "lease", "auth", "cluster", "transport", "version"),
         *("memory_budget", "go_text", "slices"),
@@ -47,7 +49,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "json_gateway": ("scheduling", "wire", "transport", "go_text", "slices"),
     "doctor": ("wire", "client", "go_text", "transport.tls"),
     "console": (
-        "doctor",
+        *("doctor", "usage"),
         "scheduling",
         *("wire", "auth", "slices", "transport", "api", "json_gateway", "client", "proxy"),
     ),
@@ -79,7 +81,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "cluster_files": ("pki", "server.config", "storage.datadir", "storage.files"),
     "cli": (
         *("wire", "client", "version", "go_text", "go_template", "saved_text", "buckets"),
-        *("dns_server", "config_render", "cluster_files", "backup"),
+        *("dns_server", "config_render", "cluster_files", "backup", "usage"),
     ),
 }
 # folders of a package -> what they may import of that package besides themselves

@@ -52,6 +52,8 @@ ROOT = Group(
             inherits=_CONSOLE_FLAGS,
         ),
         Entry("doctor", "Check a cluster, and say what to fix", "petcd.cli.doctor:DOCTOR"),
+        Entry("usage", "Show which keys fill the database", "petcd.cli.usage.storage:USAGE"),
+        Entry("top", "Show the busiest clients, users and prefixes", "petcd.cli.usage.top:TOP"),
         Entry("tree", "Show keys as a tree, with key counts", _KEYS + "tree:TREE"),
         Entry("dump", "Export keys as JSON Lines", _KEYS + "dump:DUMP"),
         Entry("load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"),

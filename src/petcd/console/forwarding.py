@@ -18,6 +18,7 @@ from petcd.api.v3.inner_calls import CallError, InnerCall, Resume, Waits, handle
 from petcd.console.audit_page import AUDIT_LOG
 from petcd.console.lookups import CHILDREN, SEARCH
 from petcd.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
+from petcd.console.usage import register_usage
 from petcd.console.walks import Read, Walk, children, search
 from petcd.json_gateway.routes import TABLE
 from petcd.proxy.grpc_forwarding import GrpcForwarding
@@ -81,6 +82,7 @@ def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]
     ):
         steps = partial(_read_all, read, walk)
         router.add(Method(path, UNARY, handler_of(kind, steps)))
+    register_usage(router, partial(_pass_on, forwarding))
     router.add(Method(AUDIT_LOG, UNARY, _has_no_audit_log))
     router.add(Method(MEMBERS, UNARY, handler_of(MembersRequest, partial(_show_members, each))))
     move_leader = handler_of(MoveLeaderRequest, partial(_move_leader, each))

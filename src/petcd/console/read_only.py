@@ -23,6 +23,7 @@ READING: Final = {
     "Maintenance": {"Status", "Hash", "HashKV", "Snapshot"},
     "Auth": {"Authenticate", "AuthStatus", "UserGet", "UserList", "RoleGet", "RoleList"},
     "Election": {"Leader", "Observe"},
+    "Usage": {"Usage", "Top"},
     "Console": {"Children", "Search", "AuditLog", "Doctor", "Members"},
 }
 READ_ONLY_MESSAGE: Final = (

@@ -9,6 +9,8 @@
     POST /console/api/samples    returns the last hour of samples for the charts (members only)
     POST /console/api/defragment defragments one member (`petcd console` only)
     POST /console/api/doctor     returns the findings of `petcd doctor`
+    POST /console/api/usage      returns the figures of `petcd usage`
+    POST /console/api/top        returns the figures of `petcd top`
     POST /console/api/audit-log  returns the latest audit records
 
 Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` header must name
@@ -51,6 +53,7 @@ from petcd.wire.console import (
 )
 from petcd.wire.doctor import DoctorRequest, DoctorResponse
 from petcd.wire.maintenance import DefragmentResponse, MoveLeaderRequest, MoveLeaderResponse
+from petcd.wire.usage import TOP, USAGE, TopRequest, TopResponse, UsageRequest, UsageResponse
 
 PREFIX: Final = "/console"
 _PAGE: Final = PREFIX + "/"
@@ -62,6 +65,8 @@ _OWN_REQUESTS: Final[dict[str, tuple[bytes, type[Message], type[Message]]]] = {
     PREFIX + "/api/samples": (SAMPLES, SamplesRequest, SamplesResponse),
     PREFIX + "/api/defragment": (DEFRAGMENT, DefragmentMemberRequest, DefragmentResponse),
     PREFIX + "/api/doctor": (DOCTOR, DoctorRequest, DoctorResponse),
+    PREFIX + "/api/usage": (USAGE, UsageRequest, UsageResponse),
+    PREFIX + "/api/top": (TOP, TopRequest, TopResponse),
     PREFIX + "/api/audit-log": (AUDIT_LOG, AuditLogRequest, AuditLogResponse),
 }
 ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at its own URL"

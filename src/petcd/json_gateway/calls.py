@@ -15,12 +15,13 @@ from petcd.json_gateway.stepwise_reading import read_steps
 from petcd.json_gateway.streamed_json import WHOLE_BYTES_MAX, json_portions
 from petcd.json_gateway.writing import AT_ONCE_BYTES, write_message, write_slices
 from petcd.scheduling.scheduler import Share, run_for
+from petcd.transport.call_meter import head_of
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.hpack import Field
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.transport.http2.stream import prefix_rejection
-from petcd.transport.router import Method
+from petcd.transport.router import UNARY, Method
 from petcd.transport.streamed_body import StreamedBody
 
 Slices = Generator[None, None, list[bytes]]
@@ -67,6 +68,9 @@ class GatewayCall:
         "_head",
         "_is_counted",
         "_loop",
+        "_request_bytes",
+        "_request_head",
+        "_response_bytes",
         "cancelled",
         "context",
         "engine",
@@ -95,6 +99,8 @@ class GatewayCall:
         self._loop = loop
         self._head: RequestHeaders | None = None
         self._is_counted = False
+        self._request_head = b""
+        self._request_bytes = self._response_bytes = 0
         method.calls_of(request.header(_API_VERSION)).count += 1
 
     @property
@@ -113,6 +119,22 @@ class GatewayCall:
         """The client's address, `host:port`."""
         return self.engine.peer
 
+    def count_received(self, message: bytes) -> None:
+        """Record a request message in the metrics."""
+        method = self.method
+        method.msg_received += 1
+        self._request_head, self._request_bytes = head_of(message), len(message)
+        if method.meter is not None and method.kind != UNARY:
+            method.meter.note(self, self._request_head, 1, len(message), 0, 0.0)
+
+    def count_sent(self, messages: int, size_bytes: int) -> None:
+        """Record response messages and their total size in the metrics."""
+        method = self.method
+        method.msg_sent += messages
+        self._response_bytes = size_bytes
+        if method.meter is not None and method.kind != UNARY:
+            method.meter.note(self, self._request_head, 0, 0, size_bytes, 0.0)
+
     def count(self, code: int) -> None:
         """Record the call's final status in the metrics. Only the first status is recorded."""
         if self._is_counted:
@@ -122,6 +144,9 @@ class GatewayCall:
         method.handled[code if 0 <= code <= 16 else UNKNOWN] += 1
         if method.observe_s is not None:
             method.observe_s(self._loop.time() - self.started, code)
+        if method.meter is not None and method.kind == UNARY:
+            head, took_s = self._request_head, self._loop.time() - self.started
+            method.meter.note(self, head, 1, self._request_bytes, self._response_bytes, took_s)
 
     def cancel(self) -> None:
         """Notify the handler that the client disconnected or the server ended the call.
@@ -220,7 +245,7 @@ class JsonCall(UnaryGatewayCall):
             assert rejection is not None
             self.fail(*rejection)
             return
-        method.msg_received += 1
+        self.count_received(message)
         method.handler(self, message)
 
     @property
@@ -233,7 +258,7 @@ class JsonCall(UnaryGatewayCall):
         event-loop iterations."""
         if self._respond.closed:
             return
-        self.method.msg_sent += 1
+        self.count_sent(1, len(body))
         self.count(OK)
         self._respond.on_close = None  # breaks a reference cycle
         if len(body) > AT_ONCE_BYTES:
@@ -253,7 +278,7 @@ class JsonCall(UnaryGatewayCall):
         if sum(map(len, parts)) <= WHOLE_BYTES_MAX or not hasattr(respond, "cut"):
             self.reply(b"".join(parts))
         elif not respond.closed:
-            self.method.msg_sent += 1
+            self.count_sent(1, sum(map(len, parts)))
             self.count(OK)
             respond.on_close = None
             body = self.streamed = StreamedBody(cast(HttpResponder, respond), parts)

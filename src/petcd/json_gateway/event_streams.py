@@ -102,8 +102,9 @@ class EventStream(StreamCall):
 
     def _create(self) -> None:
         if self.on_message is not None and not self.has_ended:
-            self.method.msg_received += 1
-            self.on_message(WatchRequest(create_request=self._wanted).encode())
+            message = WatchRequest(create_request=self._wanted).encode()
+            self.count_received(message)
+            self.on_message(message)
 
     # -- responses from the Watch service ----------------------------------------------------------
 

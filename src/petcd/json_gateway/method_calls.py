@@ -99,7 +99,7 @@ class _MethodCall(UnaryGatewayCall):
     def reply(self, body: bytes) -> None:
         """Pass the encoded response message to the callback."""
         if not self.cancelled:
-            self.method.msg_sent += 1
+            self.count_sent(1, len(body))
             self.count(OK)
             self._done(body)
 
@@ -108,7 +108,7 @@ class _MethodCall(UnaryGatewayCall):
         if not self.is_listing:
             self.reply(b"".join(parts))
         elif not self.cancelled:
-            self.method.msg_sent += 1
+            self.count_sent(1, sum(map(len, parts)))
             self.count(OK)
             self.streamed = StreamedBody(self._respond, parts)
             self._done(self.streamed)
@@ -181,5 +181,6 @@ class CallSequence:
         )
         call.is_listing = isinstance(message, RangeRequest) and bool(message.range_end)
         self._respond.on_close = call.cancel
-        method.msg_received += 1
-        method.handler(call, message.encode())
+        body = message.encode()
+        call.count_received(body)
+        method.handler(call, body)

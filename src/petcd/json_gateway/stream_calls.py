@@ -82,12 +82,12 @@ class StreamCall(GatewayCall):
     def send_many(self, bodies: list[bytes]) -> None:
         """Send several encoded response messages, unless the call has ended."""
         if not self.has_ended:
-            self.method.msg_sent += len(bodies)
+            self.count_sent(len(bodies), sum([len(body) for body in bodies]))
             self._write(bodies)
 
     def begin_message(self, size: int) -> None:
         """Start a watch response of `size` bytes, whose content follows in `send_part` calls."""
-        self.method.msg_sent += 1
+        self.count_sent(1, size)
         self._message_bytes = self._left_bytes = size
 
     def send_part(self, data: bytes) -> None:

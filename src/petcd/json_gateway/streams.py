@@ -246,7 +246,7 @@ class JsonStream(StreamCall):
 
     def _take(self, message: bytes) -> None:
         self._open()
-        self.method.msg_received += 1
+        self.count_received(message)
         if self._is_single:
             self._drop_input()
         if self.on_message is not None and not self.has_ended:

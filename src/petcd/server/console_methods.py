@@ -17,6 +17,7 @@ from petcd.server.loop_and_clocks import Loop
 from petcd.server.metrics.registry import Metrics
 from petcd.server.network import PeerCalls
 from petcd.server.peer_requests import STATUS_PATH
+from petcd.server.usage_service import UsageService
 from petcd.transport.router import Router
 
 # How long the console waits for the status of another member.
@@ -32,6 +33,7 @@ def console_methods(
     metrics: Metrics,
     peers: NetworkCounters,
     services: Router,
+    usage: UsageService,
     loop: Loop,
 ) -> Router:
     """Return the router of the console's methods, and start taking samples for the charts.
@@ -42,6 +44,7 @@ def console_methods(
     Lookups(host).register(router)
     AuditPage(host, None if audit is None else audit.read).register(router)
     LeaderMoves(host).register(router)
+    usage.storage.register(router)
 
     def ask(member_id: int, done: Callable[[int, bytes], None]) -> None:
         calls.ask(member_id, STATUS_PATH, b"", STATUS_TIMEOUT_S, done)
@@ -55,6 +58,7 @@ def console_methods(
         host, loop.time, heartbeat_ms=config.heartbeat_ms, election_ms=config.election_ms
     )
     samples.register(router)
+    usage.top.register(router)
     ChartSampler(
         samples=samples, engine=engine, metrics=metrics, peers=peers, router=services, loop=loop
     ).start()

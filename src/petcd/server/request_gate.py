@@ -25,6 +25,7 @@ from petcd.wire.codec import Message
 from petcd.wire.health import HealthCheckRequest
 from petcd.wire.kv import RangeRequest, TxnRequest
 from petcd.wire.stepwise import LIGHT_BYTES, Pace, decode_steps, encode_steps, is_light
+from petcd.wire.usage import TOP, USAGE, TopRequest, UsageRequest
 
 # The request type of each RPC, by path.
 REQUEST_KINDS: Final[dict[bytes, type[Message]]] = {
@@ -36,6 +37,8 @@ REQUEST_KINDS: Final[dict[bytes, type[Message]]] = {
     b"/etcdserverpb.KV/RangeStream": RangeRequest,
     b"/grpc.health.v1.Health/Check": HealthCheckRequest,
     b"/grpc.health.v1.Health/Watch": HealthCheckRequest,
+    USAGE: UsageRequest,
+    TOP: TopRequest,
 }
 # The cost of delivering one message of a stream, apart from its length, in the units of `Pace`.
 _MESSAGE_ITEMS: Final = 32

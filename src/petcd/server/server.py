@@ -79,6 +79,7 @@ from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
 from petcd.server.tracing import Tracing, start_tracing
 from petcd.server.tracing.calls import traced
+from petcd.server.usage_service import UsageService
 from petcd.server.wal_thread import WalThread
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
@@ -326,6 +327,8 @@ class Server:
         observations = Observations(queues)
         LockService(queues).register(router)
         ElectionService(queues, observations).register(router)
+        usage = self._usage_service(engine, watches)
+        usage.register(router)
         runtime.after_cycle += [watches.refresh, observations.refresh]
         self._tenants = self._limit_tenants(engine, router)
         runtime.after_cycle.append(Gate(runtime, router, config.election_ms / 1000).refresh)
@@ -336,6 +339,7 @@ class Server:
         router = gated(router)
         if self._tracing is not None:
             router = traced(router, self._tracing)
+        v2 = usage.meter(router, v2)
         limits = replace(transport_limits(config), max_connections=self._connections_max)
         console = None
         if config.enable_grpc_gateway:
@@ -349,7 +353,7 @@ class Server:
             )
             if config.console:
                 pages = OriginPolicy(hosts=config.pages.hosts)
-                methods = self._console_methods(engine, router)
+                methods = self._console_methods(engine, router, usage)
                 self._doctor.register(methods)
                 console = ConsoleRoutes(methods, loop, limits.max_message_bytes, pages)
         self._endpoints = HttpEndpoints(
@@ -394,7 +398,14 @@ class Server:
         self._metrics.add(lambda: tenant_families(limits))
         return limits
 
-    def _console_methods(self, engine: Engine, services: Router) -> Router:
+    def _usage_service(self, engine: Engine, watches: WatchService) -> UsageService:
+        loop, streams = self._member_loop, watches.streams
+        assert loop is not None
+        return UsageService(
+            engine=engine, config=self.config, loop=loop, calls=self._calls, streams=streams
+        )
+
+    def _console_methods(self, engine: Engine, services: Router, usage: UsageService) -> Router:
         assert self._peer_port is not None and self._member_loop is not None
         return console_methods(
             engine=engine,
@@ -404,6 +415,7 @@ class Server:
             metrics=self._metrics,
             peers=self._peer_port.network.counters,
             services=services,
+            usage=usage,
             loop=self._member_loop,
         )
 

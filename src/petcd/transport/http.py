@@ -36,9 +36,10 @@ def request_name(method: str, target: str) -> str:
 
 class HttpRequest:
     """An HTTP request. `target` is still percent-encoded, and header names are lower case.
-    `common_name` is the CN of the client's verified certificate, or empty."""
+    `common_name` is the CN of the client's verified certificate, or empty. `identity` is the
+    caller's identity once the handler has authenticated the caller, and is otherwise None."""
 
-    __slots__ = ("body", "common_name", "headers", "method", "peer", "target")
+    __slots__ = ("body", "common_name", "headers", "identity", "method", "peer", "target")
 
     def __init__(
         self,
@@ -55,6 +56,7 @@ class HttpRequest:
         self.body = body
         self.peer = peer
         self.common_name = common_name
+        self.identity: Any = None
 
     def header(self, name: bytes) -> bytes | None:
         """Return the first value of the header with this lower-case name, or None."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from petcd.transport.call_meter import CallMeter
 from petcd.transport.grpc_status import UNIMPLEMENTED
 
 UNARY: Final = 0
@@ -55,7 +56,8 @@ class Method:
     The counters feed the metrics: `started_by` counts calls by client version, `handled` counts
     finished calls by status code, and `msg_received` and `msg_sent` count messages. If `observe_s`
     is set, it is called as `observe_s(seconds, status_code)` for each finished call. The duration
-    is measured with the connection's `clock`.
+    is measured with the connection's `clock`. If `meter` is set, it is told about each finished
+    unary call and each message of a stream.
     """
 
     __slots__ = (
@@ -64,6 +66,7 @@ class Method:
         "is_urgent",
         "kind",
         "max_message_bytes",
+        "meter",
         "msg_received",
         "msg_sent",
         "name",
@@ -91,6 +94,7 @@ class Method:
         self.handler: Callable[..., Any] = handler
         self.max_message_bytes = max_message_bytes
         self.observe_s: Callable[[float, int], None] | None = None
+        self.meter: CallMeter | None = None
         self.started_by: dict[str, StartedCalls] = {}
         self.handled = [0] * 17
         self.msg_received = 0

@@ -91,15 +91,17 @@ class UsageResponse(Message):
 class TopRequest(Message):
     """Report the recent requests of all members.
 
-    Keys are grouped by their first `depth` path segments (default 2), and each list has at most
-    `limit` rows (default 10). Members set `only_user` when they query each other for a user without
-    the root role. The field is ignored in a client's request.
+    If `prefix` is set, only requests for keys under the prefix count. Keys are grouped by their
+    next `depth` path segments (default 2), and each list has at most `limit` rows (default 10).
+    Members set `only_user` when they query each other for a user without the root role. The field
+    is ignored in a client's request.
     """
 
     separator: bytes = field(1, BYTES)
     depth: int = field(2, INT64)
     limit: int = field(3, INT64)
     only_user: str = field(4, STRING)
+    prefix: bytes = field(5, BYTES)
 
 
 class Traffic(Message):

@@ -38,6 +38,7 @@ WHY_NOT = {
 }
 SERVICES = {
     "health": b"/grpc.health.v1.Health/",
+    "Usage": b"/petcd.Usage/",
     "Lock": b"/v3lockpb.Lock/",
     "Election": b"/v3electionpb.Election/",
 }

@@ -36,6 +36,7 @@ from petcd.wire.doctor import DoctorRequest
 from petcd.wire.election import LeaderRequest
 from petcd.wire.lock import LockRequest
 from petcd.wire.maintenance import MoveLeaderRequest
+from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_cases
 from tests.support.step_meter import StepMeter
@@ -86,6 +87,8 @@ ON_THE_STORE: dict[str, Callable[[], list[Message]]] = {
     "UserGet": lambda: [a.AuthUserGetRequest(name="0")],
     "RoleGet": lambda: [a.AuthRoleGetRequest(role="0")],
     "RoleDelete": lambda: [a.AuthRoleDeleteRequest(role="1")],
+    "Usage": lambda: [UsageRequest(separator=b"0", depth=3, limit=100, exact=True)],
+    "Top": lambda: [TopRequest(limit=100)],
     "Leader": lambda: [LeaderRequest(name=b"/k")],
     "Observe": lambda: [LeaderRequest(name=b"/k")],
     "Lock": lambda: [LockRequest(name=b"/k", lease=1 << 40)],
@@ -108,6 +111,8 @@ CONSOLE: dict[str, type[Message]] = {
     "/console/api/samples": console.SamplesRequest,
     "/console/api/move-leader": MoveLeaderRequest,
     "/console/api/doctor": DoctorRequest,
+    "/console/api/usage": UsageRequest,
+    "/console/api/top": TopRequest,
     "/console/api/audit-log": console.AuditLogRequest,
 }
 EVERY_KEY = b'"key":"AA==","range_end":"AA=="'

@@ -31,6 +31,7 @@ PROTOS = Path(__file__).with_name("protos")
 PACKAGES = {
     "console": "petcd",
     "doctor": "petcd",
+    "usage": "petcd",
     "joining": "petcd",
     "health": "grpc.health.v1",
     "lock": "v3lockpb",

@@ -163,6 +163,7 @@ class _AccessCheck:
             self._reject_or_recheck(rejection)
 
     def _decide(self, who: Identity) -> None:
+        self._request.identity = who
         try:
             self._check(who)
         except OldRevision:  # users or roles changed during the password check

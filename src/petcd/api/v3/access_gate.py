@@ -64,6 +64,7 @@ TABLE = {
         **dict.fromkeys(("Campaign", "Proclaim", "Leader", "Resign"), USER),
         "Observe": IN_CALL,
     },
+    "petcd.Usage": dict.fromkeys(("Usage", "Top"), USER),
     "grpc.health.v1.Health": {"Check": OPEN, "Watch": OPEN},
 }
 

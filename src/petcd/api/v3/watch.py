@@ -85,6 +85,7 @@ class WatchService:
         self._hub = hub
         self._host = host
         self._permissions = WatchPermissions(host)
+        self.streams = self._permissions.streams  # each open stream, with its call
 
     def register(self, router: Router) -> None:
         """Add the method to the router."""

@@ -37,7 +37,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "scheduling": ("scheduler",),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",
-        "scheduled_connection", "buffer_budget", "grpc_status",
+        "scheduled_connection", "buffer_budget", "grpc_status", "call_meter",
     ),
     "transport/http1": ("server", "responder", "head", "body"),
     "transport/http2": (
@@ -55,6 +55,8 @@ HOT: dict[str, tuple[str, ...]] = {
     "member": ("apply", "member", "meta", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
     "api": ("http",),
+    "usage": ("tally", "row_scan", "request_keys"),
+    "api/usage": ("metering",),
     "api/v3": ("kv", "proposing"),
     "api/v2": (
         "keys", "responses", "go_json", "keys_request", "form", "endpoints",
@@ -79,7 +81,7 @@ HOTTEST: dict[str, tuple[str, ...]] = {
     ),
     "storage": ("wal_record", "pending_writes"),
     "scheduling": ("scheduler",),
-    "transport": ("scheduled_connection", "server_connection"),
+    "transport": ("call_meter", "scheduled_connection", "server_connection"),
     "transport/http1": ("responder",),
     "transport/http2": ("server", "responses", "stream", "call"),
     "member": ("apply", "member"),

@@ -57,6 +57,13 @@ MONITORING = (
         note="petcd only",
     ),
     Flag(
+        "request-accounting",
+        Kind.BOOL,
+        "true",
+        "Sample client requests for `petcd top` and the console's list of top clients.",
+        note="petcd only",
+    ),
+    Flag(
         "enable-log-rotation",
         Kind.BOOL,
         "false",

@@ -172,6 +172,7 @@ class ServerConfig:
     watch_progress_interval_s: float
     warning_apply_s: float
     warning_unary_request_s: float
+    request_accounting: bool
     lease_checkpoint: bool
     auth: AuthConfig
     client_tls: TlsSettings
@@ -297,8 +298,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         auto_compaction_retention=settings.text("auto-compaction-retention"),
         snapshot_catchup_entries=value("snapshot-catchup-entries"),
         watch_progress_interval_s=value("watch-progress-notify-interval"),
-        warning_apply_s=value("warning-apply-duration"),
-        warning_unary_request_s=value("warning-unary-request-duration"),
+        **_request_monitoring(settings),
         lease_checkpoint=value("enable-lease-checkpoint"),
         auth=auth_config(settings),
         client_tls=_client_tls(settings),
@@ -326,6 +326,14 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         backup=_backup_config(settings),
         notes=tuple(notes),
     )
+
+
+def _request_monitoring(settings: Settings) -> dict[str, Any]:
+    return {
+        "warning_apply_s": settings.value("warning-apply-duration"),
+        "warning_unary_request_s": settings.value("warning-unary-request-duration"),
+        "request_accounting": settings.value("request-accounting"),
+    }
 
 
 def _compact_hash_check_time_s(settings: Settings) -> float:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from petcd.scheduling.scheduler import Share
+from petcd.transport.call_meter import MeteredRequest
 from petcd.transport.http import Header, request_name
 
 REASONS: Final = {
@@ -189,6 +190,7 @@ class Http1Responder:
         "cancelled",
         "closed",
         "is_endless",
+        "metered",
         "on_close",
         "on_drain",
     )
@@ -202,6 +204,7 @@ class Http1Responder:
         self.cancelled = False
         self.on_close: Callable[[], Any] | None = None
         self.on_drain: Callable[[], Any] | None = None
+        self.metered: MeteredRequest | None = None
         self.is_endless = False
         """Whether the response has no fixed end, like a watch or a wait for a lock. If the client
         half-closes the connection, the server assumes that the client has left and does not keep
@@ -247,6 +250,8 @@ class Http1Responder:
     def write(self, data: bytes) -> None:
         if self.closed or self._bodiless or not data:
             return
+        if self.metered is not None:
+            self.metered.streamed(len(data))
         if self._chunked:
             self._engine.put(b"%x\r\n" % len(data))
             self._engine.put(data)
@@ -280,6 +285,8 @@ class Http1Responder:
     def _head(self, status: int, headers: Sequence[Header], length: int) -> None:
         assert not self._started, "responded twice"
         self._started = True
+        if self.metered is not None:
+            self.metered.responded(max(length, 0))
         engine = self._engine
         parts = [engine.last_headers.of(status, headers), b"Date: ", engine.http_date(), b"\r\n"]
         self._bodiless = engine.method == "HEAD" or status in (204, 304)

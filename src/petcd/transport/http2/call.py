@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from petcd.scheduling.scheduler import Share
 from petcd.transport import grpc_status as status
 from petcd.transport.buffer_budget import BufferBudget
+from petcd.transport.call_meter import head_of
 from petcd.transport.hpack import Field
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2.compression import CannotInflate, inflate
@@ -104,6 +105,8 @@ class Call(ResponseStream):
         self.on_message: Callable[[bytes], Any] | None = None
         self.on_half_close: Callable[[], Any] | None = None
         self.context: Any = None
+        self.request_head = b""
+        self.request_bytes = self.response_bytes = 0
         self.code = 0
         self.text = ""
         self.trailers = None
@@ -252,8 +255,11 @@ class Call(ResponseStream):
         self.method.msg_received += 1
         self.engine.message_bytes_received += len(message)
         self.engine.last_head = self.head
+        self.request_head = head_of(message)
         if self.on_message is not None:
             self.engine.guard(self, self.on_message, message)
+        if self.method.meter is not None:  # after the handler, which identifies the user
+            self.method.meter.note(self, self.request_head, 1, len(message), 0, 0.0)
 
     def kept_bytes(self) -> int:
         return 0 if self.message is None else len(self.message)
@@ -364,6 +370,7 @@ class Http2Dispatcher(Http2Responses):
         self.last_head = call.head
         method.msg_received += 1
         self.message_bytes_received += len(body)
+        call.request_head, call.request_bytes = head_of(body), len(body)
         try:
             method.handler(call, body)
         except Exception as error:

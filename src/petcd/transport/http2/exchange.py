@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from petcd.scheduling.scheduler import Share
+from petcd.transport.call_meter import MeteredRequest
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import Header, HttpRequest, RequestBudget, request_name, target_text
 from petcd.transport.http2 import frame_format as f
@@ -41,6 +42,7 @@ class Http2Exchange(Stream):
         "engine",
         "exchanges",
         "head",
+        "metered",
         "on_close",
         "response_started",
         "without_body",
@@ -58,6 +60,7 @@ class Http2Exchange(Stream):
         self.response_started = False
         self.without_body = head.first(b":method") == b"HEAD"
         self.on_close: Callable[[], Any] | None = None
+        self.metered: MeteredRequest | None = None
 
     # -- the request -----------------------------------------------------------------------------
 
@@ -157,7 +160,7 @@ class Http2Exchange(Stream):
             return
         bodiless = self.without_body or status in (204, 304) or not body
         length = [] if status in (204, 304) else [(b"content-length", b"%d" % len(body))]
-        self._headers(status, [*headers, *length], bodiless)
+        self._headers(status, [*headers, *length], bodiless, len(body))
         if not bodiless:
             self.engine.send_data(self.engine.sender_of(self), body)
             self.end()
@@ -165,11 +168,13 @@ class Http2Exchange(Stream):
     def start(self, status: int, headers: Sequence[Header]) -> None:
         """Start a response of unknown length."""
         if self.state != DONE:
-            self._headers(status, headers, self.without_body)
+            self._headers(status, headers, self.without_body, 0)
 
-    def _headers(self, status: int, headers: Sequence[Header], last: bool) -> None:
+    def _headers(self, status: int, headers: Sequence[Header], last: bool, body_bytes: int) -> None:
         assert not self.response_started, "responded twice"
         self.response_started = True
+        if self.metered is not None:
+            self.metered.responded(body_bytes)
         fields = [(b":status", b"%d" % status)]
         fields += [field for field in headers if field[0] not in _DROPPED]
         fields.append((b"date", self.engine.http_date()))
@@ -184,6 +189,8 @@ class Http2Exchange(Stream):
     def write(self, data: bytes) -> None:
         """Send part of the body, after `start`."""
         if self.state != DONE and data:
+            if self.metered is not None:
+                self.metered.streamed(len(data))
             self.engine.send_data(self.engine.sender_of(self), data)
 
     def end(self) -> None:

@@ -34,7 +34,7 @@ from petcd.transport.http2.grpc_responses import (
     ResponseBlocks,
 )
 from petcd.transport.http2.stream import DONE, OPEN, MessageStream, Stream
-from petcd.transport.router import Method
+from petcd.transport.router import UNARY, Method
 
 
 def no_time() -> float:
@@ -46,10 +46,23 @@ class ResponseStream(MessageStream):
     """The part of a gRPC call's state that is needed to write the call's response. The subclass
     `Call` initializes these attributes."""
 
-    __slots__ = ("code", "headers_sent", "method", "text", "trailers")
+    __slots__ = (
+        "code",
+        "headers_sent",
+        "method",
+        "request_bytes",
+        "request_head",
+        "response_bytes",
+        "text",
+        "trailers",
+    )
 
     method: Method
     headers_sent: bool
+    request_head: bytes
+    """The beginning of the latest request message, for the method's `meter`."""
+    request_bytes: int
+    response_bytes: int
     code: int
     text: str
     trailers: list[Field] | None
@@ -116,6 +129,9 @@ class Http2Responses(Http2Connection):
         method.handled[0] += 1
         if method.observe_s is not None:
             method.observe_s(self.clock() - call.started, 0)
+        if method.meter is not None:
+            took_s = self.clock() - call.started
+            method.meter.note(call, call.request_head, 1, call.request_bytes, size, took_s)
         if self.idle:
             self.wake()
 
@@ -134,7 +150,7 @@ class Http2Responses(Http2Connection):
             )
         call.method.msg_sent += 1
         size = len(body)
-        self.message_bytes_sent += size
+        self._count_sent(call, size)
         prefix = MESSAGE_PREFIX[size] if size < SMALL_BODY else b"\0" + size.to_bytes(4, "big")
         self.send_data(self.sender_of(call), prefix + body)
 
@@ -147,11 +163,11 @@ class Http2Responses(Http2Connection):
             )
         call.method.msg_sent += len(bodies)
         parts: list[bytes] = []
-        gathered = 0
+        gathered = total = 0
         sender = self.sender_of(call)
         for body in bodies:
             size = len(body)
-            self.message_bytes_sent += size
+            total += size
             prefix = MESSAGE_PREFIX[size] if size < SMALL_BODY else b"\0" + size.to_bytes(4, "big")
             if gathered + size + 5 > self.peer_frame_bytes and parts:
                 self.send_data(sender, b"".join(parts))
@@ -159,7 +175,15 @@ class Http2Responses(Http2Connection):
                 gathered = 0
             parts += (prefix, body)
             gathered += size + 5
+        self._count_sent(call, total)
         self.send_data(sender, b"".join(parts))
+
+    def _count_sent(self, call: ResponseStream, size: int) -> None:
+        self.message_bytes_sent += size
+        call.response_bytes += size
+        method = call.method
+        if method.meter is not None and method.kind != UNARY:
+            method.meter.note(call, call.request_head, 0, 0, size, 0.0)
 
     def begin_message(self, call: ResponseStream, size: int) -> None:
         """Start a response message of `size` bytes, which `send_part` then sends."""
@@ -167,7 +191,7 @@ class Http2Responses(Http2Connection):
         assert not sender.message_left, f"{sender.message_left} bytes of a message are missing"
         self.begin(call, [])
         call.method.msg_sent += 1
-        self.message_bytes_sent += size
+        self._count_sent(call, size)
         sender.message_left = size
         self.send_data(sender, b"\0" + size.to_bytes(4, "big"))
 
@@ -208,6 +232,9 @@ class Http2Responses(Http2Connection):
         method.handled[code if 0 <= code <= 16 else status.UNKNOWN] += 1
         if method.observe_s is not None:
             method.observe_s(self.clock() - call.started, code)
+        if method.meter is not None and method.kind == UNARY:
+            head, took_s = call.request_head, self.clock() - call.started
+            method.meter.note(call, head, 1, call.request_bytes, call.response_bytes, took_s)
 
     def status_frames(self, call: ResponseStream) -> bytes:
         """Return the frames that end a call. They are built at send time, because their encoding

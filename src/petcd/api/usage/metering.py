@@ -1,0 +1,54 @@
+"""Connects the gRPC methods and the v2 API to a member's request sampler."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from petcd.api.http import PrefixHandler
+from petcd.transport.call_meter import HEAD_BYTES, CallMeter, Describe, MeteredRequest, Sampler
+from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.transport.http1.responder import Http1Responder
+from petcd.transport.http2.exchange import Http2Exchange
+from petcd.transport.router import Router
+from petcd.usage import request_keys
+
+_DESCRIBE: Final[dict[str, Describe]] = {
+    **dict.fromkeys(("Range", "RangeStream", "Leader", "Observe"), request_keys.read),
+    **dict.fromkeys(("Put", "DeleteRange", "Lock", "Unlock", "Campaign"), request_keys.write),
+    **dict.fromkeys(("Proclaim", "Resign"), request_keys.leader_write),
+    **dict.fromkeys(("LeaseGrant", "LeaseRevoke", "Compact"), request_keys.keyless_write),
+    "Txn": request_keys.txn,
+}
+_MAY_WAIT: Final = ("Lock", "Campaign")
+
+
+def meter_methods(router: Router, sampler: Sampler) -> None:
+    """Report the calls of the router's methods, except for those of petcd's own diagnostics."""
+    for method in router.methods():
+        if not method.service.startswith("petcd."):
+            describe = _DESCRIBE.get(method.name, request_keys.keyless_read)
+            method.meter = CallMeter(sampler, method.name, describe, method.name in _MAY_WAIT)
+
+
+class MeteredHandler:
+    """Wraps the handler of the v2 API, and reports its requests."""
+
+    def __init__(self, handler: PrefixHandler, sampler: Sampler) -> None:
+        self._handler = handler
+        self._read = CallMeter(sampler, "v2 GET", request_keys.v2_read, False)
+        self._writes = {
+            name: CallMeter(sampler, f"v2 {name}", request_keys.v2_write, False)
+            for name in ("PUT", "POST", "DELETE")
+        }
+
+    def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
+        """Handle a request. Its responder reports to the sampler when the response begins."""
+        target = request.target
+        meter = self._read if request.method == "GET" else self._writes.get(request.method)
+        head = (target if len(target) <= HEAD_BYTES else target[:HEAD_BYTES]).encode()
+        size_bytes = len(target) + len(request.body)
+        metered = MeteredRequest(meter or self._read, request, head, size_bytes)
+        if isinstance(respond, (Http1Responder, Http2Exchange)):
+            respond.metered = metered
+        self._handler.handle(request, respond, more)

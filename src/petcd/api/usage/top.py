@@ -1,0 +1,139 @@
+"""petcd.Usage/Top: the recent requests of all members, by client, user, prefix and method.
+
+The member that receives the call asks the other members for their reports on their peer ports. A
+user without the root role sees only that user's own requests and watches. Each member applies that
+filter before it ranks anything, so the result does not depend on the requests of other users.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import Any, Final
+
+from petcd.api.service_host import Host
+from petcd.api.usage.requests import REQUEST_BYTES_MAX, Handler
+from petcd.api.usage.watchers import lagging_steps
+from petcd.api.v3.header import header_message
+from petcd.auth import Identity
+from petcd.mvcc.watch_hub import WatchHub
+from petcd.mvcc.watch_stream import WatchStream
+from petcd.scheduling.scheduler import Wakeup
+from petcd.transport.call_meter import Sampler
+from petcd.transport.router import UNARY, Method, Router
+from petcd.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
+from petcd.usage.traffic import merge_steps, slow_requests, traffic_steps
+from petcd.wire.codec import DecodeError
+from petcd.wire.usage import TOP, MemberTraffic, TopRequest, TopResponse
+
+TOP_PATH: Final = "/petcd/top"
+# A member's request also contains a user name.
+_PEER_REQUEST_BYTES_MAX: Final = 16 * REQUEST_BYTES_MAX
+
+Respond = Callable[[int, bytes], None]
+# Sends a request to `TOP_PATH` of the member with the given ID. The callback receives the HTTP
+# status, which is 0 if no response arrived, and the body.
+Ask = Callable[[int, bytes, Respond], None]
+
+
+class Top:
+    """Serves the Top method. `sampler` is None if request accounting is disabled."""
+
+    def __init__(
+        self,
+        *,
+        host: Host,
+        sampler: Sampler | None,
+        hub: WatchHub,
+        streams: dict[WatchStream, Any],
+        ask: Ask,
+    ) -> None:
+        self._host = host
+        self._sampler = sampler
+        self._hub = hub
+        self._streams = streams
+        self._ask = ask
+        self._handler = Handler(host, TopRequest, self._steps)
+
+    def register(self, router: Router) -> None:
+        """Add the method to the router."""
+        router.add(Method(TOP, UNARY, self._handler))
+
+    def serve_peer(self, body: bytes, respond: Respond) -> None:
+        """Respond to another member with this member's report."""
+        try:
+            request = TopRequest.decode(body) if len(body) <= _PEER_REQUEST_BYTES_MAX else None
+        except DecodeError:
+            request = None
+        if request is None:
+            respond(400, b"error unmarshalling request\n")
+            return
+
+        def done(_: None, outcome: object) -> None:
+            if isinstance(outcome, TopResponse):
+                respond(200, outcome.encode())
+            else:
+                respond(500, f"{outcome}\n".encode())
+
+        self._host.scheduler.run(self._own_steps(request), done, None, name="top")
+
+    def _own_steps(self, request: TopRequest) -> Generator[None, None, TopResponse]:
+        """Return this member's report. Its `members` has one entry, without ID and name."""
+        sampler, now_s = self._sampler, time.monotonic()
+        if sampler is None:
+            report = TopResponse(members=[MemberTraffic(missing="off")])
+        else:
+            slow = slow_requests(sampler.slow, request, now_s)
+            report = yield from traffic_steps(sampler.samples, request, now_s)
+            assert report.total is not None
+            report.slow_requests = slow
+            report.members = [MemberTraffic(requests=report.total.requests)]
+        lagging = yield from lagging_steps(self._hub, self._streams, request.only_user)
+        report.lagging_watchers = lagging
+        return report
+
+    def _steps(
+        self, request: TopRequest, who: Identity | None
+    ) -> Generator[Wakeup | None, None, TopResponse]:
+        host = self._host
+        request.only_user = "" if who is None else who.user
+        members = sorted(host.member.membership.members(), key=lambda one: (one.name, one.id))
+        others = [one.id for one in members if one.id != host.member.id]
+        responses: dict[int, tuple[int, bytes]] = {}
+        wakeup = Wakeup()
+
+        def received(member_id: int, status: int, body: bytes) -> None:
+            responses[member_id] = (status, body)
+            wakeup.set()
+
+        for member_id in others:
+            self._ask(member_id, request.encode(), partial(received, member_id))
+        own = yield from self._own_steps(request)
+        while len(responses) < len(others):
+            yield wakeup
+        reports = []
+        for one in members:
+            report = own if one.id == host.member.id else _report_of(*responses[one.id])
+            report.members[0].ID, report.members[0].name = one.id, one.name
+            rows: list[Any] = [*report.slow_requests, *report.lagging_watchers]
+            for row in rows:
+                row.member = one.name
+            reports.append(report)
+            yield None
+        response = yield from merge_steps(reports, bounded(request.limit, LIMIT_DEFAULT, LIMIT_MAX))
+        response.header = header_message(host, host.member.store.revision)
+        response.members = [report.members[0] for report in reports]
+        response.is_restricted = who is not None
+        return response
+
+
+def _report_of(status: int, body: bytes) -> TopResponse:
+    """Decode another member's response, or return an empty report that says why it is missing."""
+    try:
+        report = TopResponse.decode(body) if status == 200 else TopResponse()
+    except DecodeError:
+        report = TopResponse()
+    if not report.members:
+        report.members = [MemberTraffic(missing="unsupported" if status == 404 else "unreachable")]
+    return report

@@ -1,0 +1,52 @@
+"""The argument and flags that `petcd usage` and `petcd top` share."""
+
+from __future__ import annotations
+
+import os
+from typing import NamedTuple
+
+from petcd.cli.commands import UsageError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import STRING, UINT, Flag
+from petcd.usage.tally import DEPTH_MAX, LIMIT_DEFAULT, LIMIT_MAX
+
+
+class Options(NamedTuple):
+    """The validated options."""
+
+    prefix: bytes
+    separator: bytes
+    depth: int
+    limit: int
+    is_json: bool
+
+
+def shared_flags(depth: int) -> tuple[Flag, ...]:
+    """Return the flags, with `depth` as the default of `--depth`."""
+    return (
+        Flag("depth", UINT, depth, "number of path segments by which keys are grouped"),
+        Flag("max", UINT, LIMIT_DEFAULT, f"maximum number of rows per table (up to {LIMIT_MAX})"),
+        Flag("separator", STRING, "/", "string that separates the path segments of a key"),
+        Flag("write-out", STRING, "table", "output format: table, json", "w"),
+    )
+
+
+def options_of(session: Session) -> Options:
+    """Read and check the options. Raises UsageError."""
+    flags, output = session.flags, session.flags.string("write-out")
+    if len(session.args) > 1:
+        raise UsageError(f"expected at most one prefix, got {len(session.args)} arguments")
+    if output not in ("table", "simple", "json"):
+        raise UsageError(f"--write-out must be table or json, not {output!r}")
+    if not flags.string("separator"):
+        raise UsageError("--separator cannot be empty")
+    for name, most in (("depth", DEPTH_MAX), ("max", LIMIT_MAX)):
+        if not 1 <= flags.integer(name) <= most:
+            raise UsageError(f"--{name} must be between 1 and {most}, not {flags.integer(name)}")
+    return Options(
+        prefix=os.fsencode(session.args[0]) if session.args else b"",
+        separator=os.fsencode(flags.string("separator")),
+        depth=flags.integer("depth"),
+        limit=flags.integer("max"),
+        is_json=output == "json",
+    )

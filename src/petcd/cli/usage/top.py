@@ -1,0 +1,170 @@
+"""`petcd top`: shows which clients, users and prefixes load the cluster."""
+
+from __future__ import annotations
+
+import itertools
+import shutil
+import time
+from typing import Final
+
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.progress import terminal_columns
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import DURATION, UINT, Flag
+from petcd.cli.keys.bar import STDOUT
+from petcd.cli.usage.options import options_of, shared_flags
+from petcd.cli.usage.output import json_line, name_cell, per_second, table
+from petcd.cli.usage.watching import watch_writes
+from petcd.client.errors import Unimplemented
+from petcd.go_text.units import SECOND, format_size
+from petcd.usage.traffic import DEPTH_DEFAULT
+from petcd.wire.usage import TOP as TOP_PATH
+from petcd.wire.usage import TopRequest, TopResponse, Traffic
+
+INTERVAL_S_MIN: Final = 0.1
+_CLEAR_SCREEN: Final = b"\x1b[H\x1b[2J"
+_RATES: Final = ("REQUESTS/S", "WRITES/S", "IN/S", "OUT/S")
+_MISSING: Final = {
+    "unreachable": "did not respond",
+    "unsupported": "runs etcd or an older petcd",
+    "off": "runs with --request-accounting=false",
+}
+
+
+def run(session: Session) -> None:
+    """Run the command."""
+    options, flags, console = options_of(session), session.flags, session.console
+    interval_s = flags.seconds("interval")
+    if interval_s < INTERVAL_S_MIN:
+        raise UsageError("--interval must be at least 100ms")
+    is_live = bool(terminal_columns(STDOUT)) and not options.is_json
+    count = flags.integer("count") if "count" in flags.given else int(not is_live)
+    request = TopRequest(
+        prefix=options.prefix, separator=options.separator, depth=options.depth, limit=options.limit
+    )
+    for number in itertools.count(1):
+        try:
+            found = session.call(TOP_PATH, request, TopResponse, repeatable=True)
+        except Unimplemented:
+            found = watch_writes(session, request, interval_s)
+        if options.is_json:
+            console.line(json_line(found, notes_of(found)))
+        elif is_live and count != 1:
+            lines = fitted(found, options.limit, shutil.get_terminal_size().lines - 1)
+            console.write(_CLEAR_SCREEN)
+            console.line("\n".join(lines))
+        else:
+            console.line("\n".join(([""] if number > 1 else []) + report(found, options.limit)))
+        console.flush()
+        if number == count:
+            return
+        if not found.is_writes_only:
+            time.sleep(interval_s)
+
+
+def notes_of(found: TopResponse) -> list[str]:
+    """Return a sentence for each reason why the figures are incomplete or approximate."""
+    notes = (
+        (
+            found.is_writes_only,
+            "This server is etcd or an older petcd, whose API reveals only changed keys. Reads, "
+            "clients, users, slow requests and lagging watchers are missing.",
+        ),
+        (found.is_restricted, "Only this user's own requests and watches are shown."),
+        (found.is_sampled, "The figures are estimated from a sample of the requests."),
+        (found.is_truncated, "Only the busiest rows are shown."),
+    )
+    return [text for applies, text in notes if applies] + [
+        f"Member {name_cell(one.name, f'{one.ID:x}')} {_MISSING.get(one.missing, 'did not report')}"
+        ", so its requests are missing."
+        for one in found.members
+        if one.missing
+    ]
+
+
+def fitted(found: TopResponse, limit: int, lines_max: int) -> list[str]:
+    """Return the report with as many rows per table as fit into `lines_max` lines, at least one."""
+    while len(lines := report(found, limit)) > lines_max and limit > 1:
+        found.is_truncated = True
+        limit -= 1
+    return lines
+
+
+def report(found: TopResponse, limit: int) -> list[str]:
+    """Return the lines of the table format, with up to `limit` rows per table."""
+
+    def rates(row: Traffic) -> list[str]:
+        sizes = (row.received_bytes, row.sent_bytes)
+        counts = [per_second(count, found.window_ms) for count in (row.requests, row.writes)]
+        return counts + [format_size(1000 * size // max(found.window_ms, 1)) for size in sizes]
+
+    def listed(titles: dict[str, str], rows: list[Traffic]) -> list[str]:
+        cells = [
+            [*[name_cell(getattr(row, field)) for field in titles], *rates(row)]
+            for row in rows[:limit]
+        ]
+        return table((*titles.values(), *_RATES), cells, len(titles))
+
+    requests, writes, received, sent = rates(found.total or Traffic())
+    totals = f"{requests} requests/s, {writes} writes/s, {received}/s in, {sent}/s out"
+    if found.is_writes_only:
+        totals = f"{writes} changed keys/s, {received}/s"
+    lines = [f"Last {found.window_ms / 1000:g}s: {totals}"]
+    lines += [f"Note: {note}" for note in notes_of(found)]
+    busiest = {"user": "USER", "method": "METHOD", "prefix": "PREFIX"}
+    lines += listed({"client": "CONNECTION", **busiest}, found.connections)
+    lines += listed({"client": "CLIENT", **busiest}, found.clients)
+    if any(row.user for row in found.users):
+        lines += listed({"user": "USER", "client": "CLIENT"}, found.users)
+    if found.is_writes_only:
+        rows = [[name_cell(row.prefix), *rates(row)[1:3]] for row in found.prefixes[:limit]]
+        return lines + table(("PREFIX", "WRITES/S", "IN/S"), rows)
+    lines += listed({"prefix": "PREFIX", "client": "CLIENT", "user": "USER"}, found.prefixes)
+    return lines + _problems(found, limit)
+
+
+def _cells(*names: str | bytes) -> list[str]:
+    return [name_cell(name) for name in names]
+
+
+def _problems(found: TopResponse, limit: int) -> list[str]:
+    slow = [
+        [
+            *_cells(each.method, each.key, each.client, each.user, each.member),
+            f"{each.took_ms:,} ms",
+            f"{each.age_ms // 1000}s ago",
+        ]
+        for each in found.slow_requests[:limit]
+    ]
+    lagging = [
+        [
+            *_cells(each.client, each.key, each.user, each.member),
+            f"{each.revisions_behind:,}",
+            format_size(each.unsent_bytes),
+        ]
+        for each in found.lagging_watchers[:limit]
+    ]
+    slow_header = ("SLOW REQUEST", "KEY", "CONNECTION", "USER", "MEMBER", "TOOK", "ENDED")
+    lagging_header = ("LAGGING WATCHER", "KEY", "USER", "MEMBER", "REVISIONS BEHIND", "UNSENT")
+    return table(slow_header, slow, 5) + table(lagging_header, lagging, 4)
+
+
+TOP = Command(
+    "top [prefix]",
+    run,
+    """
+Shows the busiest clients, users and prefixes of all members, slow requests and lagging watchers.
+
+The rates cover the last five seconds. On a terminal, the view refreshes until you press Ctrl-C.
+Against etcd, the command can show only the writes by prefix.""",
+    (
+        ("% top", "show a live view"),
+        ("% top /registry/pods/", "show only the requests for keys under a prefix"),
+        ("% top -w json --count 0", "print one line of JSON per interval"),
+    ),
+    (
+        *shared_flags(depth=DEPTH_DEFAULT),
+        Flag("count", UINT, 0, "number of reports (0: unlimited); 1 unless live on a terminal"),
+        Flag("interval", DURATION, 2 * SECOND, "time between two reports"),
+    ),
+)

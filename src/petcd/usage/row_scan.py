@@ -1,0 +1,120 @@
+"""Measures a member's store by reading every row of the key bucket, in short steps.
+
+Nothing is counted while writes are applied, so usage figures cost neither CPU time per write nor
+memory per key, and no compaction, restart or snapshot can make them drift.
+
+A scan describes the store at the revision at which the scan began. A row is live if it holds its
+key's value at that revision, and is history otherwise. A row's size is the length of its row key
+and of its encoded KeyValue.
+
+The revisions are read in `SEGMENTS` interleaved segments. At any moment, the segments that have
+been read are spread evenly over all revisions, so an unfinished scan gives an estimate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator
+from typing import Final
+
+from petcd.buckets import Buckets, Row
+from petcd.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound, unpack_row
+from petcd.mvcc.store import Store
+from petcd.usage.tally import Tally
+from petcd.wire.hot import decode_kv_key_meta
+from petcd.wire.usage import Stored, UsageRequest, UsageResponse
+
+_SEGMENT_BITS: Final = 9
+SEGMENTS: Final = 1 << _SEGMENT_BITS
+STEP_ROWS: Final = 500
+
+
+class RowScan:
+    """One scan. Rows after the revision `recent_after` count as recent writes.
+
+    If `may_read` is given, the scan skips the keys for which that function returns False.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        backend: Buckets,
+        request: UsageRequest,
+        *,
+        recent_after: int,
+        may_read: Callable[[bytes], bool] | None,
+    ) -> None:
+        self.revision = store.revision
+        self.compact_revision = store.compact_revision
+        self.is_finished = False
+        self._store = store
+        self._backend = backend
+        self._tally = Tally(request)
+        self._recent_after = recent_after
+        self._may_read = may_read
+        self._segments_done = 0
+        self._is_compacting = store.compacting
+        self._chunks = self._read()
+
+    def step(self) -> bool:
+        """Count up to `STEP_ROWS` rows. Return whether rows remain."""
+        if not self.is_finished:
+            if self._store.compact_revision != self.compact_revision:
+                self._is_compacting = True
+            rows = next(self._chunks, None)
+            if rows is None:
+                assert self._segments_done == SEGMENTS, "an earlier step of the scan failed"
+                self.is_finished = True
+            else:
+                self._count(rows)
+        return not self.is_finished
+
+    def _read(self) -> Iterator[list[Row]]:
+        """Yield all rows. Compacted revisions have fewer rows, so they get their own segments."""
+        end = self.revision + 1
+        first = end
+        for row, _ in self._backend.scan(KEY_BUCKET, b"", main_bound(end), 1):
+            first = unpack_row(row)[0]
+        middle = min(max(first, self.compact_revision), end)
+        for count in range(SEGMENTS):
+            segment = int(format(count, f"0{_SEGMENT_BITS}b")[::-1], 2)
+            for low, size in ((first, middle - first), (middle, end - middle)):
+                start = main_bound(low + size * segment // SEGMENTS)
+                stop = main_bound(low + size * (segment + 1) // SEGMENTS)
+                if start < stop:
+                    yield from self._backend.scan_chunks(KEY_BUCKET, start, stop, STEP_ROWS)
+            self._segments_done = count + 1
+
+    def _count(self, rows: list[Row]) -> None:
+        store, tally, may_read = self._store, self._tally, self._may_read
+        prefix = tally.prefix
+        for row, kv in rows:
+            if not kv:  # the placeholder that `snapshot restore --bump-revision` writes
+                continue
+            key = kv[2 : 2 + kv[1]] if kv[1] < 128 else decode_kv_key_meta(kv)[0]
+            if not key.startswith(prefix) or (may_read is not None and not may_read(key)):
+                continue
+            position: tuple[int, int] = unpack_row(row)
+            found = store.row_of(key, self.revision)
+            is_live = found is not None and found[0] == position[0] and found[1] == position[1]
+            tally.add(key, len(row) + len(kv), is_live, position[0] > self._recent_after)
+
+    def response_steps(self, limit: int) -> Generator[None, None, UsageResponse]:
+        """Return the figures so far, extrapolated if the scan is not finished."""
+        done = SEGMENTS if self.is_finished else min(max(self._segments_done, 1), SEGMENTS - 1)
+        response = self._tally.response(limit, SEGMENTS / done)
+        response.scanned_percent = max(1, 100 * done // SEGMENTS)
+        response.is_compacting = self._is_compacting
+        for stored in response.largest_keys + response.history_keys + response.rewritten_keys:
+            yield
+            if not stored.is_cut:
+                self._add_current_value(stored)
+        return response
+
+    def _add_current_value(self, stored: Stored) -> None:
+        found = self._store.row_of(stored.name, self.revision)
+        kv = None if found is None else self._store.kv_at(found[0], found[1])
+        if found is not None and kv is not None:
+            stored.keys, stored.live_bytes = 1, ROW_BYTES + len(kv)
+            if found[0] > self._recent_after:
+                stored.writes += 1
+                stored.written_bytes += stored.live_bytes
