@@ -33,7 +33,7 @@ def open_console(browser: Browser, endpoint: str) -> None:
     if browser.text("nav"):
         browser.run("sessionStorage.clear(); onbeforeunload = null")
     browser.go("about:blank")
-    browser.go(f"{endpoint}/console")
+    browser.go(f"{endpoint}/console#/keys")
 
 
 @pytest.fixture
@@ -272,18 +272,6 @@ def test_a_watch_ends_when_nobody_reads_on(page: Browser) -> None:
     assert streams == [1, 1]
 
 
-def test_a_member_is_added(page: Browser, petcd_server: petcd.Server) -> None:
-    page.click("Cluster", "nav a")
-    page.click("Add a member")
-    page.type("input[type=url]", "http://127.0.0.1:1")
-    page.click("Add", "dialog button")
-    page.see("--initial-cluster-state existing", "dialog pre")
-    page.click("Done")
-    page.see("Learner", "td")
-    with petcd_server.client() as client:
-        assert sorted(member.is_learner for member in client.members.list()) == [False, True]
-
-
 def test_strangers_text_stays_text_on_every_page(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
@@ -400,7 +388,8 @@ def test_who_logs_in_next_does_not_see_what_the_last_one_saw(
             browser.run("sessionStorage.setItem('token', 'gone.1')")
             browser.click("Leases", "nav a")
     browser.click("Changes", "nav a")
-    browser.see("Nothing has changed", "main li")
+    browser.see("You have no permission to read keys", "main")
+    assert "secret" not in browser.text("main")
 
 
 @pytest.mark.petcd(users={"root": "r"})
@@ -446,7 +435,7 @@ def test_an_edit_outlives_the_leader_and_the_majority(
     browser.wait("document.querySelector('dialog .fault')?.checkVisibility()")
     browser.click("Cancel")
     browser.click("Cluster", "nav a")
-    browser.see("The cluster has no leader", ".alarm")
+    browser.see("linearizable reads fail", ".banner")
     petcd_cluster.restart()
     petcd_cluster.leader()
     browser.click("Keys", "nav a")

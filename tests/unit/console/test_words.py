@@ -1,8 +1,11 @@
 """Every text of the page has its translation, and no translation is left over."""
 
+import json
 import re
+from collections.abc import Iterable
 
 from petcd.console.files import files
+from petcd.doctor.texts import FINDINGS, REASONS
 
 _TEXT = r'"(?:[^"\\]|\\.)*"'
 
@@ -32,3 +35,14 @@ def test_all_texts_are_there_in_chinese() -> None:
 def test_a_translation_fills_in_the_same_values() -> None:
     for name, text in translated().items():
         assert set(re.findall(r"\{\w+\}", name)) == set(re.findall(r"\{\w+\}", text)), name
+
+
+def test_the_findings_of_doctor_are_there_in_chinese() -> None:
+    def values(texts: Iterable[str]) -> list[set[str]]:
+        return [set(re.findall(r"\{\w+\}", text)) for text in texts]
+
+    source = files()["chinese_findings.js"].body.decode()
+    rows = re.findall(r"^  (\w+): (.*),$", source, re.MULTILINE)
+    assert {code for code, _ in rows} == FINDINGS.keys() | REASONS.keys()
+    findings = {code: values(json.loads(text)) for code, text in rows if text.startswith("[")}
+    assert findings == {code: values(texts) for code, texts in FINDINGS.items()}

@@ -27,6 +27,8 @@ export class ApiError extends Error {
 export const session = {
   get token() { return sessionStorage.getItem("token") ?? ""; },
   get user() { return sessionStorage.getItem("user") ?? ""; },
+  /** Whether `petcd console` serves this page, and not a member. */
+  get isStandalone() { return Boolean(sessionStorage.getItem("key")); },
   begin(user, token) {
     sessionStorage.setItem("user", user);
     sessionStorage.setItem("token", token);
@@ -68,22 +70,23 @@ function streamError({ message, code, grpc_code = code, http_code }) {
   return new ApiError(explain(message), grpc_code, http_code ?? status);
 }
 
-async function errorFrom(response) {
+async function errorFrom(response, isWrite = false) {
   const text = await response.text();
   try {
     const { message, error, code } = JSON.parse(text);
-    return new ApiError(explain(message ?? error?.message ?? text), code, response.status);
+    return new ApiError(explain(message ?? error?.message ?? text, isWrite), code, response.status);
   } catch {
     return new ApiError(text.trim() || `HTTP ${response.status}`, 0, response.status);
   }
 }
 
 /** Return the server's error message, with advice for well-known errors. */
-function explain(message) {
+function explain(message, isWrite = false) {
   const hints = {
     "permission denied": t("ask an administrator for a role with the required permission"),
-    "no leader": t("a majority of the members is unreachable, so writes fail until quorum is restored"),
-    "request timed out": t("the cluster may have lost quorum; check whether the write was applied before you retry"),
+    "no leader": t("a majority of the members is unreachable, so reads and writes fail until quorum is restored"),
+    "request timed out": isWrite ? t("the cluster may have lost quorum; check whether the write was applied before you retry")
+      : t("the cluster may have lost quorum; nothing was changed, so you can safely retry"),
     "database space exceeded": t("compact and defragment, then clear the alarm"),
     "has been compacted": t("the history at that revision is no longer available"),
   };
@@ -92,14 +95,15 @@ function explain(message) {
   return known ? `${plain}: ${hints[known]}` : plain;
 }
 
-/** Send a request and return the parsed response. Throws ApiError. */
-export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS } = {}) {
+/** Send a request and return the parsed response. Throws ApiError. A request with `isBackground`
+ * never prompts for a login. */
+export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS, isBackground = false } = {}) {
   if (mode.isReadOnly && isChange(path, body)) throw new ApiError(t("Read-only mode is on. Nothing was changed."));
   const limits = [signal, timeoutMs && AbortSignal.timeout(timeoutMs)].filter(Boolean);
   const response = await reach(path, body, AbortSignal.any(limits));
   if (response.ok) return response.json();
-  const error = await errorFrom(response);
-  if (UNAUTHENTICATED.test(error.message) && (await hooks.needLogin(error.message))) {
+  const error = await errorFrom(response, isChange(path, body));
+  if (!isBackground && UNAUTHENTICATED.test(error.message) && (await hooks.needLogin(error.message))) {
     return call(path, body, { signal, timeoutMs });
   }
   throw error;

@@ -4,10 +4,12 @@ import { call, hooks, session } from "./api.js";
 import { ask, attempt, button, fill, h, icon, iconButton, labelled, note } from "./dom.js";
 import { AuditPage } from "./audit.js";
 import { ClusterPage } from "./cluster.js";
+import { health } from "./health.js";
 import { KeysPage } from "./keys.js";
 import { LeasesPage } from "./leases.js";
 import { live } from "./live.js";
 import { mode } from "./mode.js";
+import { OverviewPage } from "./overview.js";
 import { RecipesPage } from "./recipes.js";
 import { TransferPage } from "./transfer.js";
 import { UsersPage } from "./users.js";
@@ -15,6 +17,7 @@ import { WatchPage } from "./watch.js";
 import { choose, language, t } from "./words.js";
 
 const PAGES = {
+  overview: [t("Overview"), OverviewPage],
   keys: [t("Keys"), KeysPage],
   watch: [t("Changes"), WatchPage],
   cluster: [t("Cluster"), ClusterPage],
@@ -24,7 +27,10 @@ const PAGES = {
   audit: [t("Audit"), AuditPage],
   transfer: [t("Files"), TransferPage],
 };
+/** These pages open even if no key can be read, for example while the cluster has no quorum. */
+const WITHOUT_KEYS = ["overview", "cluster"];
 const made = {};
+let keysState = "loading"; // "ready" once the keys and permissions are loaded, or the error of the last attempt
 const content = h("main", {});
 const state = h("span", { class: "state", role: "status" });
 const who = h("span", { class: "who" });
@@ -32,13 +38,13 @@ const lock = h("button", { type: "button", class: "plain lock", onclick: changeM
 
 function frame() {
   const links = Object.entries(PAGES).map(([name, [title]]) =>
-    h("a", { href: `#/${name}`, "data-page": name }, icon(name), h("span", {}, title)));
+    h("a", { href: `#/${name}`, "data-page": name, class: name === "audit" && "admin" }, icon(name), h("span", {}, title)));
   const tools = h("div", { class: "tools" }, state, who, lock,
     button(language === "zh" ? "English" : "中文", () => choose(language === "zh" ? "en" : "zh"), "plain"),
     iconButton("theme", t("Switch between the dark and light themes"), changeTheme));
   document.body.append(
-    h("nav", { "aria-label": t("Pages") }, h("a", { class: "brand", href: "#/keys" }, h("img", { src: "icon.svg", alt: "" }), "petcd"), links),
-    tools, content);
+    h("nav", { "aria-label": t("Pages") }, h("a", { class: "brand", href: "#/overview" }, h("img", { src: "icon.svg", alt: "" }), "petcd"), links),
+    health.banner, tools, content);
 }
 
 function changeMode() {
@@ -62,10 +68,11 @@ function changeTheme() {
 }
 
 async function route() {
-  const [, name, path] = /^#\/(\w+)\/?(.*)$/s.exec(location.hash) ?? [null, "keys", ""];
-  if (!(name in PAGES)) return location.replace("#/keys");
+  const [, name, path] = /^#\/(\w+)\/?(.*)$/s.exec(location.hash) ?? [null, "overview", ""];
+  if (!(name in PAGES)) return location.replace("#/overview");
   document.querySelectorAll("nav a[data-page]").forEach((link) =>
     link.dataset.page === name ? link.setAttribute("aria-current", "page") : link.removeAttribute("aria-current"));
+  if (keysState !== "ready" && !WITHOUT_KEYS.includes(name)) return fill(content, h("p", { class: "empty" }, keysState.message ?? t("Loading…")));
   fill(content, made[name].element);
   await made[name].show?.(path);
 }
@@ -108,6 +115,8 @@ function reloadForUser(before) {
     addEventListener("beforeunload", (event) => event.stopImmediatePropagation(), { capture: true }); // skip the unsaved-changes prompt
     location.reload();
   } else {
+    health.refresh();
+    if (made.overview.element.isConnected) route();
     attempt(() => made.keys.start());
   }
 }
@@ -117,30 +126,34 @@ function reloadForUser(before) {
 /** Load the keys and start the shared watch, retrying until it succeeds. */
 async function begin() {
   for (;;) {
-    try {
-      return await made.keys.start();
-    } catch (error) {
-      showState("off");
-      fill(content, h("p", { class: "empty" }, error.message));
-      await new Promise((go) => setTimeout(go, 2000));
-    }
+    keysState = await made.keys.start().then(() => "ready", (error) => error);
+    if (!WITHOUT_KEYS.some((name) => made[name].element.isConnected)) route();
+    showState();
+    if (keysState === "ready") return;
+    await new Promise((go) => setTimeout(go, 2000));
   }
 }
 
-function showState(name) {
+/** Show the state of the shared watch. A watch stays connected while the cluster is unhealthy, so the health takes precedence. */
+function showState() {
+  const { report, urgent } = health;
+  const isConnecting = live.state === "off" && keysState === "loading";
+  const name = report && !report.has_quorum ? "no-quorum" : urgent.length && live.state === "on" ? "degraded" : isConnecting ? "" : live.state;
   const texts = { on: t("live"), off: t("disconnected"), none: t("no readable keys"), busy: t("high write rate: refreshing periodically") };
+  const text = { ...texts, degraded: t("degraded"), "no-quorum": t("no quorum") }[name] ?? "";
   state.dataset.state = name;
-  state.textContent = texts[name];
+  if (state.textContent !== text) state.textContent = text;
 }
 
 hooks.needLogin = needLogin;
 live.onstate = showState;
+health.listen(showState);
 live.ondenied = () => attempt(() => made.keys.start());
 if (localStorage.getItem("theme")) document.documentElement.dataset.theme = localStorage.getItem("theme");
 const key = /^#key=([\w-]+)$/.exec(location.hash);
 if (key) {
   sessionStorage.setItem("key", key[1]);
-  history.replaceState(null, "", "#/keys");
+  history.replaceState(null, "", "#/overview");
 }
 frame();
 showUser();
@@ -148,5 +161,6 @@ showMode();
 for (const [name, [, Page]] of Object.entries(PAGES)) made[name] = new Page();
 addEventListener("hashchange", route);
 addEventListener("unhandledrejection", (event) => note(event.reason?.message ?? String(event.reason), null, "bad"));
-await begin();
+begin();
+health.refresh();
 route();

@@ -1,0 +1,42 @@
+// How the overview and the cluster page display a member.
+
+import { h } from "./dom.js";
+import { t } from "./words.js";
+
+const STATES = {
+  healthy: ["good", t("Healthy")],
+  lagging: ["warn", t("Lagging")],
+  no_leader: ["bad", t("No leader")],
+  unreachable: ["bad", t("Unreachable")],
+  not_started: ["", t("Not started")],
+};
+
+/** Format a member ID as etcdctl does. */
+export const hexId = (id) => BigInt(id).toString(16);
+export const nameOf = (member) => member.name || hexId(member.ID);
+
+/** Sort members by name, so that m2 precedes m10. Members that have not started come last. */
+export const sorted = (members) => members.toSorted((a, b) =>
+  !a.name - !b.name || nameOf(a).localeCompare(nameOf(b), "en", { numeric: true }));
+
+/** A colored dot with a text. `kind` is "good", "warn", "bad" or "". */
+export const status = (kind, text) => h("span", { class: `status ${kind}` }, text);
+
+export const MEMBER_HEADS = [t("Member"), t("Role"), t("Health"), t("Lag"), t("Version")];
+
+/** Return the cells under `MEMBER_HEADS` for a member of the health report. `remark` follows the name. */
+export function memberCells(member, remark = "") {
+  const { is_leader: isLeader, is_learner: isLearner, petcd_version: petcd, etcd_version: etcd, lag = 0 } = member;
+  const isUp = ["healthy", "lagging"].includes(member.health);
+  const role = isLearner ? t("Learner") : isLeader && isUp ? t("Leader") : isUp ? t("Follower") : t("Voter");
+  return [
+    h("td", {}, h("b", {}, member.name || "–"), remark && h("span", { class: "quiet" }, ` ${remark}`), h("code", { class: "under" }, hexId(member.ID))),
+    h("td", { class: "number" }, h("span", { class: isLeader && isUp ? "role" : "" }, role)),
+    h("td", { class: "number" }, status(...(STATES[member.health] ?? ["", t("Unknown")]))),
+    h("td", { class: "number", "data-name": t("Lag"), title: t("Committed entries that the member has not applied yet") }, Number(lag) < 0 ? "–" : Number(lag).toLocaleString()),
+    h("td", { class: "number", title: etcd && `etcd ${etcd}` }, petcd ? `petcd ${petcd}` : etcd ? `etcd ${etcd}` : "–"),
+  ];
+}
+
+export const table = (heads, body, kind = "") =>
+  h("div", { class: "scroll" }, h("table", { class: kind }, h("thead", {}, h("tr", {}, heads.map((text) => h("th", {}, text)))), body));
