@@ -80,6 +80,7 @@ nav:
       - TLS: operating/tls.md
       - Authentication: operating/authentication.md
       - Monitoring: operating/monitoring.md
+      - Check a cluster: operating/doctor.md
       - Storage usage and top clients: operating/usage.md
       - Maintenance: operating/maintenance.md
       - Backup and restore: operating/backup.md

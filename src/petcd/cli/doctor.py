@@ -8,7 +8,7 @@ import json
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import aclosing
 
 from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import CommandError, Ended
@@ -76,7 +76,7 @@ async def _examine(session: Session, options: Options) -> DoctorResponse:
         if credentials and not token
         else None,
     )
-    with closing(source):
+    async with aclosing(source):
         return await examine(source, options)
 
 

@@ -5,8 +5,9 @@ member examines the cluster through the peer ports instead (`petcd.server.doctor
 """
 
 import asyncio
+import time
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import closing
+from contextlib import aclosing
 from typing import Any, Final
 
 from petcd.api.errors import status_of
@@ -25,6 +26,8 @@ DOCTOR: Final = b"/petcd.Console/Doctor"
 MEMBER_TIMEOUT_S: Final = 1.5
 """A member that takes longer counts as unreachable. The page then shows a frozen member within a
 few seconds."""
+AUTH_CACHE_S: Final = 10.0
+"""etcd appends a Raft entry for each AuthStatus request, so the response is cached."""
 
 Examine = Callable[[Any, Options], Coroutine[None, None, DoctorResponse]]
 
@@ -63,16 +66,25 @@ class Examinations:
 def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None) -> Method:
     """Return the Doctor method of `petcd console`."""
     page_tls = None if tls is None else tls.with_protocol("http/1.1")
+    auth: bool | None = None
+    auth_until_s = 0.0
+
+    class Source(ClientSource):
+        async def has_auth(self) -> bool | None:
+            nonlocal auth, auth_until_s
+            if auth is None or time.monotonic() > auth_until_s:
+                auth, auth_until_s = await super().has_auth(), time.monotonic() + AUTH_CACHE_S
+            return auth
 
     async def examine_for(call: Any, options: Options) -> DoctorResponse:
-        source = ClientSource(
+        source = Source(
             endpoints=endpoints,
             tls=tls,
             page_tls=page_tls,
             timeouts=Timeouts(MEMBER_TIMEOUT_S, MEMBER_TIMEOUT_S),
             metadata=tuple(metadata_of(call.head.fields)),
         )
-        with closing(source):
+        async with aclosing(source):
             return await examine(source, options)
 
     return Method(DOCTOR, UNARY, Examinations(examine_for).handle)

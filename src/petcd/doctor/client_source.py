@@ -57,12 +57,15 @@ class _Contact:
 
     @property
     def member_id(self) -> int:
-        status = self.facts and self.facts.status
-        return status.header.member_id if status and status.header else 0
+        return _id_of(self.facts.status if self.facts else None)
+
+
+def _id_of(status: StatusResponse | None) -> int:
+    return status.header.member_id if status and status.header else 0
 
 
 class ClientSource:
-    """A `survey.Source` for one examination. Call `close` afterwards.
+    """A `survey.Source` for one examination. Call `aclose` afterwards.
 
     `tls` is for gRPC, and `page_tls` for HTTP/1.1. `metadata` is sent with every call, and may hold
     a token. With `login`, which is a user name and a password, the source gets a token itself.
@@ -90,13 +93,12 @@ class ClientSource:
         self._members: list[Member] = []
         self._rejection: e.ClientError | None = None
 
-    def close(self) -> None:
+    async def aclose(self) -> None:
         """Cancel all requests, and close the connections."""
         for visit in self._visits:
             visit.cancel()
-        for contact in self._contacts.values():
-            if contact.connection is not None:
-                contact.connection.close()
+        connections = [each.connection for each in self._contacts.values() if each.connection]
+        await asyncio.gather(*(connection.end() for connection in connections))
 
     async def survey(self) -> Survey:
         """Return the members with their facts.
@@ -130,7 +132,9 @@ class ClientSource:
         return Surveyed(member, error="; ".join(reasons) or "it has no client URL")
 
     def _contact_of(self, member_id: int) -> _Contact | None:
-        return next((one for one in self._contacts.values() if one.member_id == member_id), None)
+        """Prefer a member's advertised URL, because an endpoint may be a load balancer."""
+        contacts = reversed(self._contacts.values())
+        return next((one for one in contacts if one.member_id == member_id), None)
 
     def _add(self, endpoint: Endpoint) -> None:
         if endpoint.address not in self._contacts:
@@ -160,8 +164,10 @@ class ClientSource:
     async def _log_in(self, contact: _Contact) -> None:
         """Get a token from this member, unless another member has already issued one."""
         async with self._logging_in:
-            if self._login is None or self._rejection is not None:
+            if self._login is None:
                 return
+            if self._rejection is not None:
+                raise self._rejection
             request = AuthenticateRequest(name=self._login[0], password=self._login[1])
             try:
                 response = await self._call(
@@ -189,9 +195,12 @@ class ClientSource:
             self._status(contact), self._page(contact, "/version"), self._page(contact, "/metrics")
         )
         metrics = pages.Metrics(text.text)
-        status = status or pages.status_of(metrics)
+        derived = pages.status_of(metrics)
+        status = status or derived
         if status is None:
             return
+        if derived is not None and _id_of(derived) != _id_of(status):  # behind a load balancer
+            version, metrics = pages.Page(), pages.Metrics("")
         is_etcd = not pages.versions_of(version.text).petcd_version
         variables = await self._page(contact, "/debug/vars") if is_etcd else pages.Page()
         contact.facts, contact.error = pages.facts_of(version, metrics, variables), ""
@@ -232,8 +241,7 @@ class ClientSource:
             raise e.Internal(f"malformed response: {error}") from None
 
     def _follower(self) -> _Contact | None:
-        """Return a voter that knows a leader. A leader that is cut off does not notice it at once,
-        so the voter with the highest term is chosen."""
+        """Return the voter with the highest term among the voters that know a leader."""
         terms = {
             each: status.raftTerm
             for each in self._contacts.values()

@@ -81,26 +81,34 @@ async def _compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Survey
     best: dict[Surveyed, KeyHash] = {}
     has_differed = False
     for round_ in range(HASH_ROUNDS_MAX):
-        # An idle cluster that was compacted at its current revision accepts only revision 0.
-        revision = 0 if round_ % 2 and not has_differed else _common_revision(responding)
+        revision = _revision_for(round_, responding)
         group = await _hash_round(source, responding, revision)
-        if len({found.hash for found in group.values()}) > 1:
-            if has_differed:
-                return group
+        if _differ(group):
             has_differed = True
-        elif len(group) == len(responding):
+            if _differ(group := await _hash_round(source, responding, revision)):
+                return group
+        if len(group) == len(responding):
             return group
-        else:
-            best = max(best, group, key=len)
+        best = max(best, group, key=len)
         await _refresh(source, responding)
     if has_differed or len(best) < 2:
         raise NotCheckable("no_common_revision")
     return best
 
 
-def _common_revision(members: Sequence[Surveyed]) -> int:
+def _differ(group: dict[Surveyed, KeyHash]) -> bool:
+    return len(set(group.values())) > 1
+
+
+def _revision_for(round_: int, members: Sequence[Surveyed]) -> int:
+    """Return the revision to hash at: usually the newest revision that all members have."""
     headers = [each.status.header for each in members if each.status is not None]
-    return min((header.revision for header in headers if header is not None), default=0)
+    revisions = sorted(header.revision for header in headers if header is not None)
+    # An idle cluster that was compacted at its current revision accepts only revision 0.
+    if not revisions or round_ % 2:
+        return 0
+    # The others may have compacted the revisions of a member that is far behind.
+    return revisions[len(revisions) // 2 if round_ >= HASH_ROUNDS_MAX // 2 else 0]
 
 
 async def _hash_round(
@@ -116,9 +124,7 @@ async def _hash_round(
             raise result
         if result is not None:
             groups[result.revision, result.compact_revision][each] = result
-    return max(
-        groups.values(), key=lambda group: (len(set(group.values())), len(group)), default={}
-    )
+    return max(groups.values(), key=lambda group: (_differ(group), len(group)), default={})
 
 
 def _begin_report(survey: Survey, options: Options) -> DoctorResponse:

@@ -94,7 +94,7 @@ class OwnFacts:
         """Return the current facts."""
         engine, backup = self._engine, self._backup()
         backup_text = "" if backup is None else text_of(backup.families()).decode()
-        status, sync_s = status_message(engine.runtime), engine.leadership.recent_sync_s
+        status, sync_s = status_message(engine.runtime), engine.leadership.measure_sync_s()
         return MemberFacts(
             status=status,
             petcd_version=PETCD_VERSION,
@@ -134,7 +134,7 @@ class OwnFacts:
             _gauge(
                 "petcd_wal_sync_recent_seconds",
                 "The median duration of the latest WAL syncs, or the age of a sync that hangs.",
-                engine.leadership.recent_sync_s,
+                engine.leadership.measure_sync_s(),
             ),
             Family(
                 "petcd_peer_round_trip_recent_seconds",

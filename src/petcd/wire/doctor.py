@@ -6,7 +6,7 @@ that the console receives as JSON.
 
 from __future__ import annotations
 
-from petcd.wire.codec import BOOL, INT32, INT64, OPTIONAL, REPEATED, STRING, UINT64, Message, field
+from petcd.wire.codec import BOOL, INT64, OPTIONAL, REPEATED, STRING, UINT32, UINT64, Message, field
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -47,7 +47,7 @@ class MemberFacts(Message):
     etcd_version: str = field(3, STRING)
     heartbeat_ms: int = field(4, INT64)
     election_ms: int = field(5, INT64)
-    sync_us: int | None = field(6, INT64, OPTIONAL)
+    sync_us: int | None = field(6, INT64, OPTIONAL, oneof="sync")
     round_trips: list[RoundTrip] = field(7, RoundTrip, REPEATED)
     certificates: list[CertificateExpiry] = field(8, CertificateExpiry, REPEATED)
     backup: BackupFacts | None = field(9, BackupFacts)
@@ -119,9 +119,9 @@ class DoctorResponse(Message):
     header: ResponseHeader | None = field(1, ResponseHeader)
     status: str = field(2, STRING)
     has_quorum: bool = field(3, BOOL)
-    voters: int = field(4, INT32)
-    healthy_voters: int = field(5, INT32)
-    failure_tolerance: int = field(6, INT32)
+    voters: int = field(4, UINT32)
+    healthy_voters: int = field(5, UINT32)
+    failure_tolerance: int = field(6, UINT32)
     members: list[MemberHealth] = field(7, MemberHealth, REPEATED)
     findings: list[Finding] = field(8, Finding, REPEATED)
     unchecked: list[Unchecked] = field(9, Unchecked, REPEATED)

@@ -158,12 +158,16 @@ class Leadership:
         """Whether this member's WAL syncs have been slow for a while."""
         return self._disk.is_degraded(self._now_s())
 
-    @property
-    def recent_sync_s(self) -> float | None:
-        """The median duration of the last WAL syncs, or the age of a sync that has been running for
-        longer than an election timeout. None before the first sync."""
-        busy_s = self._writer.busy_s
-        return busy_s if busy_s > self._valid_s else self._disk.latest_s()
+    def measure_sync_s(self) -> float | None:
+        """Return the median duration of the last WAL syncs, or None before the first sync.
+
+        A sync that has been running for longer than an election timeout counts with its age. A slow
+        result starts probes, because an idle member would otherwise report that result forever.
+        """
+        busy_s, latest_s = self._writer.busy_s, self._disk.latest_s()
+        if latest_s is not None and latest_s > self._tick_s:
+            self._probes_until_s = self._now_s() + self._valid_s
+        return busy_s if busy_s > self._valid_s else latest_s
 
     def answer(self, body: bytes) -> bytes:
         """Return the encoded report for an encoded poll. Raises DecodeError."""

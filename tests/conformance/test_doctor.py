@@ -1,0 +1,527 @@
+"""`petcd doctor` and the console's route on real clusters: each test causes a condition, waits for
+its finding, and repairs the cluster for the next test.
+
+A loaded machine may add latency findings at any time, so the tests wait for the findings that they
+expect, and ignore others.
+"""
+
+import asyncio
+import io
+import json
+import shutil
+import threading
+import time
+import urllib.request
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+from certificates import Authority
+from external_tools import etcd_kind
+from released import extract_release
+from secure_members import SecureMember
+
+from bench.clusters import Cluster, call, fresh_members
+from bench.ports import free_port, free_ports
+from bench.requests import PUT
+from bench.servers import Server, command_of
+from faults.member import Member
+from faults.proxy import PASSING
+from faults.stand import Stand
+from petcd.cli import etcdctl, petcd_runner
+from petcd.cli.ctl.console import Console
+from petcd.client import methods
+from petcd.client.endpoint import parse_endpoint
+from petcd.console.standalone import Standalone
+from petcd.doctor.checks import CHECKS
+from petcd.server.log import Logger
+from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
+from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+
+pytestmark = pytest.mark.timeout(300)
+
+WAIT_S = 90.0
+YEAR = (-1, 365)
+Report = dict[str, Any]
+Ask = Callable[[], Report]
+
+
+def run(program: Any, *words: str) -> tuple[int, str]:
+    out = io.BytesIO()
+    console = Console(io.BytesIO(), out, out)
+    code = program.run(words, {}, console)
+    console.flush()
+    return code, out.getvalue().decode()
+
+
+def flags_of(member: Server) -> list[str]:
+    if isinstance(member, SecureMember):
+        return member.etcdctl_flags()
+    return [f"--endpoints=127.0.0.1:{member.port}"]
+
+
+def ctl(member: Server, line: str) -> str:
+    """Runs etcdctl until it succeeds, because an election may interrupt it."""
+    deadline = time.monotonic() + WAIT_S
+    words = [*flags_of(member), "--command-timeout=30s", *line.split()]
+    while (result := run(etcdctl, *words))[0]:
+        if any(text in result[1] for text in ("already exists", "not found", "compacted")):
+            break  # An earlier attempt was applied.
+        assert time.monotonic() < deadline, result
+        time.sleep(0.5)
+    return result[1]
+
+
+def enable_auth(member: Server) -> None:
+    for line in ("user add app:secret", "user add root:secret", "user grant-role root root"):
+        ctl(member, line)
+    ctl(member, "auth enable")
+
+
+def command(member: Server, *words: str) -> Ask:
+    def ask() -> Report:
+        code, out = run(petcd_runner, "doctor", "-wjson", *flags_of(member), *words)
+        report = json.loads(out)
+        assert code == ["healthy", "warning", "critical"].index(report["status"])
+        return report
+
+    return ask
+
+
+def route(url: str, headers: dict[str, str] | None = None, **body: bool) -> Ask:
+    def ask() -> Report:
+        request = urllib.request.Request(
+            f"{url}/console/api/doctor", json.dumps(body).encode(), headers or {}
+        )
+        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
+            report = {"findings": [], "unchecked": [], "passed": [], **json.load(response)}
+        for finding in report["findings"]:
+            finding["params"] = {each["name"]: each["value"] for each in finding.get("params", ())}
+        return report
+
+    return ask
+
+
+def own_route(member: Server, **body: bool) -> Ask:
+    return route(f"http://127.0.0.1:{member.port}", **body)
+
+
+def until(ask: Ask, is_wanted: Callable[[Report], object]) -> Report:
+    deadline = time.monotonic() + WAIT_S
+    while not is_wanted(report := ask()):
+        assert time.monotonic() < deadline, json.dumps(report, indent=1)
+        time.sleep(0.3)
+    return report
+
+
+def has(report: Report, code: str, severity: str = "", **params: str) -> bool:
+    return any(
+        (each["code"], each["severity"]) == (code, severity or each["severity"])
+        and params.items() <= each["params"].items()
+        for each in report["findings"]
+    )
+
+
+def finding(ask: Ask, code: str, severity: str = "", **params: str) -> Report:
+    return until(ask, lambda report: has(report, code, severity, **params))
+
+
+def reasons(report: Report) -> dict[str, str]:
+    assert not {each["check"] for each in report["unchecked"]} & set(report["passed"])
+    return {each["check"]: each["reason"] for each in report["unchecked"]}
+
+
+class Background:
+    """An event loop in a thread, for the proxies and consoles that run while a test waits."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.new_event_loop()
+
+    def run(self, work: Coroutine[Any, Any, Any]) -> Any:
+        return asyncio.run_coroutine_threadsafe(work, self.loop).result(2 * WAIT_S)
+
+    def call(self, function: Callable[..., object], *arguments: object) -> None:
+        async def calling() -> None:
+            function(*arguments)
+
+        self.run(calling())
+
+    @contextmanager
+    def console(self, member: Server, **headers: str) -> Iterator[Ask]:
+        """Yields the route of a `petcd console` in front of `member`."""
+        endpoints = [parse_endpoint(f"127.0.0.1:{member.port}")]
+        log = Logger(level="error", style="console", outputs=("default",))
+        served = Standalone(
+            endpoints=endpoints, tls=None, host="127.0.0.1", port=0, log=log, is_read_only=True
+        )
+        self.run(served.start())
+        try:
+            url, _, key = served.address.partition("/console/#key=")
+            yield route(url, {"x-console-key": key, **headers})
+        finally:
+            self.run(served.stop())
+
+
+@pytest.fixture(scope="module")
+def background() -> Iterator[Background]:
+    made = Background()
+    thread = threading.Thread(target=made.loop.run_forever)
+    thread.start()
+    yield made
+    made.loop.call_soon_threadsafe(made.loop.stop)
+    thread.join()
+    made.loop.close()
+
+
+@contextmanager
+def running(members: list[Server]) -> Iterator[list[Server]]:
+    try:
+        for member in Cluster(members).members:
+            member.spawn()
+        for member in members:
+            ctl(member, "get key")
+        yield members
+    finally:
+        for member in members:
+            member.kill()
+            member.close()
+
+
+class Secure(NamedTuple):
+    members: list[Server]
+    authority: Authority
+
+
+@pytest.fixture(scope="class")
+def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secure]:
+    folder = tmp_path_factory.mktemp("secure")
+    authority = Authority(folder, days=YEAR)
+    flags = ("--heartbeat-interval=800", "--election-timeout=4000")
+    members: list[Server] = [
+        SecureMember("petcd", authority, name, *flags, f"--backup-dir={folder / name}")
+        for name in ("m1", "m2", "m3")
+    ]
+    for member in members:
+        authority.sign(member.name, days=YEAR)
+    with running(members):
+        enable_auth(members[0])
+        yield Secure(members, authority)
+
+
+class TestSecureCluster:
+    """Three members with TLS, authentication, backups and long timers."""
+
+    def test_a_healthy_cluster_passes_every_check(self, secure: Secure) -> None:
+        member = secure.members[0]
+
+        def ask() -> Report:
+            ctl(member, "put key value")  # replaces WAL samples that a loaded machine has slowed
+            return command(member)()
+
+        report = until(ask, lambda report: report["passed"] == list(CHECKS))
+        assert (report["status"], report["findings"], report["unchecked"]) == ("healthy", [], [])
+        assert (report["voters"], report["failure_tolerance"]) == (3, 1)
+        assert [each["name"] for each in report["members"]] == ["m1", "m2", "m3"]
+        assert sorted(each["role"] for each in report["members"]) == ["leader", "voter", "voter"]
+        assert all(each["backup_age_seconds"] is not None for each in report["members"])
+
+    def test_an_ordinary_user_gets_every_check_but_the_hashes(self, secure: Secure) -> None:
+        ask = command(secure.members[1], "--user=app:secret")
+        until(ask, lambda report: reasons(report) == {"hashes": "needs_root"})
+        # The second endpoint must not fall back to the user of the client certificate.
+        second = f"--endpoints=https://127.0.0.1:{secure.members[2].port}"
+        words = ("doctor", *flags_of(secure.members[1]), second, "--user=app:wrong")
+        error = "cannot check the cluster: etcdserver: authentication failed"
+        result = until(lambda: {"run": run(petcd_runner, *words)}, lambda r: error in r["run"][1])
+        assert result["run"][0] == 2
+
+    def test_certificates_are_reported_before_and_after_they_expire(self, secure: Secure) -> None:
+        ask = command(secure.members[0], "--skip=hashes")
+        about = {"member": "m3", "use": "--peer-cert-file"}
+        secure.authority.sign("m3", days=(-1, 20))
+        finding(ask, "certificate_expiring", "warning", **about)
+        secure.authority.sign("m3", days=(-1, 2))
+        finding(ask, "certificate_expiring", "critical", **about)
+        secure.authority.sign("m3", days=(-2, -1))
+        unverified = command(secure.members[0], "--insecure-skip-tls-verify")
+        finding(unverified, "certificate_expired", "critical", **about)
+        assert "certificate has expired" in json.dumps(finding(ask, "member_unreachable"))
+        secure.authority.sign("m3", days=YEAR)
+        until(ask, lambda report: "certificates" in report["passed"])
+
+    def test_lost_quorum_is_reported_although_nobody_can_log_in(self, secure: Secure) -> None:
+        survivor, *lost = secure.members
+        for member in lost:
+            member.kill()
+        finding(command(survivor), "no_quorum", "critical", responding="1", needed="2")
+        urls = ",".join(f"https://127.0.0.1:{member.port}" for member in lost)
+        ask = command(survivor, f"--endpoints={urls}", "--user=root:secret", "--command-timeout=3s")
+        report = finding(ask, "no_leader", "critical")
+        assert has(report, "member_unreachable", member=urls.partition(",")[0])
+        assert reasons(report)["alarms"] == "no_member_list" and not report["passed"]
+        survivor.kill()
+        assert has(command(survivor)(), "cluster_unreachable", "critical")
+
+
+async def put_many(member: Server, count: int, value: bytes = b"") -> None:
+    """Sends concurrent puts, and ignores their errors."""
+    connection = await member.connect()
+    try:
+        requests = [PutRequest(key=b"k%d" % (n % 50), value=value).encode() for n in range(count)]
+        await asyncio.gather(
+            *(connection.call(PUT, one) for one in requests), return_exceptions=True
+        )
+    finally:
+        connection.close()
+
+
+def while_writing(ask: Ask, member: Server, count: int, value: bytes = b"") -> Ask:
+    def ask_again() -> Report:
+        asyncio.run(put_many(member, count, value))
+        return ask()
+
+    return ask_again
+
+
+class Faulty(NamedTuple):
+    stand: Stand
+    leader: Any
+    follower: Any
+    other: Any
+
+    def both(self) -> list[Ask]:
+        """The command and the console's route, which must report the same findings."""
+        return [command(self.leader, "--skip=hashes"), own_route(self.leader)]
+
+
+@pytest.fixture(scope="class")
+def stand(background: Background) -> Iterator[Stand]:
+    flags = ("--quota-backend-bytes=4000000", "--strict-reconfig-check=false")
+    members: list[Server] = [Member("petcd", *flags, name=f"m{n}") for n in (1, 2, 3)]
+    stand = Stand(members, free_ports(3))
+    try:
+        background.run(stand.start())
+        yield stand
+    finally:
+        background.run(stand.close())
+
+
+class TestPlainCluster:
+    """Three members without TLS, whose disks and peer links can be made to fail."""
+
+    @pytest.fixture
+    def faulty(self, stand: Stand, background: Background) -> Faulty:
+        background.call(stand.heal)
+        background.run(stand.healthy(WAIT_S))
+        leader = background.run(stand.leader_soon(WAIT_S))
+        return Faulty(stand, leader, *(each for each in stand.members if each is not leader))
+
+    def test_missing_security_and_backups_are_warnings(self, faulty: Faulty) -> None:
+        for ask in faulty.both():
+            report = finding(ask, "backup_missing", "warning")
+            assert has(report, "auth_disabled", "warning")
+            assert has(report, "client_tls_disabled", "warning", members="m1, m2, m3")
+            assert has(report, "peer_tls_disabled", "warning", members="m1, m2, m3")
+        words = ("--skip=tls,hashes", "--dial-timeout=30s", "--command-timeout=30s")
+        code, out = run(petcd_runner, "doctor", *flags_of(faulty.leader), *words)
+        assert code and "WARNING      Authentication is disabled" in out and "TLS" not in out
+        assert "Not checked  tls, hashes: skipped with --skip" in out
+
+    def test_writes_and_compactions_cause_no_hash_mismatch(
+        self, faulty: Faulty, background: Background
+    ) -> None:
+        async def write_and_compact() -> None:
+            while True:
+                try:
+                    await put_many(faulty.leader, 10)
+                    body = await call(faulty.leader, PUT, PutRequest(key=b"k").encode(), WAIT_S)
+                    request = CompactionRequest(revision=PutResponse.decode(body).header.revision)
+                    await call(faulty.leader, methods.COMPACT.decode(), request.encode(), WAIT_S)
+                except Exception as error:  # an election
+                    print(error)
+                await asyncio.sleep(0.05)
+
+        def is_compared(report: Report) -> bool:
+            assert not has(report, "hash_mismatch"), report
+            return "hashes" in report["passed"]
+
+        asks = (command(faulty.follower), own_route(faulty.follower, compare_hashes=True))
+        writing = asyncio.run_coroutine_threadsafe(write_and_compact(), background.loop)
+        try:
+            for ask in asks * 3:
+                until(ask, is_compared)
+        finally:
+            writing.cancel()
+        header = json.loads(ctl(faulty.leader, "put last value -wjson"))["header"]
+        ctl(faulty.leader, f"compact {header['revision']}")
+        for ask in asks:
+            until(ask, is_compared)
+
+    def test_a_slow_disk_and_a_lagging_member_are_named(self, faulty: Faulty) -> None:
+        name = faulty.follower.name
+        faulty.follower.suffer(sync_s=0.2)
+        for ask in faulty.both():
+            finding(while_writing(ask, faulty.leader, 1), "slow_disk", member=name)
+        faulty.follower.suffer()  # The finding must also end on a cluster without writes.
+        until(own_route(faulty.leader), lambda report: not has(report, "slow_disk", member=name))
+        faulty.follower.suffer(sync="hang")
+        for ask in faulty.both():
+            finding(while_writing(ask, faulty.other, 600), "member_lagging", member=name)
+            report = finding(ask, "slow_disk", "critical", member=name)
+            assert not report.get("failure_tolerance")
+
+    def test_a_slow_network_is_reported(
+        self, faulty: Faulty, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        monkeypatch.setattr(PASSING, "delay_s", 0.45)  # Probes do not name their sender.
+        finding(command(faulty.leader, "--skip=hashes"), "slow_network", election="1s")
+        monkeypatch.undo()
+        finding(own_route(faulty.leader), "slow_network", heartbeat="100ms")
+
+    def test_a_partitioned_member_is_named(self, faulty: Faulty, background: Background) -> None:
+        name, network = faulty.follower.name, faulty.stand.network
+        for each in (faulty.leader, faulty.other):
+            for link in network.both(name, each.name):
+                link.cut = True
+        background.call(network.changed)
+        for ask in faulty.both():
+            finding(ask, "member_without_leader", "warning", member=name)
+
+    def test_frozen_and_dead_members_use_up_the_failure_tolerance(
+        self, faulty: Faulty, background: Background
+    ) -> None:
+        background.call(faulty.stand.pause, faulty.follower)
+        with background.console(faulty.leader) as remote:
+            asks = [*faulty.both(), remote]
+            for ask in asks:
+                report = finding(ask, "no_failure_tolerance", "warning", healthy="2")
+                assert has(report, "member_unreachable", "warning", member=faulty.follower.name)
+                assert "lag" in reasons(report)
+            background.call(faulty.stand.kill, faulty.other)
+            for ask in asks:
+                report = finding(ask, "no_quorum", "critical", responding="1", voters="3")
+                assert has(report, "member_unreachable", member=faulty.other.name)
+
+    def test_a_member_that_never_started_is_named(self, faulty: Faulty) -> None:
+        url = f"http://127.0.0.1:{free_port()}"
+        added = json.loads(ctl(faulty.leader, f"member add m4 --learner --peer-urls={url} -wjson"))
+        member_id = f"{added['member']['ID']:x}"
+        for ask in faulty.both():
+            assert finding(ask, "member_not_started", "warning", member=member_id)["voters"] == 3
+        ctl(faulty.leader, f"member remove {member_id}")
+
+    def test_a_member_with_other_data_is_named(
+        self, faulty: Faulty, background: Background
+    ) -> None:
+        victim = faulty.follower
+        ctl(victim, "put original value")
+        victim.stop()
+        backend = LmdbBackend(str(victim.folder / "data" / "member" / "snap" / "db"))
+        rows = [row for row in backend.scan(b"key", b"", None) if b"original" in row[1]]
+        for key, value in rows:
+            backend.put(b"key", key, value.replace(b"value", b"other"))
+        backend.commit()
+        backend.close()
+        assert rows
+        background.call(faulty.stand.heal)
+        for ask in (command(faulty.leader), own_route(faulty.leader, compare_hashes=True)):
+            finding(ask, "hash_mismatch", "critical", members=victim.name)
+        assert reasons(own_route(faulty.leader)())["hashes"] == "not_requested"
+
+    def test_a_filling_database_and_its_alarm_are_reported(self, faulty: Faulty) -> None:
+        leader, value = faulty.leader, bytes(100_000)
+        filling = while_writing(own_route(leader), leader, 3, value)
+        finding(filling, "quota_nearly_full", quota="4.0 MB")
+        finding(command(leader, "--skip=hashes"), "quota_nearly_full", quota="4.0 MB")
+        finding(while_writing(own_route(leader), leader, 1, value), "alarm_nospace", "critical")
+        finding(command(leader, "--skip=hashes"), "alarm_nospace", "critical")
+
+
+def test_a_backup_that_is_corrupt_or_has_stopped_is_reported(tmp_path: Path) -> None:
+    directory = tmp_path / "backup"
+    flags = (f"--backup-dir={directory}", "--backup-verify-interval=1s")
+    with running([Server("petcd", *flags)]) as (member,):
+        ask = command(member, "--max-backup-age=2s")
+        until(ask, lambda report: "backups" in report["passed"] and any(directory.rglob("*.*")))
+
+        def overwrite_and_ask() -> Report:
+            for path in (path for path in directory.glob("*/*") if path.is_file()):
+                path.write_bytes(b"corrupt")
+            return ask()
+
+        finding(overwrite_and_ask, "backup_verification_failed", "critical")
+        while not directory.is_file():  # The member may recreate the directory meanwhile.
+            shutil.rmtree(directory, ignore_errors=True)
+            directory.touch()
+        finding(while_writing(ask, member, 1), "backup_stale", "warning", member=member.name)
+
+
+class Released(Server):
+    """A member that runs petcd 0.1.0 from `source`."""
+
+    source: Path
+
+    def command(self) -> list[str]:
+        flags = super().command()[len(command_of("petcd")) :]
+        return ["env", f"PYTHONPATH={self.source}", *command_of("petcd"), *flags]
+
+
+def test_a_mixed_cluster_has_version_skew_and_checks_that_cannot_run(tmp_path: Path) -> None:
+    new, etcd = fresh_members(["petcd", etcd_kind("3.5")])
+    old = Released("petcd", name="m3")
+    old.source = extract_release(tmp_path, "src") / "src"
+    with running([new, etcd, old]):
+        ctl(new, "put key value")
+        for ask in (command(old), own_route(new, compare_hashes=True)):
+            report = until(ask, lambda r: "hashes" in r["passed"] and "versions" not in reasons(r))
+            skew = next(each for each in report["findings"] if each["code"] == "version_skew")
+            assert "(m1); etcd 3.5." in skew["params"]["versions"]
+            assert skew["params"]["versions"].endswith("(m2); petcd 0.1.0 (m3)")
+            assert reasons(report)["backups"] == "not_reported"
+            assert not has(report, "backup_missing")
+        until(
+            command(old), lambda report: not {"disk", "network", "quota"} & reasons(report).keys()
+        )
+
+
+@pytest.mark.parametrize("series", ["3.5", "3.6", "3.7"])
+def test_etcd_is_checked_as_far_as_its_api_allows(
+    series: str, tmp_path: Path, background: Background
+) -> None:
+    flags = ("--heartbeat-interval", "150", "--election-timeout=800")
+    authority = Authority(tmp_path)
+    member = SecureMember(etcd_kind(series), authority, "m1", *flags)
+    with running([member]):
+        report = finding(command(member), "auth_disabled")
+        assert has(report, "certificate_expiring", "critical", use="--cert-file")
+        assert report["members"][0]["etcd_version"].startswith(series)
+        assert reasons(report) == {"certificates": "hidden_certificates", "backups": "not_reported"}
+        enable_auth(member)
+        report = until(command(member, "--user=app:secret"), lambda r: "auth" in r["passed"])
+        assert {"members", "lag", "quota"} <= set(report["passed"])
+        request = AlarmRequest(
+            action=AlarmAction.ACTIVATE,
+            memberID=int(report["members"][0]["id"], 16),
+            alarm=AlarmType.CORRUPT,
+        )
+        background.run(call(member, methods.ALARM.decode(), request.encode(), WAIT_S))
+        finding(command(member), "alarm_corrupt", "critical", member="m1")
+
+
+def test_petcd_console_checks_etcd_with_the_token_of_the_page(background: Background) -> None:
+    with running([Server(etcd_kind("3.5"), "--bcrypt-cost=4")]) as (member,):
+        enable_auth(member)
+        timeouts = ("--dial-timeout=30s", "--command-timeout=30s")
+        code, out = run(petcd_runner, "doctor", *flags_of(member), *timeouts)
+        assert code == 2 and "Authentication is enabled: pass --user" in out
+        login = urllib.request.Request(
+            f"http://127.0.0.1:{member.port}/v3/auth/authenticate",
+            b'{"name":"app","password":"secret"}',
+        )
+        with urllib.request.urlopen(login, timeout=WAIT_S) as response:
+            token = json.load(response)["token"]
+        with background.console(member, authorization=token) as remote:
+            until(remote, lambda report: {"auth", "alarms", "quota"} <= set(report["passed"]))
