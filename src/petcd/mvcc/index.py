@@ -300,10 +300,13 @@ def _fill_steps(
 ) -> Generator[None, None, None]:
     """Fill ``keys`` from the chunks of a `KeyMap`. ``sample_chunks`` are those of one shard."""
     sample = SortedKeys()
-    for chunk in sample_chunks:
+    for number, chunk in enumerate(sample_chunks):
+        # The sample differs between processes. A small store's number of steps must not, or a
+        # simulation could not be repeated.
+        if number:
+            yield
         for key in chunk:
             sample.add(key)
-        yield
     yield from keys.fill_steps(chunks, sample, SHARDS)
 
 

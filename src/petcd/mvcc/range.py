@@ -385,7 +385,7 @@ class _Reader:
         request = self._request
         limit = max(request.limit, 0)
         early = limit and request.sort_order == SortOrder.NONE and not self._filtered
-        picked: list[bytes] = untracked([])
+        picked: list[bytes] = []
         ranks = array("q")
         count = yield from self._pick(limit + 1 if early else 0, picked, ranks)
         if not request.count_only:
@@ -421,6 +421,7 @@ class _Reader:
         complete = self._filtered or request.sort_target != SortTarget.KEY
         for number, entries in enumerate(self._walk()):
             if number:
+                untracked(picked)
                 yield
             count += len(entries)
             if request.count_only or (keep and len(picked) >= keep):

@@ -38,6 +38,8 @@ FEW_KEYS: Final = 32
 # With a single size limit, blocks that grow at the same rate would all be split, and therefore
 # sorted, in the same event-loop iteration.
 _SCATTER: Final = 197
+# The number of blocks whose keys `parts` returns individually.
+_LAST_RUNS: Final = 16
 
 
 class Run:
@@ -80,8 +82,18 @@ class SortedKeys:
         self._redistribute(0, 1)
 
     def parts(self) -> list[object]:
-        """Return the objects that hold the keys. A key is freed with its part."""
-        return [run for run in self._runs if run.keys or run.fresh]
+        """Return the objects that hold the keys, to be freed one at a time, last part first.
+
+        Python returns a megabyte of memory to the system when its last object is freed, so the
+        last keys of a large set release most of its memory. Each of these keys is its own part.
+        """
+        parts: list[object] = []
+        if len(self._runs) > _LAST_RUNS:
+            for run in self._runs[:_LAST_RUNS]:
+                parts += run.keys
+                parts += run.fresh
+        parts += [run for run in self._runs if run.keys or run.fresh]
+        return parts
 
     def __len__(self) -> int:
         return self._size

@@ -95,8 +95,13 @@ class Planner:
             holds = _relates(compare.result, 0, _operand(compare))
             return holds and target != CompareTarget.VALUE, 1
         create, version, main, sub, key = entry
-        lease, cost = space.lease_of.get(key) or 0, 1
-        if target == CompareTarget.VALUE or not space.is_current(entry):
+        lease, cost = 0, 1
+        # The index has the version and the create revision only of a value that was current when
+        # the entry was read, and the lease only of a value that is current now.
+        is_in_index = version > 0 and target != CompareTarget.VALUE
+        if target == CompareTarget.LEASE:
+            lease, is_in_index = space.lease_of.get(key) or 0, space.is_current(entry)
+        if not is_in_index:
             kv = space.row(main, sub)
             cost += len(kv) // UNIT_BYTES
             if target == CompareTarget.VALUE:

@@ -79,3 +79,8 @@ def test_what_is_left_of_many_runs_becomes_one():
     keys = SortedKeys(everything)
     keys.remove_all([key for key in everything if not key.endswith(b"000")])
     assert len(keys._runs) == 1
+
+
+def test_the_last_keys_of_a_large_set_are_freed_one_at_a_time():
+    keys = SortedKeys(b"%06d" % number for number in range(40 * sorted_keys.RUN_KEYS))
+    assert keys.parts()[:5000] == keys.by_rank(0, 5000)
