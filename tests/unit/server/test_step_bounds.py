@@ -177,6 +177,8 @@ class Metered:
         self.server: Any = self.running.server
         self.faults: list[str] = []
         self.metadata: list[tuple[bytes, bytes]] = []
+        # The member closes a connection that sends nothing for 5 s, and filling may take longer.
+        self.running.call(b"/etcdserverpb.KV/Range", kv.RangeRequest(key=b"k"), kv.RangeResponse)
         self.running.on_loop(self._fill(), 120)
         self.running.call(b"/etcdserverpb.KV/Put", kv.PutRequest(key=b"k"), kv.PutResponse)
 
