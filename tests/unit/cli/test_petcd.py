@@ -25,6 +25,7 @@ PETCD = [sys.executable, "-m", "petcd.cli.petcd"]
 SECTIONS = ["NAME", "USAGE", "DESCRIPTION", "EXAMPLES", "OPTIONS"]
 EXIT_2_FOR_BAD_FLAGS = {
     "migrate check",
+    "doctor",
     "",
     "init",
     "render",
