@@ -1,6 +1,6 @@
 """Takes screenshots of every page of the web console, in both themes, at phone and desktop width.
 
-    ./dev exec python tests/support/screenshots.py DIRECTORY [--seconds N] [--readme]
+    ./dev exec env PYTHONPATH=. python tests/support/screenshots.py DIRECTORY [--readme]
 
 The pages show a three-member cluster with example data, after `--seconds` of example traffic. The
 last pictures show the cluster after one member and then its quorum have failed.
