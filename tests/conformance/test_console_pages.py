@@ -12,6 +12,7 @@ import yaml
 from browser import Browser
 
 import petcd
+from petcd.client.errors import Compacted
 
 KUBERNETES_OBJECTS = Path(__file__).parents[1] / "support/data/kubernetes_objects.tar.xz"
 """Objects that Kubernetes encoded as protobuf and as JSON, with every field set. They are from
@@ -256,6 +257,10 @@ def test_a_restricted_user_is_offered_only_what_she_may_do(
         page.click("Users", "nav a")
         page.see("read and write: app/own/", ".chip")
         assert texts(page, "main button") == []
+        page.click("Cluster", "nav a")
+        page.see("Leader", "td")
+        assert texts(page, "main button") == []
+        assert "Audit" not in texts(page, "nav a")
         page.run("location.hash = '#/audit'")
         page.see("Only users with the root role can read the audit log")
         assert not page.text(".note")
@@ -287,6 +292,27 @@ def test_revoking_a_role_or_a_permission_asks_first(
 
 
 # -- compaction, focus and Kubernetes objects ------------------------------------------------------
+
+
+def test_compaction_keeps_recent_history_by_default(
+    page: Browser, petcd_server: petcd.Server, petcd_client: petcd.Client[str]
+) -> None:
+    revisions = [petcd_client.put("a", str(number)).revision for number in range(5)]
+    visit(page, petcd_server, "cluster")
+    page.see("Leader", "td")
+    page.click("Compact history")
+    page.wait("document.querySelector('dialog input')?.value === '1000'")
+    page.type("dialog input", str(revisions[-1]))
+    page.click("Compact", "dialog button")
+    page.see("There is nothing to discard", "dialog .fault")
+    page.type("dialog input", "0")
+    page.see("All history will be discarded", "dialog")
+    page.type("dialog input", "2")
+    page.click("Compact", "dialog button")
+    page.see("History compacted", ".note")
+    assert petcd_client.get("a", revision=revisions[-3]).value == "2"
+    with pytest.raises(Compacted):
+        petcd_client.get("a", revision=revisions[-4])
 
 
 def test_the_focus_stays_on_its_control_and_never_moves_to_another_row(
