@@ -1,13 +1,14 @@
 """The scenarios of `./dev bench usage`. Each takes the fraction of the full load to use."""
 
 import asyncio
+import contextlib
 import itertools
 import json
 import os
 import statistics
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any
 
 from bench.backup.scenarios import Result, cpu_ns
@@ -80,23 +81,37 @@ async def prefixes(scale: float) -> Result:
 async def runaway(scale: float) -> Result:
     """The time until `petcd top` ranks a new heavy writer first. Target: 5 s."""
     put = (static_block(PUT), PutRequest(key=b"/runaway/job/state", value=bytes(256)).encode())
-    async with running("petcd") as server:
-        endless = Drive(1 << 40, 8, 1)
-        loads = [asyncio.ensure_future(drive(server, [mixed() for _ in range(8)], endless))]
-        try:
-            await asyncio.sleep(max(1.0, 5 * scale))  # fill the window with the other clients
-            begin = time.perf_counter()
-            writer = drive(server, [itertools.repeat(put)], Drive(1 << 40, 1, 32))
-            loads.append(asyncio.ensure_future(writer))
-            while (took_s := time.perf_counter() - begin) < 3 * NAMED_MAX_S:
-                first = (await _command(server, "top"))[0]["connections"][0]
-                if first["prefix"] == "/runaway/job/":
-                    took_s = time.perf_counter() - begin
-                    return Result(f"named among 9 clients in {took_s:.1f} s", took_s < NAMED_MAX_S)
-        finally:
-            for load in loads:
-                load.cancel()
+    async with running("petcd") as server, contextlib.AsyncExitStack() as clients:
+        for _ in range(8):
+            await clients.enter_async_context(_sending(server, mixed(), 1))
+        await asyncio.sleep(max(1.0, 5 * scale))  # fill the window with the other clients
+        begin = time.perf_counter()
+        await clients.enter_async_context(_sending(server, itertools.repeat(put), 32))
+        while (took_s := time.perf_counter() - begin) < 3 * NAMED_MAX_S:
+            first = (await _command(server, "top"))[0]["connections"][0]
+            if first["prefix"] == "/runaway/job/":
+                took_s = time.perf_counter() - begin
+                return Result(f"named among 9 clients in {took_s:.1f} s", took_s < NAMED_MAX_S)
     return Result(f"not named in {took_s:.0f} s", False)
+
+
+@contextlib.asynccontextmanager
+async def _sending(server: Server, source: Iterator[Request], streams: int) -> AsyncIterator[None]:
+    """Keep `streams` requests in flight on one connection."""
+    connection, is_sending = await server.connect(), True
+
+    def send(status: int = 0, _: bytes = b"") -> None:
+        if is_sending and not status:
+            connection.send_request(*next(source), send)
+
+    for _ in range(streams):
+        send()
+    connection.flush()
+    try:
+        yield
+    finally:
+        is_sending = False
+        connection.close()
 
 
 def _same_get() -> Iterator[Request]:

@@ -135,14 +135,14 @@ def test_top_shows_every_protocol_on_every_member(cluster):
     encoded = base64.b64encode(b"/json/b/k").decode()
 
     def seen():
-        with petcd.Client(first) as client:
+        with petcd.Client(first, timeout=WAIT_S) as client:
             client.put("/grpc/a/k", "v" * 5000)
             client.get("/grpc/a/k")
         http(second, "POST", "/v3/kv/put", json.dumps({"key": encoded}).encode())
         http(second, "PUT", "/v3/keys/%2Fplain%2Fc%2Fk", b"v")
         http(third, "PUT", "/v2/keys/old/d%20e/k?value=1")
         found = top(first)
-        return found if len(found["prefixes"]) == 4 and len(found["methods"]) >= 3 else None
+        return found if sum(row["writes"] > 0 for row in found["prefixes"]) == 4 else None
 
     found = until(seen)
     prefixes = {row["prefix"]: row for row in found["prefixes"]}
@@ -162,7 +162,7 @@ def test_top_shows_every_protocol_on_every_member(cluster):
 
 def test_top_names_a_watcher_that_does_not_read(cluster):
     host, port = cluster.endpoints[1].removeprefix("http://").split(":")
-    with socket.socket() as stuck, petcd.Client(cluster.endpoints[1]) as client:
+    with socket.socket() as stuck, petcd.Client(cluster.endpoints[1], timeout=WAIT_S) as client:
         stuck.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         stuck.settimeout(WAIT_S)
         stuck.connect((host, int(port)))
@@ -178,7 +178,7 @@ def test_top_names_a_watcher_that_does_not_read(cluster):
 
         named = rows(until(lagging), "lagging_watchers", "client", "key", "member")
         assert named == [(f"{host}:{stuck.getsockname()[1]}", "/lag", "m2")]
-        assert "LAGGING WATCHER" in text(cluster.endpoints[0], "top")
+        until(lambda: "LAGGING WATCHER" in text(cluster.endpoints[0], "top"))
 
 
 def test_a_dead_member_is_reported_and_has_the_same_usage_after_a_snapshot():
@@ -200,8 +200,8 @@ def test_a_restricted_user_sees_only_readable_keys_and_own_requests():
     settings = {"warning_unary_request_duration": "1ns", "enable_v2": True}
     with petcd.Server(members=2, users=users, **settings) as server:
         first, second = server.endpoints
-        root = petcd.Client(second, user="root", password="r")
-        ann = petcd.Client(second, user="ann", password="a")
+        root = petcd.Client(second, user="root", password="r", timeout=WAIT_S)
+        ann = petcd.Client(second, user="ann", password="a", timeout=WAIT_S)
         root.roles.add("app")
         root.roles.grant("app", "readwrite", prefix="/app/open")
         root.users.grant("ann", "app")

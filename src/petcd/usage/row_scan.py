@@ -7,8 +7,8 @@ A scan describes the store at the revision at which the scan began. A row is liv
 key's value at that revision, and is history otherwise. A row's size is the length of its row key
 and of its encoded KeyValue.
 
-The revisions are read in `SEGMENTS` interleaved segments. At any moment, the segments that have
-been read are spread evenly over all revisions, so an unfinished scan gives an estimate.
+The revisions are read in interleaved segments. At any moment, the segments that have been read
+are spread evenly over all revisions, so an unfinished scan gives an estimate.
 """
 
 from __future__ import annotations
@@ -23,8 +23,9 @@ from petcd.usage.tally import Tally
 from petcd.wire.hot import decode_kv_key_meta
 from petcd.wire.usage import Stored, UsageRequest, UsageResponse
 
-_SEGMENT_BITS: Final = 9
-SEGMENTS: Final = 1 << _SEGMENT_BITS
+# More segments give a better estimate, but each costs a database seek. A store has about one
+# segment per `SEGMENT_KEYS` keys, and between 2**9 and 2**14 segments.
+SEGMENT_KEYS: Final = 256
 STEP_ROWS: Final = 500
 
 
@@ -51,6 +52,8 @@ class RowScan:
         self._tally = Tally(request)
         self._recent_after = recent_after
         self._may_read = may_read
+        self._segment_bits = min(max((len(store) // SEGMENT_KEYS).bit_length(), 9), 14)
+        self._segments = 1 << self._segment_bits
         self._segments_done = 0
         self._is_compacting = store.compacting
         self._chunks = self._read()
@@ -62,7 +65,7 @@ class RowScan:
                 self._is_compacting = True
             rows = next(self._chunks, None)
             if rows is None:
-                assert self._segments_done == SEGMENTS, "an earlier step of the scan failed"
+                assert self._segments_done == self._segments, "an earlier step of the scan failed"
                 self.is_finished = True
             else:
                 self._count(rows)
@@ -75,14 +78,17 @@ class RowScan:
         for row, _ in self._backend.scan(KEY_BUCKET, b"", main_bound(end), 1):
             first = unpack_row(row)[0]
         middle = min(max(first, self.compact_revision), end)
-        for count in range(SEGMENTS):
-            segment = int(format(count, f"0{_SEGMENT_BITS}b")[::-1], 2)
+        segments = self._segments
+        for count in range(segments):
+            segment = int(format(count, f"0{self._segment_bits}b")[::-1], 2)
             for low, size in ((first, middle - first), (middle, end - middle)):
-                start = main_bound(low + size * segment // SEGMENTS)
-                stop = main_bound(low + size * (segment + 1) // SEGMENTS)
+                start = main_bound(low + size * segment // segments)
+                stop = main_bound(low + size * (segment + 1) // segments)
                 if start < stop:
                     yield from self._backend.scan_chunks(KEY_BUCKET, start, stop, STEP_ROWS)
             self._segments_done = count + 1
+            if count % STEP_ROWS == STEP_ROWS - 1:
+                yield []  # ends the step, however many segments are empty
 
     def _count(self, rows: list[Row]) -> None:
         store, tally, may_read = self._store, self._tally, self._may_read
@@ -100,9 +106,10 @@ class RowScan:
 
     def response_steps(self, limit: int) -> Generator[None, None, UsageResponse]:
         """Return the figures so far, extrapolated if the scan is not finished."""
-        done = SEGMENTS if self.is_finished else min(max(self._segments_done, 1), SEGMENTS - 1)
-        response = self._tally.response(limit, SEGMENTS / done)
-        response.scanned_percent = max(1, 100 * done // SEGMENTS)
+        segments = self._segments
+        done = segments if self.is_finished else min(max(self._segments_done, 1), segments - 1)
+        response = self._tally.response(limit, segments / done)
+        response.scanned_percent = max(1, 100 * done // segments)
         response.is_compacting = self._is_compacting
         for stored in response.largest_keys + response.history_keys + response.rewritten_keys:
             yield

@@ -18,7 +18,8 @@ from typing import Final
 
 from petcd.wire.usage import Stored, UsageRequest, UsageResponse
 
-NAMES_MAX: Final = 2048
+# A step must be able to free all three tables of a tally.
+NAMES_MAX: Final = 1024
 NAME_BYTES_MAX: Final = 256
 LIMIT_DEFAULT: Final = 10
 LIMIT_MAX: Final = 100

@@ -27,7 +27,7 @@ def test_a_prefix_that_grows_late_and_slowly_is_found_among_too_many():
     assert found.prefixes[0].name == b"/heavy/" and found.history_keys[0].name == b"/heavy/k"
     assert found.rewritten_keys[0].name == b"/heavy/k"
     assert found.has_many_prefixes and found.has_many_keys
-    assert found.total.history_bytes == NAMES_MAX * 3000 + 69 * 140
+    assert found.total.history_bytes == NAMES_MAX * 3000 + 35 * 140
     assert found.prefixes[0].history_bytes + found.other.history_bytes == found.total.history_bytes
     tables = (tally._prefixes, tally._by_history, tally._by_rewrites)
     assert max(len(table.entries) for table in tables) <= NAMES_MAX
