@@ -4,7 +4,7 @@ import base64
 import json
 import os
 import stat
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
 
@@ -363,6 +363,15 @@ def test_what_finds_no_room_is_counted_and_told_with_the_next_lines(monkeypatch)
     while world.due:
         world.due.pop()()
     assert world.written == [(3, 2), (1, 1), (1, 0)]
+
+
+def test_a_write_that_is_due_after_the_stop_does_nothing(tmp_path) -> None:
+    world = Clockwork()
+    log = AuditLog(AuditFile(str(tmp_path / "log")), ThreadPoolExecutor(1), world, world)
+    log.note(Line(), 1)
+    log.stop()
+    world.due.pop()()
+    assert (tmp_path / "log").read_text() == "{}\n"
 
 
 def test_a_file_that_cannot_be_written_is_reported_once_until_it_can() -> None:

@@ -119,6 +119,8 @@ class AuditLog:
             self._loop.call_later(GATHER_S, self._write)
 
     def _write(self) -> None:
+        if not self._entries:  # `stop` has written them, and the worker has shut down
+            return
         self._submit_batch().add_done_callback(
             lambda done: self._loop.call_soon_threadsafe(self._written, done)
         )
