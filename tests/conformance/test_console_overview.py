@@ -17,6 +17,7 @@ from steady_clients import spaced_ports
 
 import petcd
 from bench.ports import free_ports
+from petcd.server import timers
 
 WAIT_S = 90.0
 PATH = os.pathsep.join((os.path.dirname(sys.executable), os.environ["PATH"]))
@@ -77,15 +78,19 @@ def command_for(page: Browser, **fields: str) -> str:
 
 
 def test_the_root_path_opens_an_overview_with_findings_usage_clients_and_charts(
-    page: Browser, petcd_server: petcd.Server, petcd_client: petcd.Client[str]
+    page: Browser, request: pytest.FixtureRequest
 ) -> None:
-    petcd_client["small/a"] = petcd_client[f"{MARKUP}/a"] = "1"
+    server = petcd.Server().start()  # a shared server could have history from other tests
+    request.addfinalizer(server.close)
+    client = server.client()
+    request.addfinalizer(client.close)
+    client["small/a"] = client[f"{MARKUP}/a"] = "1"
     for _ in range(20):
-        petcd_client["jobs/state/last"] = "x" * 10_000
-    page.go(petcd_server.endpoint)
+        client["jobs/state/last"] = "x" * 10_000
+    page.go(server.endpoint)
     page.see("Authentication is disabled", ".findings li")
     page.see("No member writes a continuous backup", ".backups")
-    (member,) = petcd_client.members.list()
+    (member,) = client.members.list()
     page.see(f"{member.id:x}", ".members td")
     page.see(f"petcd {petcd.__version__}", ".members td")
     page.see(MARKUP, ".bars a")
@@ -120,7 +125,8 @@ def test_a_follower_moves_the_leader_and_every_page_flags_failures(page: Browser
         page.wait(f"{row_of(second)}?.innerText.includes('Make leader')")
         names = "return [...document.querySelectorAll('.members td b')].map((b) => b.innerText)"
         assert page.run(names) == ["m1", "m2", "m3"]
-        page.wait(f"{row_of(second)}.querySelector('button').click() ?? true")
+        buttons = f"[...{row_of(second)}.querySelectorAll('button')]"
+        page.wait(f"{buttons}.some((one) => one.innerText === 'Make leader' && !one.click())")
         page.click("Make leader", "dialog button")
         page.wait("!document.querySelector('dialog')")
         assert cluster.leader() == second
@@ -154,7 +160,10 @@ def test_a_follower_moves_the_leader_and_every_page_flags_failures(page: Browser
     page.see("The server of this console is not responding", ".banner")
 
 
-def test_an_alarm_is_shown_on_every_page_and_can_be_cleared(page: Browser) -> None:
+def test_an_alarm_is_shown_on_every_page_and_can_be_cleared(
+    page: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(timers, "ALARM_PAUSE_S", 3600.0)  # or the member clears the alarm itself
     with petcd.Server() as server:
         page.go(f"{server.endpoint}/console/#/keys")
         page.run(

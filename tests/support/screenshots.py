@@ -32,8 +32,8 @@ APPLICATIONS = {
     "inventory": ("inventory/items/", 5, 700),
 }
 SERVER_SETTINGS = {
-    "heartbeat_interval": 100,
-    "election_timeout": 1000,
+    "heartbeat_interval": 300,
+    "election_timeout": 3000,
     "quota_backend_bytes": 10**8,
 }
 SETTINGS = {"replicas": 3, "currency": "EUR", "timeouts": {"connect_ms": 250, "read_ms": 2000}}
@@ -45,6 +45,7 @@ PAGES = {
     **{name: name for name in ("watch", "cluster", "recipes", "leases", "users", "audit")},
     "transfer": "transfer",
 }
+ENDLESS = ("watch", "audit")  # pages whose lists are too long for one picture
 
 
 def add_data(client: petcd.Client[str], held: ExitStack) -> None:
@@ -99,7 +100,7 @@ def take(browser: Browser, folder: Path, name: str, path: str) -> None:
     for width, height in ((1440, 900), (390, 844)):
         browser.resize(width, height)
         hidden = "const m = document.querySelector('main'); return m.scrollHeight - m.clientHeight"
-        browser.resize(width, min(height + int(str(browser.run(hidden))), 4 * height))
+        browser.resize(width, height + (0 if name in ENDLESS else int(str(browser.run(hidden)))))
         for theme in ("light", "dark"):
             browser.run("document.documentElement.dataset.theme = arguments[0]", theme)
             browser.picture(folder / f"{name}-{width}-{theme}.png")
@@ -107,10 +108,12 @@ def take(browser: Browser, folder: Path, name: str, path: str) -> None:
 
 def take_all(server: petcd.Server, browser: Browser, folder: Path) -> None:
     browser.go(server.endpoint)
+    browser.devtools("Emulation.setScrollbarsHidden", hidden=True)
     browser.type("input[name=username]", "root")
     browser.type("input[type=password]", PASSWORD)
     browser.click("Log in", "dialog button")
     browser.see("Healthy", ".members")
+    browser.see("scheduler", ".bars")
     for name, path in PAGES.items():
         take(browser, folder, name, path)
     browser.run("location.hash = '#/cluster'")
@@ -142,7 +145,7 @@ def main() -> None:
         for number, user in enumerate(APPLICATIONS, 11):
             arguments = (server, user, f"127.0.0.{number}", stop)
             threading.Thread(target=send_traffic, args=arguments, daemon=True).start()
-        stack.callback(server.restart)
+        stack.callback(server.restart)  # releasing the locks needs a quorum
         stack.callback(stop.set)
         time.sleep(chosen.seconds)
         browser = Browser(work)

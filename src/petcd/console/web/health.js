@@ -1,13 +1,14 @@
 // The cluster's health, as `petcd doctor` reports it, and the banner that every page shows while the
 // cluster has no quorum, an unreachable member or an alarm.
 
-import { call } from "./api.js";
+import { call, session } from "./api.js";
 import { FINDINGS, REASONS } from "./chinese_findings.js";
 import { h } from "./dom.js";
 import { Poller, update } from "./refresh.js";
 import { language, t } from "./words.js";
 
 const EVERY_MS = 1000;
+const STANDALONE_EVERY_MS = 1500; // `petcd console` connects to every member for each report
 const CONFIRM_MS = 300;
 const TIMEOUT_MS = 5000;
 const IN_BANNER = /^(server_unreachable|cluster_unreachable|no_quorum|no_leader|member_unreachable|member_without_leader|alarm_\w+)$/;
@@ -41,7 +42,7 @@ const poller = new Poller(async (isCurrent) => {
   Object.assign(health, { report, error, urgent });
   drawBanner();
   listeners.forEach((listener) => listener());
-  return EVERY_MS;
+  return session.isStandalone ? STANDALONE_EVERY_MS : EVERY_MS;
 }, () => true);
 
 function noServer() {

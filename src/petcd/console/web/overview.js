@@ -29,10 +29,10 @@ export class OverviewPage {
   element = h("div", { class: "page overview" },
     h("header", { class: "bar whole" }, h("h1", {}, t("Overview"))),
     this.#tiles,
-    card(t("Findings"), "findings", this.#findings),
-    card(t("Members"), "members", table(MEMBER_HEADS, this.#members), h("a", { href: "#/cluster" }, t("Details"))),
-    this.#usage.element,
-    h("div", { class: "column" }, this.#top.element, card(t("Backups"), "backups", this.#backups)),
+    h("div", { class: "column" }, card(t("Findings"), "findings", this.#findings), this.#usage.element),
+    h("div", { class: "column" },
+      card(t("Members"), "members", table(MEMBER_HEADS, this.#members), h("a", { href: "#/cluster" }, t("Details"))),
+      this.#top.element, card(t("Backups"), "backups", this.#backups)),
     this.#charts.element);
 
   constructor() {
@@ -110,7 +110,8 @@ function findingsOf({ findings = [], unchecked = [], passed = [] }) {
     return h("li", {}, status(isCritical ? "bad" : "warn", isCritical ? t("Critical") : t("Warning")), h("p", {}, problem), h("p", { class: "quiet" }, withCode(advice)));
   };
   const name = (check) => CHECKS[check] ?? check;
-  const gaps = unchecked.map((one) => `${name(one.check)} (${one.reason === "not_requested" ? t("run `petcd doctor`") : [one.members?.join(", "), reasonOf(one)].filter(Boolean).join(": ")})`);
+  const why = (one) => (one.reason === "not_requested" ? t("run `petcd doctor`") : [one.members?.join(", "), reasonOf(one)].filter(Boolean).join(": "));
+  const gaps = [...Map.groupBy(unchecked, why)].map(([reason, some]) => `${some.map(({ check }) => name(check)).join(", ")} (${reason})`);
   return [
     findings.length ? h("ul", {}, findings.map(item)) : h("p", {}, status("good", t("No problems were found."))),
     passed.length > 0 && h("small", {}, t("Passed: {checks}.", { checks: passed.map(name).join(", ") })),

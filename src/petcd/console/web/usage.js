@@ -82,10 +82,11 @@ export class UsageCard {
 }
 
 function details({ keys, history_bytes: history, writes }, windowMs) {
+  const rate = windowMs && Math.round((10000 * writes) / windowMs) / 10;
   return [
     count(keys, "{n} key", "{n} keys"),
     history > 0 && t("{size} history", { size: size(history) }),
-    writes > 0 && windowMs > 0 && t("{n} writes/s", { n: short((1000 * writes) / windowMs) }),
+    rate > 0 && t("{n} writes/s", { n: short(rate) }),
   ].filter(Boolean).join(" · ");
 }
 
