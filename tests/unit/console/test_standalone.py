@@ -7,6 +7,7 @@ import socket
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
+import pytest
 from petcd_commands import run_petcd
 
 import petcd
@@ -115,6 +116,7 @@ def test_all_members_are_shown_and_each_can_be_defragmented(petcd_cluster: petcd
     assert len(asked(here, "members", {})[1]) == 2
 
 
+@pytest.mark.petcd(election_timeout=2000)  # Raft aborts a transfer after one election timeout
 def test_leadership_is_moved_through_a_follower(petcd_cluster: petcd.Server) -> None:
     path, endpoints = "/console/api/move-leader", petcd_cluster.endpoints
     ids = {one["name"]: one["ID"] for one in ask(endpoints[0], MEMBER_LIST, {})[1]["members"]}
