@@ -26,7 +26,7 @@ from petcd.wire.usage import Stored, UsageRequest, UsageResponse
 # More segments give a better estimate, but each costs a database seek. A store has about one
 # segment per `SEGMENT_KEYS` keys, and between 2**9 and 2**14 segments.
 SEGMENT_KEYS: Final = 256
-STEP_ROWS: Final = 500
+STEP_ROWS: Final = 250
 
 
 class RowScan:
