@@ -37,6 +37,8 @@ from petcd.member.v2.access import V2Access
 from petcd.member.v2.nodes import Node
 from petcd.member.v2.view import V2View
 from petcd.member.v2.watch import V2Watchers
+from petcd.mvcc.index import SLICE_KEYS, _fill_steps
+from petcd.mvcc.sorted_keys import SortedKeys
 from petcd.mvcc.store import Store
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.server.maintenance import _hash_view
@@ -323,6 +325,12 @@ def listing(recursive: bool) -> Work:
     return list_all
 
 
+def sorting_loaded_keys(world: World) -> Iterator[object]:
+    """With a sample as large as that of a quarter of a million keys."""
+    chunks = [[b"%d/%d" % (n, part) for n in range(SLICE_KEYS)] for part in range(2)]
+    return _fill_steps(SortedKeys(), iter(chunks), iter(chunks))
+
+
 def compacting(world: World) -> Iterator[object]:
     world.store.compact(world.store.revision)
     return while_true(world.store.compact_step)
@@ -458,6 +466,7 @@ ORDERS = {"ascending": SortOrder.ASCEND, "descending": SortOrder.DESCEND}
 WORK: dict[str, Work] = {
     "start": World.load,
     "reading an installed snapshot": lambda world: world.store.read_steps(world.backend),
+    "sorting loaded keys": sorting_loaded_keys,
     "range": ranging(),
     "range of keys": ranging(keys_only=True),
     "range of keys in the past": ranging(keys_only=True, revision=PAST),

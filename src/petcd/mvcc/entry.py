@@ -40,19 +40,21 @@ def pack_entry(create: int, version: int, main: int, sub: int) -> Packed:
 
 def unpack_entry(packed: Packed, key: bytes) -> Entry:
     """Return the index entry of ``key`` with the numbers that `pack_entry` packed."""
-    if isinstance(packed, int):
+    if type(packed) is int:
         high = packed >> _LOW_BITS
         low = packed & _LOW_MAX
         main = low >> _SUB_BITS
         return main - (high & _MAIN_MAX), (high >> _MAIN_BITS) + 1, main, low & _SUB_MAX, key
+    assert isinstance(packed, bytes), packed
     numbers = _WIDE.unpack(packed)
     return numbers[0], numbers[1], numbers[2], numbers[3], key
 
 
 def unpack_revision(packed: Packed) -> tuple[int, int]:
     """Return the (main, sub) of a packed index entry."""
-    if isinstance(packed, int):
+    if type(packed) is int:
         low = packed & _LOW_MAX
         return low >> _SUB_BITS, low & _SUB_MAX
+    assert isinstance(packed, bytes), packed
     numbers = _WIDE.unpack(packed)
     return numbers[2], numbers[3]

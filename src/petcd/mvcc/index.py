@@ -167,6 +167,10 @@ class KeyIndex:
             main, sub = unpack_revision(packed)
             if main < revision or (main == revision and sub < sub_end):
                 return main, sub
+        return self.in_history(key, revision, sub_end)
+
+    def in_history(self, key: bytes, revision: int, sub_end: int) -> tuple[int, int] | None:
+        """Return the result of `at` for a key that is deleted, or was put after that point."""
         records = self.history.get(key)
         if records is None:
             return None

@@ -33,7 +33,7 @@ SCHEDULED_COMPACT: Final = b"scheduledCompactRev"
 FINISHED_COMPACT: Final = b"finishedCompactRev"
 
 # The number of rows that `load_steps` reads between two yields. Reading them takes 1 to 3 ms.
-CHUNK_ROWS: Final = 500
+CHUNK_ROWS: Final = 350
 
 
 def read_mark(backend: Buckets, name: bytes) -> int:

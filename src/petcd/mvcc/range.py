@@ -194,7 +194,7 @@ def entries_at(
             if entry[2] < revision or (entry[2] == revision and entry[3] < sub_end):
                 entries.append(entry)
                 continue
-        found = index.at(key, revision, sub_end)
+        found = index.in_history(key, revision, sub_end)
         if found is not None:
             entries.append((0, 0, found[0], found[1], key))
     return entries
