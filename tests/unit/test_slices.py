@@ -89,6 +89,7 @@ TESTED_ELSEWHERE = (
     "server/lease_renewal",  # server/test_step_bounds.py
     "server/pending_requests",  # server/test_pending_requests.py
     "server/read_serving",  # server/test_linear_reads.py
+    "usage/",  # usage/test_usage_steps.py
     *("backup/", "cli/backup/"),  # never on the event loop: these generators read files
 )
 # Bytes of a value, and how many are written; every key is written twice.
