@@ -114,6 +114,7 @@ def take_all(server: petcd.Server, browser: Browser, folder: Path) -> None:
     browser.click("Log in", "dialog button")
     browser.see("Healthy", ".members")
     browser.see("scheduler", ".bars")
+    browser.wait("!document.querySelector('.usage').innerText.includes('Estimated')")
     for name, path in PAGES.items():
         take(browser, folder, name, path)
     browser.run("location.hash = '#/cluster'")

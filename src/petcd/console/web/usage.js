@@ -65,6 +65,8 @@ export class UsageCard {
 
   #draw(usage) {
     const [total, other, prefixes] = [stored(usage.total), stored(usage.other), (usage.prefixes ?? []).map(stored)];
+    // In an estimate, `other` can be only the rounding error.
+    const hasOthers = other.bytes > 0 && (prefixes.length >= PREFIXES_SHOWN || usage.has_many_prefixes);
     const widest = Math.max(other.bytes, ...prefixes.map(({ bytes }) => bytes));
     const row = (one, label) => h("li", { "data-key": toPath(one.name) }, label,
       h("span", { class: "quiet" }, details(one, Number(usage.window_ms ?? 0))), h("b", {}, size(one.bytes)),
@@ -74,7 +76,7 @@ export class UsageCard {
     const values = { keys: count(total.keys, "{n} key", "{n} keys"), live: size(total.live_bytes), history: size(total.history_bytes) };
     update(this.#body,
       remark(usage.is_live_only ? `${values.keys} · ${values.live}` : t("{keys} · {live} in current values · {history} in history", values)),
-      total.bytes > 0 && h("ol", { class: "bars" }, prefixes.map((one) => row(one, label(one))), other.bytes > 0 && row(other, h("span", {}, t("Other prefixes")))),
+      total.bytes > 0 && h("ol", { class: "bars" }, prefixes.map((one) => row(one, label(one))), hasOthers && row(other, h("span", {}, t("Other prefixes")))),
       total.bytes > 0 && h("div", { class: "pair" },
         keyList(t("Largest keys"), usage.largest_keys, "live_bytes"), keyList(t("Largest histories"), usage.history_keys, "history_bytes")),
       limitsOf(usage).filter(Boolean).map(remark));
