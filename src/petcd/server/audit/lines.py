@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple
 from petcd.server.log import timestamp
 from petcd.server.request_text import whole_request_text
 from petcd.transport.grpc_status import CODE_NAMES
-from petcd.wire import auth, cluster, election, lease, lock, maintenance
+from petcd.wire import auth, cluster, election, lease, lock, maintenance, usage
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.hot import parse_put, parse_range_key
 from petcd.wire.kv import (
@@ -47,7 +47,7 @@ _PUT: Final = "/etcdserverpb.KV/Put"
 # Matches the header at the start of a response: cluster ID, member ID, revision.
 _VARINT: Final = rb"[\x80-\xff]*+[\0-\x7f]"
 _revision_of = re.compile(rb"\n.\x08%b\x10%b\x18(%b)" % ((_VARINT,) * 3), re.DOTALL).match
-_MODULES: Final = (auth, cluster, lease, maintenance, lock, election)
+_MODULES: Final = (auth, cluster, lease, maintenance, usage, lock, election)
 
 
 class Answered(NamedTuple):
