@@ -74,7 +74,7 @@ export class Charts {
   #draw() {
     const settings = this.#settings;
     const ageMs = settings.now_ms - (this.#samples[0]?.time_ms ?? settings.now_ms);
-    if (!this.#isSpanChosen) this.#span.value = SPANS.find((minutes) => minutes * MINUTE_MS >= ageMs) ?? SPANS.at(-1);
+    if (!this.#isSpanChosen) this.#span.value = SPANS.find((minutes) => 2 * minutes * MINUTE_MS >= ageMs) ?? SPANS.at(-1);
     const minutes = Number(this.#span.value);
     const shown = this.#samples.filter((sample) => sample.time_ms >= settings.now_ms - minutes * MINUTE_MS);
     const member = health.of(this.#memberId)?.name;
