@@ -219,14 +219,7 @@ class Message(metaclass=_MessageType):
     def __init__(self, **values: Any) -> None:
         """Set the given fields, and set all other fields to their defaults. Raises TypeError for an
         unknown field name."""
-        for name, zero in self._plain:
-            setattr(self, name, zero)
-        for name in self._lists:
-            setattr(self, name, [])
-        for name, value in values.items():
-            if name not in self.__slots__:
-                raise TypeError(f"{type(self).__name__} has no field {name!r}")
-            setattr(self, name, value)
+        walking.initialize(self, self._tables or self.tables(), values)
 
     def encode(self) -> bytes:
         """Encode the message. Raises ValueError if a number is out of range for its field."""

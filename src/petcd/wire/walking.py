@@ -165,11 +165,24 @@ def _write_length(out: list[bytes], tag: bytes, body: bytes) -> None:
 def blank(cls: Any, tables: Tables) -> Any:
     """Create a message with default values, faster than ``cls()``."""
     message = cls.__new__(cls)
+    _set_defaults(message, tables)
+    return message
+
+
+def initialize(message: Any, tables: Tables, values: dict[str, Any]) -> None:
+    """Set the fields in ``values``, and give all other fields their defaults. Raises TypeError."""
+    _set_defaults(message, tables)
+    for name, value in values.items():
+        if name not in message.__slots__:
+            raise TypeError(f"{type(message).__name__} has no field {name!r}")
+        setattr(message, name, value)
+
+
+def _set_defaults(message: Any, tables: Tables) -> None:
     for name, zero in tables.plain:
         setattr(message, name, zero)
     for name in tables.lists:
         setattr(message, name, [])
-    return message
 
 
 def decode(cls: Any, tables: Tables, data: bytes) -> Any:

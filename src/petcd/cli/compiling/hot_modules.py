@@ -39,14 +39,19 @@ HOT: dict[str, tuple[str, ...]] = {
         "hpack", "huffman", "router", "http", "listener", "server_connection",
         "scheduled_connection", "buffer_budget", "grpc_status", "call_meter",
     ),
-    "transport/http1": ("server", "responder", "head", "body"),
+    "transport/tls": ("record_io", "server_session"),
+    "transport/http1": ("server", "responder", "head", "body", "response", "connection"),
     "transport/http2": (
         "frame_format", "connection", "server", "responses", "client", "exchange", "stream",
         "output", "call", "client_call", "client_headers", "grpc_responses", "request_headers",
         "header_cache", "timed_headers", "timeouts", "deadlines", "abuse_limits",
     ),
     "client/blocking": ("connection", "pool"),
-    "peer": ("messages", "streams"),
+    "peer": (
+        "messages", "streams", "stream_reader", "stream_writer", "peer", "network", "context",
+        "append_stats",
+    ),
+    "auth": ("access", "key_ranges", "permissions", "simple_tokens"),
     "go_text": ("json_strings",),
     "json_gateway": (
         "base64", "calls", "endpoints", "event_streams", "method_calls", "reading", "responses",
@@ -57,14 +62,14 @@ HOT: dict[str, tuple[str, ...]] = {
     "api": ("http",),
     "usage": ("tally", "row_scan", "request_keys"),
     "api/usage": ("metering",),
-    "api/v3": ("kv", "proposing"),
+    "api/v3": ("kv", "proposing", "callers"),
     "api/v2": (
         "keys", "responses", "go_json", "keys_request", "form", "endpoints",
         "listing_chunks", "listing", "listings",
     ),
     "server": (
         "applying", "change_listeners", "cycle_trigger", "effects", "linear_reads", "long_steps",
-        "pending_requests", "proposal_queue", "proposals", "raft_cycles",
+        "mailbox", "pending_requests", "proposal_queue", "proposals", "raft_cycles",
         "read_serving", "request_gate", "request_ids", "runtime", "wal_thread", "wal_writer",
     ),
 }  # fmt: skip

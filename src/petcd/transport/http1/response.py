@@ -73,9 +73,7 @@ class ResponseReader:
         try:
             if self.head is None:
                 data = self._take_head(self._rest + data)
-                if self.head is None:
-                    return b""
-            return self._take_body(data)
+            return b"" if self.head is None else self._take_body(data)
         except HttpError as error:
             raise MalformedResponse(f"malformed HTTP response: {error.why}") from None
 

@@ -155,7 +155,7 @@ class ServerSession:
             self.is_closed = True
         return b"".join(plaintext) if self._is_trusted else b""
 
-    def encrypt(self, data: bytes) -> bytes:
+    def encrypt(self, data: bytes | bytearray | memoryview) -> bytes:
         """Return the records that carry `data`, preceded by any other pending output."""
         try:
             self._records.encrypt(bytes(data))  # cffi rejects a bytearray or memoryview
