@@ -125,6 +125,13 @@ def pytest_collection_finish(session):
     gc.enable()
 
 
+@pytest.fixture(scope="module")
+def no_idle_servers(_petcd_servers):
+    """Stops the servers that earlier tests left for reuse. Their threads allocate memory, which a
+    test that measures the whole process would count."""
+    _petcd_servers.close()
+
+
 def pytest_runtest_setup(item):
     """Selects the etcd of this test. Runs after the skip markers and before the fixtures."""
     series = etcd_of(item)

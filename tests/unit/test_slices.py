@@ -66,6 +66,8 @@ from petcd.wire.v2request import Request
 from petcd.wire.watch import FilterType, WatchCreateRequest
 from tests.support.large_entries import ENTRIES, entry_steps
 
+pytestmark = pytest.mark.usefixtures("no_idle_servers")
+
 SOURCE = Path(petcd.__file__).parent
 # tests/unit/server/test_step_bounds.py measures the steps of these modules through real requests.
 REQUEST_PATH = (

@@ -13,6 +13,8 @@ from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest
 from petcd.wire.stepwise import finish
 
+pytestmark = pytest.mark.usefixtures("no_idle_servers")
+
 KEYS = 25_000
 
 

@@ -12,6 +12,7 @@ import uvloop
 from peer_endpoints import Endpoint
 
 from petcd.peer import incoming_file
+from petcd.peer.snapshot_upload import CHUNK_BYTES
 from petcd.peer.stream_writer import STREAM_BYTES_MAX
 from petcd.raft.types import Entry, Message, MessageType, Snapshot, SnapshotMetadata
 
@@ -257,7 +258,7 @@ def snapshot_message(index: int = 9) -> Message:
 
 
 def test_a_snapshot_arrives_whole_under_its_name(tmp_path: Path) -> None:
-    content = bytes(range(256)) * 5000
+    content = bytes(range(256)) * (CHUNK_BYTES // 100)  # three chunks
     path = tmp_path / "db"
     path.write_bytes(content + b"behind the end")
 

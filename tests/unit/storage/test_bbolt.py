@@ -24,6 +24,8 @@ from petcd.storage.bbolt_page import (
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import write_bolt
 
+pytestmark = pytest.mark.usefixtures("no_idle_servers")
+
 Content = dict[bytes, list[Row]]
 
 
