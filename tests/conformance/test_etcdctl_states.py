@@ -213,8 +213,7 @@ def verdict_of(text: str) -> list[str]:
 def test_check_perf_says_the_same_on_both_sides(start_server: StartServer, side_by_side) -> None:
     step = Step("check perf --auto-compact --auto-defrag --prefix /p/", hide=(r"\d\.\d{6}s",))
     runs = [
-        Run(ctl, start_server(server))
-        for ctl, server in (("etcd", "etcd"), ("petcd", "petcd"))
+        Run(ctl, start_server(server)) for ctl, server in (("etcd", "etcd"), ("petcd", "petcd"))
     ]
     seen = side_by_side([lambda run=run: run.do(step, PERF_TIMEOUT_S) for run in runs])
     texts = [verdict_of(one.out) for one in seen]

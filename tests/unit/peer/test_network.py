@@ -300,7 +300,7 @@ class MadeWhileRead:
 
 @pytest.mark.parametrize("reads", [2, 100])
 def test_a_snapshot_need_not_be_on_a_disk(tmp_path: Path, reads: int) -> None:
-    content = bytes(range(256)) * 5000
+    content = bytes(range(256)) * (CHUNK_BYTES // 100)  # three chunks
 
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         a.knows(b)
