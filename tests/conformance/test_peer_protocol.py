@@ -13,6 +13,7 @@ import json
 import signal
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from peer_endpoints import Endpoint
@@ -124,14 +125,13 @@ class MixedCluster:
         def open(url: str, target: str, headers: Any, sink: Any) -> Any:
             kept = bytearray()
             self.received[sink._peer_id, sink._kind.name] = kept
-            body = sink.body
 
             def record(data: bytes) -> None:
                 kept.extend(data)
-                body(data)
+                sink.body(data)
 
-            sink.body = record
-            return opened(url, target, headers, sink)
+            tap = SimpleNamespace(head=sink.head, body=record, end=sink.end, failed=sink.failed)
+            return opened(url, target, headers, tap)
 
         client.open = open  # type: ignore[method-assign]
 
