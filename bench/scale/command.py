@@ -20,7 +20,7 @@ WAL_BYTES = 500_000_000
 def options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="./dev bench scale",
-        description="Loads distinct keys into one member of petcd and then of etcd. Measures "
+        description="Loads distinct keys into a petcd member and then an etcd member. Measures "
         "the memory, a restart, a compaction, the catch-up of a second member, and the longest "
         "stall of a reading client. Needs free disk space of four times the store's size.",
     )

@@ -256,7 +256,7 @@ class KeyIndex:
             key = self.to_trim.pop()
             while True:
                 dropped = self.trim(key, revision, limit)
-                # Decide before yielding: a write may create the key's history anew, and queue it.
+                # Decide before yielding: a write may recreate the key's history and queue the key.
                 has_history = key in self.history
                 if has_history and len(dropped) == limit:
                     yield key, dropped

@@ -56,7 +56,7 @@ class Method:
     The counters feed the metrics: `started_by` counts calls by client version, `handled` counts
     finished calls by status code, and `msg_received` and `msg_sent` count messages. If `observe_s`
     is set, it is called as `observe_s(seconds, status_code)` for each finished call. The duration
-    is measured with the connection's `clock`. If `meter` is set, it is told about each finished
+    is measured with the connection's `clock`. If `meter` is set, `meter` records each finished
     unary call and each message of a stream.
     """
 
