@@ -4,7 +4,9 @@ The table has a cell for each server, hazard, kind of client and recipe. The fir
 cell starts two worker processes, one blocking and one asyncio, which run all recipes through one
 occurrence of the hazard. `tests/support/hazards/` has the scenarios and the checks.
 
-To run only some recipes, list them in PETCD_HAZARD_RECIPES, separated by spaces.
+To run only some recipes, list them in PETCD_HAZARD_RECIPES, separated by spaces. The blocking
+client is interrupted at random times, and at every point of each `__enter__` and `__exit__`. Set
+PETCD_HAZARD_FUNCTIONS=. to interrupt it at every point of every function, which takes minutes.
 """
 
 import asyncio

@@ -104,6 +104,11 @@ CANCELLATIONS = {
 }
 
 
+async def interrupted_at_new_point(work, client, seen):
+    """There is no such point: asyncio turns Ctrl-C into a cancellation."""
+    return False
+
+
 async def interrupted(work, client, connect, delay_s):
     """Does what `asyncio.run` does on Ctrl-C: cancels a main task, which has a client of its own.
 

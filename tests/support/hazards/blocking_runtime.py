@@ -1,9 +1,13 @@
 """Concurrency and interruptions for the blocking client. `asyncio_runtime` has the same names."""
 
+import itertools
+import os
+import re
 import signal
 import sys
 import threading
 import traceback
+from contextlib import suppress
 from time import sleep
 
 from petcd import Client
@@ -14,6 +18,10 @@ __all__ = ["CANCELLATIONS", "Background", "Client", "activities", "interrupted",
 WAITING_CALLS = ("poll", "select", "recv", "recv_into")
 INTERRUPTS = 12
 """Interrupts per operation, at random times."""
+SWEPT_FUNCTIONS = re.compile(os.environ.get("PETCD_HAZARD_FUNCTIONS", r"__(enter|exit|get)__"))
+"""The functions in which `interrupted_at_new_point` tries every point."""
+POINT_DEPTH = 4
+"""Two points are the same if they have this many innermost frames in common."""
 
 
 class Interrupt(BaseException):
@@ -90,6 +98,31 @@ def _cancelled(work, client, number):
 
 
 CANCELLATIONS = {"in a blocking call": _cancelled}
+
+
+def interrupted_at_new_point(work, client, seen):
+    """Raises at the first point of `work(client)` that is not in `seen`, and adds the point.
+
+    A signal handler can run when a function starts, and when a built-in function returns. Returns
+    False if there was no new point.
+    """
+    count = len(seen)
+
+    def profile(frame, event, _):
+        if event in ("call", "c_return") and SWEPT_FUNCTIONS.search(frame.f_code.co_qualname):
+            frames = itertools.islice(traceback.walk_stack(frame), POINT_DEPTH)
+            point = tuple((each.f_code, each.f_lasti) for each, _ in frames)
+            if point not in seen:
+                seen.add(point)
+                raise Interrupt if count % 2 else SoftTimeLimit
+
+    with suppress(Interrupt, SoftTimeLimit):
+        try:
+            sys.setprofile(profile)
+            work(client)
+        finally:
+            sys.setprofile(None)
+    return len(seen) > count
 
 
 def interrupted(work, client, connect, delay_s):

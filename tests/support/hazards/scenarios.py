@@ -167,12 +167,20 @@ class Singleton(Scenario):
 
 class Lease(Scenario):
     covers = ("lease",)
+    held, has_entered = None, False
 
     @asynccontextmanager
     async def use(self, client):
-        async with client.lease(self.ttl, on_lost=self.losses.append) as self.held:
+        self.held = await client.lease(self.ttl, on_lost=self.losses.append)
+        async with self.held:
+            self.has_entered = True
             await client.put(f"{self.name}/key", "", lease=self.held)
             yield
+
+    async def settle(self, *, is_exact):
+        # A signal can arrive after `lease()` has returned and before the block has started.
+        if not is_exact and self.held is not None and not self.has_entered:
+            await self.held.end()
 
     async def verify(self, client):
         await self.held.renew()

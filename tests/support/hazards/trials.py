@@ -63,6 +63,7 @@ class Trials:
         self.ttl = (OUTAGE_TTL_S if hazard == "outage" else TTL_S) + (mode == "blocking")
         self.numbers = itertools.count()
         self.logins = 0
+        self.points = set()
 
     def connect(self, *, is_rival=False, timeout=WAIT_S):
         """The rival avoids the first endpoint, which is the member that a test freezes."""
@@ -82,6 +83,9 @@ class Trials:
         before, sockets = runtime.activities(), socket_descriptors()
 
         async def nothing_runs():
+            # After a signal in `closing.__exit__`, only the garbage collector closes the generator.
+            if self.hazard == "interrupt" and not runtime.activities().keys() <= before.keys():
+                gc.collect()
             left = [text for key, text in runtime.activities().items() if key not in before]
             assert not left, f"leaked threads or tasks: {left}"
 
@@ -233,6 +237,9 @@ class Trials:
             await work(self.client)
             return time.monotonic() - began
 
+        def at_new_point(work):
+            return runtime.interrupted_at_new_point(work, self.client, self.points)
+
         for trial in (self.interrupt_use, self.interrupt_follow):
             longest_s = await trial(name, duration)
 
@@ -242,6 +249,8 @@ class Trials:
 
             for _ in range(runtime.INTERRUPTS):
                 await trial(name, interrupt)
+            while await trial(name, at_new_point):
+                pass
         await self.run_through(name, lambda *_: sleep(0))  # The client still works.
 
     async def one_at_a_time(self, names):

@@ -74,6 +74,31 @@ def test_no_interrupt_leaves_a_lease_renewed(server) -> None:
     assert step > 40
 
 
+def test_requeueing_an_interrupted_job_does_not_reopen_a_closing_queue(server, monkeypatch) -> None:
+    """The background thread that requeues the job runs just before `close` revokes the lease."""
+
+    def exit_block(*_: object) -> None:
+        raise Interrupt
+
+    def requeue_and_end(wait_s: float | None) -> None:
+        cleanups.pop()()
+        end(wait_s)
+
+    cleanups = []
+    with server.client() as client:
+        with client.queue("jobs") as queue:
+            queue.push("job")
+            job = queue.pull()
+            monkeypatch.setattr(job, "done", exit_block)
+            monkeypatch.setattr(client._leases.io, "finish_later", cleanups.append)
+            with pytest.raises(Interrupt), job:
+                pass
+            end = job._lease.end
+            monkeypatch.setattr(job._lease, "end", requeue_and_end)
+        assert not cleanups
+        assert not client.range(prefix="jobs/writers/")
+
+
 def test_an_interrupted_watch_neither_skips_nor_repeats_an_event(server) -> None:
     with server.client() as client, client.watch("k") as watch:
         for step in itertools.count():

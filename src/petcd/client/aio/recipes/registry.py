@@ -45,6 +45,14 @@ RETRY_S = 1.0
 """The pause after a failed attempt to register again."""
 
 
+class _RetryingCache(Cache[Any]):
+    """A cache whose `with` block waits for the end of an outage instead of raising an error."""
+
+    async def _read(self) -> None:
+        read = super()._read
+        await Wait(self._context).retry(lambda until: read())
+
+
 class Registry:
     """A service registry, returned by `client.registry`.
 
@@ -123,9 +131,7 @@ class Registry:
         Yields:
             The full list of instances: once immediately, then after each change.
         """
-        cache = self.cache(name)
-        try:
-            await Wait(self._context).retry(lambda until: cache.__aenter__())
+        async with _RetryingCache(self._context, self.below(name)) as cache:
             seen: list[Service] | None = None
             with suppress(e.ClientClosed):
                 while True:
@@ -135,8 +141,6 @@ class Registry:
                         seen = services
                         yield services
                     await cache.changed(changes)
-        finally:
-            await cache.__aexit__(None, None, None)
 
     def balancer(self, name: str, policy: Policy = "round robin") -> Balancer:
         """Create a client-side load balancer for a service.

@@ -113,7 +113,7 @@ class Job(Generic[V]):
         return self._queue.give_back(self)
 
     def __enter__(self) -> Self:
-        guard_block(self, self._queue._context.io, self._requeue)
+        guard_block(self, self._queue._context.io, partial(self._queue.drop_claim, self))
         self._block = Owner()
         return self
 
@@ -127,16 +127,13 @@ class Job(Generic[V]):
         if self._block.is_inherited:
             return
         if kind is not None:
-            self._requeue()
+            with suppress(e.ClientError):  # Propagate the block's exception instead.
+                self.again()
             return
         try:
             self.done()
         except e.TRANSIENT as failure:
             LOGGER.warning("job %r may be delivered again: %s", self.pair.key, failure)
-
-    def _requeue(self) -> None:
-        with suppress(e.ClientError):  # Propagate the block's exception instead.
-            self.again()
 
 
 class Queue(Generic[V]):
@@ -467,6 +464,15 @@ class Queue(Generic[V]):
             if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
                 self._clean_up(job._lease, partial(self._end, job, []))
             raise
+
+    def drop_claim(self, job: Job[V]) -> None:
+        """Requeue a job whose `with` block was interrupted. For internal use.
+
+        This can run during `close`, so it avoids the writer, which would grant a new session lease.
+        """
+        dropping = Txn([job.guard], [Delete(self.claim_of(job.pair.key))])
+        call = txn.transaction(self._context.raw, dropping)
+        self.writer.settle(job._lease, partial(self._context.send, call))
 
     def _end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
