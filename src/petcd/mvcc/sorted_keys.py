@@ -31,6 +31,7 @@ from petcd.untracked import untracked
 # ms.
 RUN_KEYS: Final = 512
 GROUP_RUNS: Final = 32
+BATCH_RUNS: Final = 128
 # If a block has at most this many unsorted new keys, each is inserted by binary search. That is
 # cheaper than sorting the block, which reads all of its keys.
 FEW_KEYS: Final = 32
@@ -160,7 +161,7 @@ class SortedKeys:
     def fill_steps(
         self, chunks: Iterable[list[bytes]], sample: SortedKeys, sample_share: int
     ) -> Generator[None, None, None]:
-        """Fill an empty set with the keys of ``chunks``, and yield after each chunk.
+        """Fill an empty set with the keys of ``chunks``, in steps.
 
         ``sample`` holds a random selection of one in ``sample_share`` of these keys. The bounds are
         taken from the sample, so no run has to be sorted or split.
@@ -175,9 +176,7 @@ class SortedKeys:
             if count % RUN_KEYS == 0:
                 yield
         fresh = [run.fresh for run in runs]
-        for chunk in chunks:
-            _distribute(chunk, bounds, fresh)
-            yield
+        yield from _distribute_steps(chunks, bounds, fresh)
         for run in runs:
             run.keys_max = self._next_keys_max(max(len(run.fresh), RUN_KEYS))
         self._sizes = [len(keys) for keys in fresh]
@@ -278,6 +277,29 @@ class SortedKeys:
         sizes = self._sizes
         starts = range(group * GROUP_RUNS, len(sizes), GROUP_RUNS)
         self._group_sizes[group:] = [sum(sizes[at : at + GROUP_RUNS]) for at in starts]
+
+
+def _distribute_steps(
+    chunks: Iterable[list[bytes]], bounds: list[bytes], fresh: list[list[bytes]]
+) -> Generator[None, None, None]:
+    """Append each key to the list in ``fresh`` that ``bounds`` selects.
+
+    The bounds and lists of ten million keys do not fit in the CPU cache. The keys are therefore
+    first divided into batches of ``BATCH_RUNS`` runs, and then distributed one batch at a time.
+    """
+    batch_bounds = bounds[BATCH_RUNS - 1 :: BATCH_RUNS]
+    batches: list[list[bytes]] = [untracked([]) for _ in range(len(batch_bounds) + 1)]
+    for chunk in chunks:
+        _distribute(chunk, batch_bounds, batches)
+        yield
+    for number, keys in enumerate(batches):
+        first = number * BATCH_RUNS
+        its_bounds = bounds[first : first + BATCH_RUNS - 1]
+        its_fresh = fresh[first : first + BATCH_RUNS]
+        while keys:
+            _distribute(keys[-RUN_KEYS:], its_bounds, its_fresh)
+            del keys[-RUN_KEYS:]
+            yield
 
 
 def _distribute(keys: list[bytes], bounds: list[bytes], fresh: list[list[bytes]]) -> None:
