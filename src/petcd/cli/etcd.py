@@ -10,6 +10,7 @@ import os
 import platform
 import signal
 import sys
+import time
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -36,6 +37,7 @@ from petcd.wire.codec import DecodeError
 
 # A starting member begins to show its loading progress after reading this many database rows.
 PROGRESS_ROWS = 100_000
+LOG_INTERVAL_S = 10.0
 CORRUPTION_ADVICE = (
     "if the other members have a quorum, replace this member with `etcdctl member replace`; "
     "otherwise restore a snapshot with `etcdctl snapshot restore`"
@@ -133,16 +135,22 @@ def is_interactive() -> bool:
     return sys.stderr.isatty() and (COMMAND_PREFIX_VARIABLE in os.environ or not contained)
 
 
-def loading_progress(show: bool) -> Callable[[int], None]:
-    """Return a callback that prints to stderr how many database rows have been loaded at startup.
+def loading_progress(show: bool, log: Logger) -> Callable[[int], None]:
+    """Return a callback that reports how many database rows have been loaded at startup.
 
-    The callback prints nothing if `show` is false, or until `PROGRESS_ROWS` rows have been loaded.
+    With `show`, the callback updates one line on stderr, from `PROGRESS_ROWS` rows on. Otherwise it
+    logs a line every `LOG_INTERVAL_S`.
     """
+    logged_s = time.monotonic()
 
     def progress(rows: int) -> None:
+        nonlocal logged_s
         if show and rows >= PROGRESS_ROWS:
             sys.stderr.write(f"\r  loading the store: {rows:,} revisions")
             sys.stderr.flush()
+        elif not show and time.monotonic() - logged_s >= LOG_INTERVAL_S:
+            logged_s = time.monotonic()
+            log.info("loading the store", revisions=rows)
 
     return progress
 
@@ -159,6 +167,7 @@ class Member:
             log.info("converting a data directory that etcd's snapshot restore created")
             config = replace(config, take_over=True)
         self.is_removed = False
+        self._log = log
         self._server = Server(config, log)
         self._has_audit_log = bool(config.audit_log)
 
@@ -168,7 +177,7 @@ class Member:
         if self._has_audit_log:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
-        await self._server.start(loading_progress(is_interactive()))
+        await self._server.start(loading_progress(is_interactive(), self._log))
         assert self._server.engine is not None
         self._server.engine.report_empty_passwords()
         self._server.removed.add_done_callback(self._end)
