@@ -38,7 +38,7 @@ from struct import Struct
 from typing import Final
 
 from petcd.mvcc.entry import Entry, Packed, pack_entry, unpack_entry, unpack_revision
-from petcd.mvcc.key_map import SHARDS, KeyMap
+from petcd.mvcc.key_map import SAMPLE_SHARDS, SAMPLE_SHARE, SHARDS, KeyMap
 from petcd.mvcc.key_queue import KeyQueue
 from petcd.mvcc.revision import SUB_END
 from petcd.mvcc.sorted_keys import SortedKeys
@@ -138,9 +138,10 @@ class KeyIndex:
 
     def finish_load_steps(self) -> Generator[None, None, None]:
         """Build the sorted lists of live and deleted keys after all rows are loaded, in steps."""
-        live = self.live
-        yield from _fill_steps(self.ordered, live.chunks(SLICE_KEYS), live.chunks(SLICE_KEYS, 1))
-        yield from _fill_steps(self.dead, self._dead_chunks(SHARDS), self._dead_chunks(1))
+        sample = self.live.chunks(SLICE_KEYS, SAMPLE_SHARDS)
+        yield from _fill_steps(self.ordered, self.live.chunks(SLICE_KEYS), sample)
+        sample = self._dead_chunks(SAMPLE_SHARDS)
+        yield from _fill_steps(self.dead, self._dead_chunks(SHARDS), sample)
 
     def _dead_chunks(self, shards: int) -> Iterator[list[bytes]]:
         for keys in self.history.chunks(SLICE_KEYS, shards):
@@ -302,7 +303,7 @@ class KeyIndex:
 def _fill_steps(
     keys: SortedKeys, chunks: Iterator[list[bytes]], sample_chunks: Iterator[list[bytes]]
 ) -> Generator[None, None, None]:
-    """Fill ``keys`` from the chunks of a `KeyMap`. ``sample_chunks`` are those of one shard."""
+    """Fill ``keys`` from the chunks of a `KeyMap`. ``sample_chunks`` are those of its sample."""
     sample = SortedKeys()
     for number, chunk in enumerate(sample_chunks):
         # The sample differs between processes. A small store's number of steps must not, or a
@@ -311,7 +312,7 @@ def _fill_steps(
             yield
         for key in chunk:
             sample.add(key)
-    yield from keys.fill_steps(chunks, sample, SHARDS)
+    yield from keys.fill_steps(chunks, sample, SAMPLE_SHARE)
 
 
 def _records_until(records: bytearray, revision: int) -> int:

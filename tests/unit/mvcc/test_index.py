@@ -1,6 +1,8 @@
 """The layout of the key index: packed entries, loading, trimming, and the memory per key."""
 
+import operator
 import random
+import sys
 import tracemalloc
 from itertools import product
 
@@ -92,8 +94,9 @@ def test_the_index_matches_its_rows_through_compactions_and_restarts(seed, monke
     monkeypatch.setattr(sorted_keys, "RUN_KEYS", 16)
     monkeypatch.setattr(sorted_keys, "GROUP_RUNS", 3)
     monkeypatch.setattr(index_module, "SLICE_KEYS", 7)
-    for module in (index_module, key_map):
-        monkeypatch.setattr(module, "SHARDS", 5)
+    monkeypatch.setattr(sorted_keys, "BATCH_RUNS", 2)
+    monkeypatch.setattr(index_module, "SAMPLE_SHARDS", 60)
+    monkeypatch.setattr(index_module, "SAMPLE_SHARE", 5)
     chance, model, compacted = random.Random(seed), Model(), 1
     for _ in range(20):
         for _ in range(chance.choice((1, 20, 150))):
@@ -104,6 +107,20 @@ def test_the_index_matches_its_rows_through_compactions_and_restarts(seed, monke
         if chance.random() < 0.3:
             model.restart()
         model.check(chance.randint(compacted, model.revision))
+
+
+def test_the_dicts_of_a_growing_map_resize_at_different_times():
+    keys, sizes, resized = key_map.KeyMap(), [], []
+    for number in range(2**19):
+        keys[b"%d" % number] = number
+        if number >= 2**18 and number % 2**13 == 0:  # 32 parts of one doubling
+            before, sizes = sizes, [sys.getsizeof(shard) for shard in keys.parts()]
+            resized.append(sum(map(operator.ne, before, sizes)))
+    assert len(sizes) == key_map.SHARDS
+    assert sum(resized) > 0.9 * len(sizes)
+    assert max(resized) < 0.11 * len(sizes)
+    sampled = sum(map(len, keys.chunks(1000, key_map.SAMPLE_SHARDS)))
+    assert sampled == pytest.approx(len(keys) / key_map.SAMPLE_SHARE, rel=0.12)
 
 
 KEYS = 20_000

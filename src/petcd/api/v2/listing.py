@@ -35,7 +35,7 @@ from petcd.member.v2.view import V2View
 from petcd.slices import SLICE_BYTES
 
 # The number of keys that one call of `Listing.step` processes. Each key takes 4 to 8 microseconds.
-SLICE_KEYS: Final = 250
+SLICE_KEYS: Final = 200
 # In addition to SLICE_KEYS keys, each call of `Listing.step` processes one extra key for each key
 # that has changed since the previous call, so that the backlog of changed keys cannot grow. This
 # constant is the maximum number of extra keys per call. The value equals the maximum number of puts
