@@ -26,7 +26,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from heapq import merge
-from struct import Struct
 from typing import Final
 
 from petcd.buckets import Buckets
@@ -40,7 +39,6 @@ from petcd.mvcc.revision import (
     KEY_BUCKET,
     PUT,
     SUB_END,
-    SUB_ZERO,
     Change,
     LargeRevision,
     TombstoneRun,
@@ -51,7 +49,6 @@ from petcd.mvcc.sorted_keys import SortedKeys
 from petcd.mvcc.step_budget import STEP_WORK
 from petcd.wire.hot_puts import PairEncoder
 
-_pack_row: Final = Struct(">Q9s").pack
 # Watchers get the changes of a revision as a list if they amount to at most this many steps.
 LISTED_STEPS: Final = 6
 
@@ -174,7 +171,7 @@ class KeySpace:
             kv = self._encoder.encode(key, create, main, version + 1, value, lease)
             index.overwrite(entry, main, sub)
             prev = (prev_main, prev_sub) if prev_main < main else index.at(key, main - 1)
-        row = _pack_row(main, SUB_ZERO) if sub == 0 else row_key(main, sub)
+        row = row_key(main, sub)
         self.backend.put(KEY_BUCKET, row, kv)
         if lease or self.lease_of.size:
             self._move_to_lease(key, lease)

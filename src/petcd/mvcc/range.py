@@ -506,7 +506,7 @@ class _Reader:
 
         Yield each time another ``SLICE_BYTES`` bytes have been read from the backend.
         """
-        row = self._space.row
+        space = self._space
         keys_only = self._request.keys_only
         kvs: list[bytes] = []
         left = SLICE_BYTES
@@ -515,9 +515,9 @@ class _Reader:
                 self._append(kvs)
                 yield
                 kvs, left = [], SLICE_BYTES
-            kv = kv_from_memory(self._space, entry) if keys_only else b""
+            kv = kv_from_memory(space, entry) if keys_only else b""
             if not kv:
-                kv = row(entry[2], entry[3])
+                kv = space.row(entry[2], entry[3])
                 left -= len(kv)
                 if keys_only:
                     kv = kv_without_value(kv)
@@ -528,7 +528,12 @@ class _Reader:
         self._read += len(kvs)
         tag = self._tag
         if tag:
-            kvs = [b"".join([p for kv in kvs for p in (tag, uvarint(len(kv)), kv)])]
+            parts: list[bytes] = []
+            for kv in kvs:
+                parts.append(tag)
+                parts.append(uvarint(len(kv)))
+                parts.append(kv)
+            kvs = [b"".join(parts)]
         self._kvs += kvs
         self._space.counts.read_bytes += sum([len(kv) for kv in kvs])
 

@@ -23,7 +23,7 @@ from petcd.wire.varint import uvarint
 KEY_BUCKET: Final = b"key"
 META_BUCKET: Final = b"meta"
 
-SUB_ZERO: Final = b"_" + bytes(8)
+_pack_row: Final = Struct(">QcQ").pack
 # Decodes a row key into (main, sub).
 unpack_row: Final = Struct(">QxQ").unpack_from
 TOMBSTONE: Final = b"t"
@@ -139,9 +139,7 @@ class TombstoneRun:
 
 def row_key(main: int, sub: int) -> bytes:
     """Return the row key of a put at (main, sub). For a tombstone, append ``TOMBSTONE``."""
-    if sub:
-        return main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big")
-    return main.to_bytes(8, "big") + SUB_ZERO
+    return _pack_row(main, b"_", sub)
 
 
 def parse_row_key(row: bytes) -> tuple[int, int, bool]:

@@ -51,7 +51,7 @@ from petcd.mvcc.loading import attach_steps, load_steps
 from petcd.mvcc.pin import Pin
 from petcd.mvcc.range import RangeResult, Steps, range_now, range_steps
 from petcd.mvcc.range_chunk import RangeChunk, read_chunk
-from petcd.mvcc.revision import KEY_BUCKET, SUB_END, SUB_ZERO, Change, row_key
+from petcd.mvcc.revision import KEY_BUCKET, SUB_END, Change, row_key
 from petcd.mvcc.step_budget import StepBudget
 from petcd.mvcc.txn_response import DELETE_RESPONSE, TxnReading, TxnResult, Unread, deleted_parts
 from petcd.slices import SLICE_BYTES
@@ -213,7 +213,7 @@ class Store:
         if packed is None:
             return None
         main, sub = unpack_revision(packed)
-        row = main.to_bytes(8, "big") + SUB_ZERO if sub == 0 else row_key(main, sub)
+        row = row_key(main, sub)
         return self._backend_get(KEY_BUCKET, row)
 
     def has(self, key: bytes) -> bool:
