@@ -53,7 +53,7 @@ plugins:
             filters:
               - "!^_"
               # Methods that only other modules of the client call.
-              - "!^(take|has_update|tell|claim_of|finish|give_back|behind|feed_from)$"
+              - "!^(take|has_update|tell|claim_of|finish|give_back|drop_claim|behind|feed_from)$"
               - "!^(check_open|describe|during|explain)$"
 
 nav:
