@@ -295,15 +295,23 @@ class Call(ResponseStream):
         if not self.cancelled:
             self.cancelled = True
             self.engine.caller_left()
-            callback = self.on_cancel
+            callback, self.on_cancel = self.on_cancel, None
             if callback is not None:
                 self.engine.guard(self, callback)
+            self._drop_request_callbacks()
+
+    def _drop_request_callbacks(self) -> None:
+        """Break the cycle between the call and its handler, which only the garbage collector could
+        free. A collection stops the event loop for longer the more garbage it finds."""
+        self.on_message = None
+        self.on_half_close = None
 
     def last_frames(self) -> bytes:
         return self.engine.status_frames(self)
 
     def sent(self) -> None:
         self.engine.close(self)
+        self._drop_request_callbacks()
 
 
 def no_log(what: str, error: Exception) -> None:

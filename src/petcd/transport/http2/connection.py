@@ -513,6 +513,7 @@ class Http2Connection(Http2Output):
             sender.queued_bytes = 0
             sender.chunks.clear()
             sender.closing = False
+            stream.sender = None  # Breaks the cycle, so that no garbage collection is needed.
         receiver = stream.receiver
         if receiver is not None:
             self.recount(stream, receiver)
