@@ -22,7 +22,7 @@ def _progress_overtakes() -> list[Patch]:
     """Events take a detour, progress does not, and tells of the store's newest revision."""
 
     def notify(self: ChangeListeners, changes: list[Change]) -> None:
-        self._v2_catch_up.share.scheduler._loop.call_later(0.02, lambda: _notify(self, changes))
+        self._listing_work.share.scheduler._loop.call_later(0.02, lambda: _notify(self, changes))
 
     def send_progress(self: WatchStream, watch_id: int) -> None:
         header = self._hub.header(self._hub.revision)

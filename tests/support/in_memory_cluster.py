@@ -246,6 +246,7 @@ class Node:
         self.deaths = []
         self.told_of_removal = False
         self.slow_sync_s = 0.0
+        self.work_s = lambda: 0.0  # added to the stopwatch, so that steps can take time
         self.started_s = 0.0
 
     @property
@@ -279,7 +280,7 @@ class Node:
             WalWorker(view, lambda: self.slow_sync_s),
             Worker(view, lambda: 0.002),
             (Worker(view, lambda: 0.06),),
-            view.time,
+            lambda: view.time() + self.work_s(),
             lambda: int(cluster.loop.now_s * 1e9) + cluster.wall_start_ns,
             cluster.random.randrange,
         )

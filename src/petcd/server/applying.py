@@ -3,6 +3,8 @@
 A step applies small entries for up to `STEP_S`, or advances one large entry. Raft keeps persisting,
 acknowledging and sending heartbeats between two steps, however long the apply queue is.
 
+While watchers lag, some steps serve these watchers instead (see `watch_catch_up`).
+
 Invariant: a request's outcome is delivered only after its entry is durable and completely applied.
 `petcd.member.member` has the apply queue.
 """
@@ -18,10 +20,14 @@ from petcd.server.committer import Committer
 from petcd.server.loop_and_clocks import Environment
 from petcd.server.pending_requests import PendingRequests
 from petcd.server.slow_requests import SlowRequests
+from petcd.server.watch_catch_up import WatchCatchUp
 
 STEP_S: Final = 0.003
 # A step that applies at most this many requests counts as unbatched.
 UNBATCHED_REQUESTS_MAX: Final = 2
+# Applying pauses for watchers only while at most this many committed entries wait. A follower
+# cannot slow the leader down, so without a limit the follower's linearizable reads could time out.
+PAUSED_MAX: Final = 1_000
 
 
 class Watchers(Protocol):
@@ -45,6 +51,7 @@ class Applying:
         member: Member,
         pending: PendingRequests,
         watchers: Watchers,
+        catch_ups: list[WatchCatchUp],
         committer: Committer,
         slow_requests: SlowRequests,
     ) -> None:
@@ -54,6 +61,7 @@ class Applying:
         self._member = member
         self._pending = pending
         self._watchers = watchers
+        self._catch_ups = catch_ups
         self._committer = committer
         self._slow_requests = slow_requests
         self._slow_apply_s = slow_requests.apply_s
@@ -66,6 +74,8 @@ class Applying:
         member = self._member
         if not member.has_unapplied:
             return False
+        if self._pause_for_watchers():
+            return True
         first_index = self._first_index = member.applied_index + 1
         started_s, was_unfinished = self._stopwatch_s(), member.is_entry_unfinished
         if not was_unfinished:
@@ -78,8 +88,19 @@ class Applying:
         changes = member.store.take_changes()
         if changes:
             self._watchers.notify(changes)
+            for catch_up in self._catch_ups:
+                catch_up.earn_since(started_s)
         self._committer.maybe_commit()
         return True
+
+    def _pause_for_watchers(self) -> bool:
+        """Let lagging watchers use this step if they have the credit. Return whether they did."""
+        member = self._member
+        for catch_up in self._catch_ups:
+            if catch_up.is_due and member.committed_index - member.applied_index <= PAUSED_MAX:
+                catch_up.spend()
+                return True
+        return False
 
     def _deliver(self, outcomes: list[tuple[int, Outcome]]) -> None:
         pending = self._pending

@@ -7,6 +7,7 @@ from petcd.mvcc.revision import Change, LargeRevision, split_at_large
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.scheduling.scheduler import CLIENT, Scheduler
 from petcd.server.loop_and_clocks import Loop
+from petcd.server.watch_catch_up import WatchCatchUp
 
 
 class ChangeListeners:
@@ -18,13 +19,13 @@ class ChangeListeners:
 
     def __init__(self, loop: Loop, scheduler: Scheduler, hub: WatchHub, view: V2View) -> None:
         self._hub = hub
-        self.v2 = V2Watchers(view, lambda: self._v2_catch_up.start())
+        self.v2 = V2Watchers(view, lambda: self.v2_catch_up.start())
         self.listings = Listings(
             view,
             lambda: self._listing_work.start(),
             lambda: loop.call_later(SWEEP_INTERVAL_S, self.listings.sweep),
         )
-        self._v2_catch_up = scheduler.job("v2 watch catch-up", self.v2.catch_up_step, CLIENT)
+        self.v2_catch_up = WatchCatchUp(scheduler, "v2 watch catch-up", self.v2.catch_up_step)
         self._listing_work = scheduler.job("v2 listing", self.listings.step, CLIENT)
 
     def notify(self, changes: list[Change]) -> None:

@@ -23,7 +23,7 @@ from petcd.cluster import MemberInfo
 from petcd.member import Member
 from petcd.memory_budget import MemoryBudget
 from petcd.mvcc.watch_hub import WatchHub
-from petcd.scheduling.scheduler import CLIENT, Scheduler
+from petcd.scheduling.scheduler import Scheduler
 from petcd.server.applying import Applying
 from petcd.server.auto_compaction import auto_compaction
 from petcd.server.autopilot.actions import Actions
@@ -71,6 +71,7 @@ from petcd.server.timers import Timers, progress_interval_s
 from petcd.server.v2_entries import Withholding
 from petcd.server.wal_truncation import WalTruncation
 from petcd.server.wal_writer import WalWriter
+from petcd.server.watch_catch_up import WatchCatchUp
 from petcd.storage.snapshot_store import snapshots_of
 from petcd.wire.hot import header_bytes, header_prefix
 
@@ -180,7 +181,9 @@ class Engine:
             fragment_bytes=self._config.max_request_bytes + GRPC_OVERHEAD_BYTES,
             memory=self.memory,
         )
-        self._watch_catch_up = self.scheduler.job("watch catch-up", self.hub.catch_up_step, CLIENT)
+        self._watch_catch_up = WatchCatchUp(
+            self.scheduler, "watch catch-up", self.hub.catch_up_step
+        )
         self.change_listeners = ChangeListeners(
             self._environment.loop, self.scheduler, self.hub, member.applier.v2
         )
@@ -295,6 +298,7 @@ class Engine:
             member=self.member,
             pending=self.proposals.pending,
             watchers=self.change_listeners,
+            catch_ups=[self._watch_catch_up, self.change_listeners.v2_catch_up],
             committer=self.committer,
             slow_requests=self.slow_requests,
         )

@@ -71,6 +71,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "applying", "change_listeners", "cycle_trigger", "effects", "linear_reads", "long_steps",
         "mailbox", "pending_requests", "proposal_queue", "proposals", "raft_cycles",
         "read_serving", "request_gate", "request_ids", "runtime", "wal_thread", "wal_writer",
+        "watch_catch_up",
     ),
 }  # fmt: skip
 
