@@ -16,6 +16,7 @@ from bench.clusters import call
 from bench.failover.joining import add_by_hand
 from bench.h2load import LoadFailed
 from bench.million import SETTLE_S, compact_all, probing
+from bench.probe import LAST_ANSWERS_S
 from bench.requests import MILLION_PREFIX, RANGE, prefix_end
 from bench.scale.keys import write_keys
 from bench.servers import Server, ServerFailed
@@ -153,7 +154,10 @@ class Trial:
     async def _stall(self, activity: str, server: Server) -> AsyncIterator[None]:
         async with probing(server.port) as probe:
             yield
-        self._report(f"Longest stall while {activity}", f"{probe['max_ms']:,.0f} ms")
+        longest = f"{probe['max_ms']:,.0f} ms"
+        if probe["max_ms"] >= LAST_ANSWERS_S * 1e3:
+            longest = f"a read failed or took over {LAST_ANSWERS_S:.0f} s"
+        self._report(f"Longest stall while {activity}", longest)
 
     @contextlib.asynccontextmanager
     async def _peak_memory(self, title: str, server: Server) -> AsyncIterator[None]:
