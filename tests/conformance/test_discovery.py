@@ -58,6 +58,12 @@ class Founder:
             time.sleep(0.05)
         raise AssertionError(self.log.read_text())
 
+    def wait_for_log(self, text):
+        until = time.monotonic() + WAIT_S
+        while text not in self.log.read_text():
+            assert time.monotonic() < until, self.log.read_text()
+            time.sleep(0.05)
+
     def close(self):
         if self.process.poll() is None:
             self.process.terminate()
@@ -154,4 +160,4 @@ def test_a_registry_behind_tls_and_a_login_is_reached_with_its_flags(found, tmp_
         assert founder.members() == ["c"]
         assert guesser.process.wait(WAIT_S) == 1
         assert "discovery: etcdserver: authentication failed" in guesser.log.read_text()
-        assert "certificate signed by unknown authority" in stranger.log.read_text()
+        stranger.wait_for_log("certificate signed by unknown authority")
