@@ -125,10 +125,13 @@ class Browser:
 
     def click(self, text: str, selector: str = "button, a, .row, summary") -> None:
         """Click on what shows this text, or is named so; what stands last on the page is on top."""
-        try:
-            self._click(text, selector)
-        except StaleElement:  # drawn anew since it was looked for
-            self._click(text, selector)
+        until = time.monotonic() + PATIENCE_S
+        while True:
+            try:
+                return self._click(text, selector)
+            except StaleElement:  # A page may render several times while it loads or reconnects.
+                if time.monotonic() > until:
+                    raise
 
     def _click(self, text: str, selector: str) -> None:
         found = self.wait(
