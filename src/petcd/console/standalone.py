@@ -109,7 +109,7 @@ class Standalone:
     def _forwarding_to(self, urls: Sequence[str]) -> GrpcForwarding:
         upstreams = Upstreams(FAILURE_WAIT_S, asyncio.get_running_loop().time, self._log)
         upstreams.replace(urls)
-        return GrpcForwarding(upstreams, self._connections, readonly=False)
+        return GrpcForwarding(upstreams, self._connections)
 
     async def stop(self) -> None:
         """Stop serving."""

@@ -25,7 +25,7 @@ from types import MappingProxyType
 from petcd.client.aio.connection import Connection
 from petcd.proxy.deadlines import client_status, member_timeout_s
 from petcd.proxy.member_connections import MemberConnections
-from petcd.proxy.rewriting import Rewriting
+from petcd.proxy.rewriting import Rejected, Rewriting
 from petcd.proxy.route import Route
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.grpc_status import (
@@ -50,17 +50,6 @@ client sends more before the response starts, the call is not retried on another
 QUEUED_BYTES_MAX = 64 << 10
 """The proxy stops reading from the client while more than this many bytes are waiting to be sent to
 the member, and vice versa."""
-READING = frozenset(
-    (
-        *(b"/etcdserverpb.KV/Range", b"/etcdserverpb.Watch/Watch"),
-        *(b"/etcdserverpb.Lease/LeaseTimeToLive", b"/etcdserverpb.Lease/LeaseLeases"),
-        *(b"/etcdserverpb.Cluster/MemberList", b"/etcdserverpb.Maintenance/Status"),
-        *(b"/etcdserverpb.Maintenance/Hash", b"/etcdserverpb.Maintenance/HashKV"),
-        *(b"/etcdserverpb.Maintenance/Snapshot", b"/etcdserverpb.Auth/Authenticate"),
-        *(b"/grpc.health.v1.Health/Check", b"/grpc.health.v1.Health/Watch"),
-    )
-)
-"""The methods that a read-only proxy forwards."""
 _NOT_PASSED_ON = frozenset(
     (
         *(b"te", b"host", b"content-type", b"user-agent", b"content-length"),
@@ -77,17 +66,20 @@ class GrpcForwarding:
         self,
         upstreams: Upstreams,
         connections: MemberConnections,
-        readonly: bool,
         rewritings: Mapping[bytes, Rewriting] = MappingProxyType({}),
+        rejection: str = "",
     ) -> None:
-        """`rewritings` maps a method's path to the functions that modify its messages."""
+        """`rewritings` maps a method's path to the functions that modify its messages.
+
+        If `rejection` is set, every method that is not in `rewritings` fails with that message.
+        """
         self.upstreams = upstreams
         self.connections = connections
         self.time = asyncio.get_running_loop().time
         self.rewritings = rewritings
         self.passed: Callable[[Call, bytes], None] | None = None
         """Optional callback that receives every response message from a member."""
-        self._readonly = readonly
+        self._rejection = rejection
 
     def router(self) -> Router:
         """Return a router that sends every call to `handle`."""
@@ -103,8 +95,8 @@ class GrpcForwarding:
         `call` does not have to come from a gRPC client: the web console also forwards its requests
         with this method.
         """
-        if self._readonly and path not in READING:
-            call.fail(UNIMPLEMENTED, "httpproxy: this proxy is read-only")
+        if self._rejection and path not in self.rewritings:
+            call.fail(UNIMPLEMENTED, self._rejection)
             return
         _ForwardedCall(self, call, path).start()
 
@@ -184,6 +176,10 @@ class _ForwardedCall:
         if self._rewriting is not None:
             try:
                 message = self._rewriting.request(message)
+            except Rejected as error:
+                self._client_left()
+                call.fail(UNIMPLEMENTED, str(error))
+                return
             except DecodeError as error:
                 self._client_left()
                 call.fail(INTERNAL, f"grpc: error unmarshalling request: {error}")

@@ -55,6 +55,7 @@ class GrpcProxy:
             timeouts=timeouts,
             metrics=self._metrics,
             log=self._log,
+            rewrite=_omit_tenant_metrics if self._settings.namespace else None,
         )
         self._listener = Listener(self._services.router(), self.handle, self._settings.limits)
         self._listener.on_rejected = rejections(self._log)
@@ -94,6 +95,11 @@ class GrpcProxy:
             self._http.handle(request, respond)
         else:
             respond.send(404, [_TEXT, _NOSNIFF], b"404 page not found\n")
+
+
+def _omit_tenant_metrics(body: bytes) -> bytes:
+    """Remove the samples whose labels name the key prefixes and users of other tenants."""
+    return b"\n".join(line for line in body.split(b"\n") if not line.startswith(b"petcd_tenant_"))
 
 
 async def _listen(

@@ -5,7 +5,7 @@
 | Watch, LeaseKeepAlive | many clients share one stream to a member |
 | Range, Put, DeleteRange, Txn | `kv_calls`, with a cache for serializable ranges |
 | MemberList | lists the proxies instead of the members |
-| all others | forwarded to a member individually |
+| all others | forwarded to a member individually, unless `namespace` excludes them |
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from petcd.proxy.leasing import Leasing
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.member_list import MEMBER_LIST, MemberList
-from petcd.proxy.namespace import Namespace
+from petcd.proxy.namespace import NAMESPACE_REJECTION, Namespace
 from petcd.proxy.registry import Registry
 from petcd.proxy.renewal_calls import KEEP_ALIVE, RenewalCalls
 from petcd.proxy.tls import PLAIN, ProxyTls
@@ -82,7 +82,8 @@ class GrpcServices:
         self.upstreams.replace(settings.urls)
         self._connections = MemberConnections(settings.dialing, settings.tls.calls)
         rewritings = Namespace(settings.namespace).methods if settings.namespace else {}
-        self._forwarding = GrpcForwarding(self.upstreams, self._connections, False, rewritings)
+        rejection = NAMESPACE_REJECTION if settings.namespace else ""
+        self._forwarding = GrpcForwarding(self.upstreams, self._connections, rewritings, rejection)
         self._kv = KvCalls(self._forwarding, rewritings, is_ordered=settings.serializable_ordering)
         self._forwarding.passed = self._kv.passed
         self._watches = WatchCalls(

@@ -29,6 +29,7 @@ from petcd.proxy import metrics as m
 from petcd.proxy.log import Log
 from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.request_lines import InvalidRequest, end_to_end, request_bytes
+from petcd.proxy.rewriting import Rewriter, unchanged
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.client import HttpClient
@@ -82,7 +83,10 @@ class HttpForwarding:
         timeouts: Timeouts,
         metrics: ProxyMetrics,
         log: Log,
+        rewrite: Rewriter | None = None,
     ) -> None:
+        """If `rewrite` is set, every response body is buffered whole and passed through it."""
+        self.rewrite = rewrite
         self.upstreams = upstreams
         self.client = client
         self.timeouts = timeouts
@@ -237,7 +241,7 @@ class _Exchange:
         self._restart_timer()
         length = head.header(b"content-length") or b""
         short = length.isdigit() and int(length) <= GATHERED_BYTES_MAX
-        if short or head.status in _WITHOUT_BODY:
+        if short or head.status in _WITHOUT_BODY or forwarding.rewrite is not None:
             self._gathered = bytearray()
         else:
             self._respond.start(head.status, self._headers(head))
@@ -263,7 +267,7 @@ class _Exchange:
         if self._gathered is None:
             self._respond.end()
             return
-        body = bytes(self._gathered)
+        body = (self._forwarding.rewrite or unchanged)(bytes(self._gathered))
         if self._request.method == "HEAD":
             # A response to HEAD has no body. This dummy body only sets the Content-Length header.
             body = bytes(int(head.header(b"content-length") or 0))

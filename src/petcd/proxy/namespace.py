@@ -7,7 +7,8 @@ The proxy rewrites every message that contains keys: the requests and responses 
 and Election. LeaseTimeToLive lists only the keys inside the namespace. An empty key is left
 unchanged, so that the member rejects it with its usual error.
 
-As in etcd, roles, snapshots and hashes are not namespaced and apply to the whole cluster.
+As in etcd, the methods in `_WITHOUT_KEYS` are not namespaced and apply to the whole cluster. The
+proxy rejects all other methods, because they could return keys from outside the namespace.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from petcd.client.ranges import prefix_end
-from petcd.proxy.rewriting import Rewriting, unchanged
+from petcd.proxy.rewriting import Rewriting, unchanged, unchanged_methods
 from petcd.wire.election import (
     CampaignRequest,
     CampaignResponse,
@@ -46,6 +47,22 @@ from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 EVERYTHING = b"\0"
 """As a range end, this value means "no upper bound". As a key, it is the smallest possible key."""
+NAMESPACE_REJECTION = (
+    "grpcproxy: this method cannot be restricted to the proxy's namespace; call it on a member"
+)
+_WITHOUT_KEYS = {
+    "etcdserverpb.KV": "Compact",
+    "etcdserverpb.Lease": "LeaseGrant LeaseRevoke LeaseKeepAlive LeaseLeases",
+    "etcdserverpb.Cluster": "MemberList MemberAdd MemberRemove MemberUpdate MemberPromote",
+    "etcdserverpb.Maintenance": "Status Alarm Hash HashKV Defragment MoveLeader Downgrade",
+    "etcdserverpb.Auth": (
+        "Authenticate AuthStatus AuthEnable AuthDisable "
+        "UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole "
+        "RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission"
+    ),
+    "grpc.health.v1.Health": "Check Watch",
+}
+"""The methods whose messages contain no stored keys or values, by service."""
 
 
 class Namespace:
@@ -57,6 +74,7 @@ class Namespace:
         self._end = prefix_end(prefix)
         kv, lock, election = b"/etcdserverpb.KV/", b"/v3lockpb.Lock/", b"/v3electionpb.Election/"
         self.methods = {
+            **unchanged_methods(_WITHOUT_KEYS),
             kv + b"Range": Rewriting(self._range, self._range_response),
             kv + b"RangeStream": Rewriting(self._range, self._range_stream_response),
             kv + b"Put": Rewriting(self._put, self._put_response),
@@ -72,7 +90,7 @@ class Namespace:
             election + b"Proclaim": Rewriting(self._proclaim, unchanged),
             election + b"Resign": Rewriting(self._resign, unchanged),
         }
-        """The rewriters by method path. Other methods are forwarded unchanged."""
+        """The rewriters by method path. Other methods must be rejected."""
 
     # -- keys ------------------------------------------------------------------------------------
 

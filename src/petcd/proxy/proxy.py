@@ -29,6 +29,7 @@ from petcd.proxy.loop_detection import Address, own_address
 from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.membership import ClusterFile, MembersUnknown, ask_members
 from petcd.proxy.metrics import ProxyMetrics
+from petcd.proxy.read_only import READ_ONLY_REJECTION, READING
 from petcd.proxy.tls import PLAIN, ProxyTls
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -105,7 +106,8 @@ class Proxy:
             log=log,
         )
         self._connections = MemberConnections(DialSettings(dial_s), tls.calls)
-        self._grpc = GrpcForwarding(self.upstreams, self._connections, settings.readonly)
+        methods, rejection = (READING, READ_ONLY_REJECTION) if settings.readonly else ({}, "")
+        self._grpc = GrpcForwarding(self.upstreams, self._connections, methods, rejection)
         self._listener = Listener(self._grpc.router(), self.handle, settings.limits)
         self._listener.on_rejected = rejections(log)
         self._listening: list[Address] = []

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 Rewriter = Callable[[bytes], bytes]
-"""Transforms one encoded message into another. Raises DecodeError."""
+"""Transforms one encoded message into another. Raises DecodeError, Rejected."""
+
+
+class Rejected(Exception):
+    """The proxy must not forward a request. The client receives the exception's message."""
 
 
 class Rewriting(NamedTuple):
@@ -20,3 +24,12 @@ class Rewriting(NamedTuple):
 def unchanged(message: bytes) -> bytes:
     """Return the message unchanged."""
     return message
+
+
+def unchanged_methods(names: Mapping[str, str]) -> dict[bytes, Rewriting]:
+    """Return rewritings that change nothing, for each service's space-separated method names."""
+    return {
+        f"/{service}/{name}".encode(): Rewriting(unchanged, unchanged)
+        for service, methods in names.items()
+        for name in methods.split()
+    }

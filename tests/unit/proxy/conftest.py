@@ -136,7 +136,7 @@ async def forwarding(member, rewritings):
     upstreams = Upstreams(60.0, asyncio.get_running_loop().time, Notes())
     upstreams.replace([member.url])
     connections = MemberConnections(DialSettings(1.0))
-    forwarding = GrpcForwarding(upstreams, connections, False, rewritings)
+    forwarding = GrpcForwarding(upstreams, connections, rewritings)
     listener = Listener(forwarding.router(), no_cors)
     listener.address = await listener.start("127.0.0.1", 0)
     try:

@@ -15,9 +15,11 @@ from petcd.transport.grpc_status import (
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, Method
 from petcd.wire.codec import DecodeError
+from petcd.wire.maintenance import AlarmAction, AlarmRequest
 
 UNARY_PATH = b"/test.Service/Unary"
 STREAM_PATH = b"/test.Service/Stream"
+ALARM = b"/etcdserverpb.Maintenance/Alarm"
 
 
 async def ended(call):
@@ -28,7 +30,7 @@ async def ended(call):
     return call.status, list(call.messages)
 
 
-def echo(member):
+def echo(member, path=UNARY_PATH):
     """A method that answers with the member's name and the request."""
     member.calls = []
 
@@ -36,7 +38,7 @@ def echo(member):
         member.calls.append(call)
         call.reply(member.name.encode() + b" " + body)
 
-    member.router.add(Method(UNARY_PATH, UNARY, handle))
+    member.router.add(Method(path, UNARY, handle))
 
 
 def stream(member, handle):
@@ -355,6 +357,32 @@ def test_a_readonly_proxy_refuses_calls_that_write(world, tmp_path):
             ):
                 assert await ended(engine.unary(path, b"")) == (0, [b"read"])
                 assert (await ended(engine.unary(put, b"")))[0] == UNIMPLEMENTED
+
+    world.run(main())
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "status"),
+    [
+        (b"/etcdserverpb.KV/RangeStream", b"", 0),
+        (b"/etcdserverpb.Auth/UserList", b"", 0),
+        (b"/etcdserverpb.Auth/UserAdd", b"", UNIMPLEMENTED),
+        (ALARM, AlarmRequest(action=AlarmAction.GET).encode(), 0),
+        (ALARM, AlarmRequest(action=AlarmAction.ACTIVATE).encode(), UNIMPLEMENTED),
+        (ALARM, AlarmRequest(action=AlarmAction.DEACTIVATE).encode(), UNIMPLEMENTED),
+        (ALARM, b"\xff", INTERNAL),
+    ],
+)
+def test_only_reads_reach_the_member_of_a_readonly_proxy(world, tmp_path, path, body, status):
+    async def main():
+        async with world.serving("a") as (member,):
+            echo(member, path)
+            async with (
+                world.proxying(tmp_path, [member.url], readonly=True) as proxy,
+                world.grpc_client(proxy) as engine,
+            ):
+                assert (await ended(engine.unary(path, body)))[0] == status
+            assert len(member.calls) == (status == 0)
 
     world.run(main())
 
