@@ -8,8 +8,8 @@ Design decisions:
   map, a stray memory write could corrupt the file, and the file would have to be as large as the
   map.
 * The memory map only takes address space, not disk or memory. A 1 TiB map costs nothing on a 64-bit
-  system, and the file grows only as pages are used. If address space is limited, smaller maps are
-  tried.
+  system, and the file grows only as pages are used. If address space is limited, `address_space`
+  chooses a smaller map.
 * Readers are registered in LMDB's lock file (the ``lock`` option), because a read view
   (``LmdbView``) can outlive many commits and its pages must not be reused. The data directory lock
   ensures that no other member has the database open, so the backend removes any LMDB lock file that
@@ -45,7 +45,7 @@ import lmdb
 
 from petcd.buckets import CHUNK_ROWS, Row
 from petcd.slices import take_slice
-from petcd.storage import long_keys
+from petcd.storage import address_space, long_keys
 from petcd.storage.backend import BUCKETS, KEY_BYTES_MAX, NAMED, Batch
 from petcd.storage.errors import (
     BackendBusy,
@@ -59,8 +59,6 @@ from petcd.storage.guarded_copy import write_guarded
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
-# Map sizes, tried in order. The smaller ones are for processes with limited address space.
-MAP_BYTES: Final = (1 << 40, 1 << 36, 1 << 33)
 # Maximum concurrent read transactions: the backend's own, plus one per view.
 READERS_MAX: Final = 126
 # The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
@@ -301,6 +299,7 @@ class LmdbBackend(PendingWrites):
             try:
                 write(fd)
                 os.fsync(fd)
+                address_space.check_mappable(os.fstat(fd).st_size)
             finally:
                 os.close(fd)
         except (lmdb.Error, OSError) as error:
@@ -476,14 +475,14 @@ def _pages(stat: dict[str, int]) -> int:
 
 
 def open_environment(path: str, sync: bool = True, read_only: bool = False) -> Any:
-    """Open the LMDB environment at `path` with the largest possible map.
+    """Open the LMDB environment at `path`.
 
     `sync` controls whether commits are synced. Raises BackendCorrupt for a corrupt file and
     DataDirUnusable for other failures.
     """
     if not read_only:
         _make_lock_file(path + LOCK)
-    for map_bytes in MAP_BYTES:
+    for map_bytes in address_space.map_sizes(os.path.getsize(path) if os.path.exists(path) else 0):
         try:
             return lmdb.open(
                 path,
@@ -506,10 +505,7 @@ def open_environment(path: str, sync: bool = True, read_only: bool = False) -> A
             raise BackendCorrupt(path, str(error)) from error
         except lmdb.Error as error:  # For example, no permission or no free file descriptors.
             raise DataDirUnusable(path, str(error)) from error
-    limit = MAP_BYTES[-1] >> 30
-    raise DataDirUnusable(
-        path, f"the process cannot map {limit} GiB of address space; raise its limit (ulimit -v)"
-    )
+    raise DataDirUnusable(path, address_space.TOO_LITTLE)
 
 
 def _make_lock_file(path: str) -> None:
