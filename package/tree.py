@@ -26,7 +26,13 @@ from petcd.cli.completion import SHELLS
 from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.cluster_files.addresses import MemberAddress
-from petcd.cluster_files.systemd_files import CONFIG_FILE, STATE_DIR, environment_file, unit
+from petcd.cluster_files.systemd_files import (
+    CONFIG_FILE,
+    CONFIG_MODE,
+    STATE_DIR,
+    environment_file,
+    unit,
+)
 
 SETTINGS = CONFIG_FILE
 SUMMARY = "etcd in Python: a strongly consistent key-value store"
@@ -110,3 +116,4 @@ def settle(root: Path, date: int) -> None:
         if not path.is_symlink():
             path.chmod(0o755 if path.is_dir() or path.stat().st_mode & 0o100 else 0o644)
         os.utime(path, (date, date), follow_symlinks=False)
+    (root / SETTINGS.lstrip("/")).chmod(CONFIG_MODE)

@@ -24,7 +24,6 @@ from package.steps import Failed, step
 RELEASES = {"python3.11": "bookworm", "python3.13": "trixie"}
 MIRROR = "http://deb.debian.org/debian"
 OTHERS_DATA = "/var/lib/etcd/default"  # as in the unit of Debian's etcd
-AS_THE_UNIT = ("sh", "-c", 'set -a; . /etc/etcd/etcd.conf; exec /usr/bin/etcd "$@"', "etcd")
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive"}
 READY = "ready to serve"
 
@@ -72,6 +71,10 @@ class Debian:
                 member.terminate()
                 member.communicate()
 
+    def unit_command(self) -> tuple[str, ...]:
+        """Return the unit's command. Like systemd, this method reads the settings as root."""
+        return "sh", "-ac", f'{self.settings.read_text()}\nexec /usr/bin/etcd "$@"', "etcd"
+
     def etcdctl(self, *words: str) -> str:
         """What API 3 answers."""
         variables = ["env", "ETCDCTL_API=3", f"ETCDCTL_ENDPOINTS={self.client}"]
@@ -79,7 +82,7 @@ class Debian:
 
     def serves_what_was_written(self, *flags: str) -> None:
         """Raises Failed."""
-        with self.member(*AS_THE_UNIT, *flags) as log:
+        with self.member(*self.unit_command(), *flags) as log:
             if READY not in log:
                 raise Failed(f"the member did not become ready: {log}")
             _check(self.etcdctl("get", "kept") == "kept\nhere\n", "the data has changed")
@@ -108,7 +111,7 @@ def run(deb: Path, rpm: Path, folder: Path) -> None:
     with step("replacing Debian's etcd with petcd"):
         install_in_its_place(debian, deb)
     with step("taking over etcd's data directory on request"):
-        with debian.member(*AS_THE_UNIT) as log:
+        with debian.member(*debian.unit_command()) as log:
             _check(
                 "--take-over" in log and READY not in log,
                 "petcd started on etcd's data without a take-over",

@@ -118,6 +118,11 @@ def test_dpkg_knows_what_it_needs_and_what_it_replaces(package: Path) -> None:
     assert fields["Version"] == f"{PETCD_VERSION}-1.py{PYTHON[6:]}"
 
 
+def test_only_root_can_read_the_settings(package: Path) -> None:
+    listed = subprocess.check_output(["dpkg-deb", "--contents", package], text=True)
+    assert re.search(r"^-rw------- root/root .*/etc/etcd/etcd.conf$", listed, re.MULTILINE)
+
+
 def test_settings_and_data_outlive_upgrades_and_removals(
     package: Path, dpkg: Callable[..., str], tmp_path: Path
 ) -> None:

@@ -19,6 +19,8 @@ from petcd.server.config.flag_table import SECTIONS
 
 STATE_DIR = "/var/lib/etcd/"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
+CONFIG_MODE = 0o600
+"""The environment file can hold passwords. systemd reads it as root, not as the service's user."""
 
 
 def unit(program: str) -> str:
@@ -109,6 +111,8 @@ def render(
         path = os.path.join(directory, name)
         os.makedirs(os.path.dirname(path) or ".", exist_ok=True)
         with open(path, "w", encoding="utf-8") as file:
+            if name.endswith("etcd.conf"):
+                os.chmod(path, CONFIG_MODE)
             file.write(text)
         paths.append(path)
     return paths

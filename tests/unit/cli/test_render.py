@@ -110,3 +110,10 @@ def test_a_wrong_call_writes_nothing(words, tmp_path, monkeypatch, capsys):
 def test_a_directory_that_cannot_be_made_is_told(capsys):
     assert run_petcd(["render", "/proc/nowhere"]) == 1
     assert "/proc/nowhere" in capsys.readouterr().err
+
+
+def test_only_the_owner_can_read_the_environment_file_even_if_it_existed(tmp_path):
+    for _ in range(2):
+        assert run_petcd(["render", str(tmp_path)]) == 0
+        assert (tmp_path / "etcd.conf").stat().st_mode & 0o777 == 0o600
+        (tmp_path / "etcd.conf").chmod(0o644)
