@@ -35,7 +35,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "auth": ("wire", "buckets"),
     "cluster": ("wire", "buckets", "version"),
     "storage": ("wire", "raft.types", "buckets", "slices", "version"),
-    "backup": ("wire", "mvcc", "storage", "buckets", "saved_text"),
+    "backup": ("wire", "mvcc", "storage", "buckets", "saved_text", "go_text"),
     "member": (
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "buckets", "slices", "version"),
     ),
@@ -72,7 +72,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "proxy": ("scheduling", "client", "wire", "transport", "prometheus", "version"),
     "embedded": (
         *("server", "storage", "member", "raft", "cluster", "mvcc", "lease", "auth"),
-        *("peer", "client", "transport", "wire", "version"),
+        *("peer", "client", "transport", "wire", "version", "go_text"),
     ),
     "pytest_plugin": ("client", "embedded"),
     "dns_server": ("client",),

@@ -13,6 +13,7 @@ from typing import Any
 from petcd.embedded.clock import WallClock
 from petcd.embedded.disk import DelayedData, InlineUnlessDelayed, SameThread
 from petcd.embedded.links import Link, Links
+from petcd.go_text.redaction import redact_urls
 from petcd.server.config.settings import ServerConfig
 from petcd.server.log import Logger
 from petcd.server.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
@@ -43,7 +44,7 @@ class HostLog(Logger):
         number = _LEVELS.get(level, logging.ERROR)
         if _LOG.isEnabledFor(number):
             tail = "".join(f" {name}={value}" for name, value in fields.items())
-            _LOG.log(number, "%s: %s%s", self._member, message, tail, stacklevel=3)
+            _LOG.log(number, "%s: %s", self._member, redact_urls(message + tail), stacklevel=3)
 
     def forward(self, line: str) -> bool:
         """Log a line from the standard error of the member's child process.

@@ -4,7 +4,7 @@
 
 Lines go to standard error by default, or to files or standard output. As in etcd, lines with the
 same message text are sampled: in each second, the first 100 are written and then every 100th, so
-that a burst cannot fill the disk.
+that a burst cannot fill the disk. Passwords in URLs are masked.
 """
 
 import json
@@ -15,6 +15,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Protocol, TextIO
 
+from petcd.go_text.redaction import redact_urls
 from petcd.server.config.log_flags import STREAMS, Rotation
 from petcd.server.log_rotation import RotatedFile
 from petcd.server.log_thread import LogThread
@@ -121,6 +122,7 @@ class Logger:
             self._thread.write(line)
 
     def _output(self, line: str) -> None:
+        line = redact_urls(line)
         for file in self._files:
             try:
                 file.write(line)

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 from petcd.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
+from petcd.go_text.redaction import redact_urls
 from petcd.go_text.units import DurationFault
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
@@ -26,7 +27,7 @@ class ConfigError(Exception):
     """The configuration is invalid. An `exit_code` of 2 marks a command-line usage error."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
-        super().__init__(message)
+        super().__init__(redact_urls(message))
         self.exit_code = exit_code
 
 
