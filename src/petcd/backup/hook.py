@@ -18,6 +18,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from petcd.go_text.redaction import redact_urls
+
 # The most files that wait for the command. At one segment per second, that is several hours. Most
 # segments are merged sooner, and the command then runs for the merged file instead.
 PENDING_MAX: Final = 20_000
@@ -45,7 +47,7 @@ def run_command(
     """Run a command. Return None if it succeeded, or else why it failed and the end of its output.
 
     The command and its children are killed after `timeout_s`, or once `cancelled` is set.
-    `variables` are added to the environment.
+    `variables` are added to the environment, and etcd's credentials are removed from it.
     """
     try:
         with tempfile.TemporaryFile() as output:
@@ -54,7 +56,7 @@ def run_command(
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                env={**os.environ, **(variables or {})},
+                env={**_inherited_variables(), **(variables or {})},
                 start_new_session=True,
             )
             failure = _wait(process, timeout_s, cancelled)
@@ -63,6 +65,17 @@ def run_command(
     except (OSError, ValueError) as error:
         return f"cannot run {command[0]}: {getattr(error, 'strerror', None) or error}"
     return f"{failure}: {text}" if failure and text else failure
+
+
+def _inherited_variables() -> dict[str, str]:
+    """Return the environment without etcd's credentials. A user can be `NAME:PASSWORD`."""
+    variables = {}
+    for name, value in os.environ.items():
+        if not name.startswith(("ETCD_", "ETCDCTL_")):
+            variables[name] = value
+        elif not name.endswith(("_PASSWORD", "_USER", "_USERNAME")):
+            variables[name] = redact_urls(value)
+    return variables
 
 
 def _wait(

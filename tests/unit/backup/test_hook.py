@@ -76,3 +76,22 @@ def test_a_command_is_split_by_quoting_rules() -> None:
     assert parse_command("cp -t 'my dir' $HOME") == ("cp", "-t", "my dir", "$HOME")
     with pytest.raises(ValueError, match="no closing quotation"):
         parse_command("cp 'a")
+
+
+def test_the_command_inherits_no_etcd_credentials(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for prefix in ("ETCD_JOIN", "ETCD_DISCOVERY", "ETCDCTL"):
+        monkeypatch.setenv(f"{prefix}_PASSWORD", "s3cret")
+        monkeypatch.setenv(f"{prefix}_USER", "root:s3cret")
+    monkeypatch.setenv("ETCD_JOIN", "http://root:s3cret@localhost:2379")
+    monkeypatch.setenv("ETCD_NAME", "m1")
+    monkeypatch.setenv("RESTIC_PASSWORD", "needed")
+    seen = tmp_path / "seen"
+    seen.touch()
+    script = 'env | grep -e ^ETCD -e ^RESTIC > "$0"'
+    runner = Hook(["sh", "-c", script], timeout_s=60, report=pytest.fail)
+    runner.submit(str(seen))
+    runner.close(60)
+    assert "s3cret" not in seen.read_text()
+    assert {"ETCD_NAME=m1", "RESTIC_PASSWORD=needed"} <= set(seen.read_text().splitlines())
