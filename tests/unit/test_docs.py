@@ -59,3 +59,10 @@ def test_the_index_lists_every_page() -> None:
 def test_the_site_navigation_lists_every_page() -> None:
     navigation = yaml.safe_load((ROOT / "mkdocs.yml").read_text())["nav"]
     assert set(re.findall(r"[\w/-]+\.md", str(navigation))) == PAGE_NAMES
+
+
+def test_no_page_recommends_a_copy_that_deletes() -> None:
+    """Such a copy erases the remote backup when the local backup is lost."""
+    deleting = re.compile(r"(rsync|s3 sync)[^`]* --del|rclone (sync|move)")
+    lines = [line for page in PAGES for line in page.read_text().splitlines()]
+    assert not [line for line in lines if deleting.search(line) and "never" not in line.lower()]
