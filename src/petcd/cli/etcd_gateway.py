@@ -8,6 +8,7 @@ from petcd.cli.go_usage import group_help, usage_of
 from petcd.cli.serving import serve
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.srv import LookupFailed, resolver
+from petcd.go_text.redaction import redact_urls
 from petcd.go_text.units import SECOND
 from petcd.proxy.gateway import Gateway
 from petcd.proxy.loop_detection import addresses_of, own_address
@@ -127,7 +128,7 @@ def find_remotes(flags: FlagSet, log: Logger, ca_flag: str = "trusted-ca-file") 
             try:
                 remotes.append(remote_of(endpoint))
             except ValueError:
-                raise StartupError(f'error parsing endpoint "{endpoint}"') from None
+                raise StartupError(f'error parsing endpoint "{redact_urls(endpoint)}"') from None
     if not remotes:
         raise StartupError("no endpoints found")
     return remotes

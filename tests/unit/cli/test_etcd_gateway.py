@@ -47,6 +47,7 @@ def test_a_wrong_flag_is_told_before_and_behind_the_usage(words, complaint, caps
             "listen addr (127.0.0.1:23790)",
         ),
         (["--endpoints", "nonsense"], 'error parsing endpoint "nonsense"'),
+        (["--endpoints", "http://u:s3cret@a:1"], 'error parsing endpoint "http://u:xxxxx@a:1"'),
         (["--listen-addr", "nonsense"], "failed to validate listen address: nonsense"),
         (["--endpoints", "nowhere.invalid:1"], "failed to resolve endpoint host: nowhere.invalid"),
         (["--endpoints", "a..b:1"], "failed to resolve endpoint host: a..b"),
