@@ -36,7 +36,10 @@ from devtools.environment import (
 from devtools.output import DevError, say
 
 TOOLING = ("dev", "devtools")  # mypy's other paths are listed in pyproject.toml
-LINTED = ("src", "bench", "sim", "faults", "examples", "package", "tools", "tests", *TOOLING)
+LINTED = (
+    *("src", "bench", "sim", "faults", "testkit", "examples", "package", "tools", "tests"),
+    *TOOLING,
+)
 FAST_TIER = ("lint", "fast")
 BACKGROUND_PHASE = "seeded-bugs"
 SLOW_TIER = ("build", "slow", "wheel", "etcd-3.7", BACKGROUND_PHASE)

@@ -10,7 +10,7 @@
   verdict <---- HashKV, values       faults             kill, pause, partition, delay, disk errors
 ```
 
-* `proxy` forwards peer traffic and injects network faults.
+* `testkit.proxy` forwards peer traffic and injects network faults.
 * `stand` runs a cluster behind these proxies.
 * `workload` sends puts, reads, deletes, transactions and watches, and records every request and
   response. `go_client` adds writes through etcd's Go client.

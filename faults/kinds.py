@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from bench.servers import Server, ServerFailed
 from faults.member import Member
-from faults.proxy import Link
 from faults.stand import Stand
+from testkit.proxy import Link
 
 SLOW_S, SLOW_JITTER_S = 0.025, 0.100  # 75 ms, give or take 50
 BREAK_CHANCE = 0.05

@@ -2,7 +2,7 @@
 
 One process starts the members, prints their logs and accepts commands. It reads commands from
 standard input and from a socket in the data directory, which `./dev cluster kill m1` uses from
-another terminal. Peer traffic passes through proxies (`proxy`), so members can be partitioned.
+another terminal. Peer traffic passes through `testkit.proxy`, so members can be partitioned.
 
 | member | client port | peer port |
 | --- | --- | --- |

@@ -1,12 +1,12 @@
-"""A member process with disk and clock fault injection. petcd runs under `shim`; etcd runs
-unmodified."""
+"""A member process with disk and clock fault injection. petcd runs under `testkit.shim`; etcd
+runs unmodified."""
 
 import json
 import sys
 
 from bench.servers import ROOT, Server, command_of
 
-SHIM = ROOT / "faults" / "shim.py"
+SHIM = ROOT / "testkit" / "shim.py"
 # Leaders retain few entries, so that a member that was down has to catch up from a snapshot.
 CATCH_UP = "--snapshot-catchup-entries=100"
 CATCH_UP_OF_OLDER_ETCD = {

@@ -13,7 +13,6 @@ from bench.clusters import UNREACHABLE, Cluster, call, leader_of, member_id, sta
 from bench.requests import HASH_KV, MEMBER_ADD, MEMBER_REMOVE, MOVE_LEADER, RANGE, one_range
 from bench.servers import START_TIMEOUT_S, Server, ServerFailed
 from faults.member import Member
-from faults.proxy import Network, Proxy
 from petcd.wire.cluster import MemberAddRequest, MemberAddResponse, MemberRemoveRequest
 from petcd.wire.maintenance import (
     HashKVRequest,
@@ -21,6 +20,7 @@ from petcd.wire.maintenance import (
     MoveLeaderRequest,
     StatusResponse,
 )
+from testkit.proxy import Network, Proxy
 
 POLL_S = 0.05
 END_TIMEOUT_S = 10.0

@@ -28,7 +28,6 @@ from bench.ports import free_port, free_ports
 from bench.requests import PUT
 from bench.servers import Server, command_of
 from faults.member import Member
-from faults.proxy import PASSING
 from faults.stand import Stand
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
@@ -40,6 +39,7 @@ from petcd.server.log import Logger
 from petcd.storage.lmdb_backend import LmdbBackend
 from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from testkit.proxy import PASSING
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from bench.ports import free_ports
-from faults.proxy import Network, Proxy
+from testkit.proxy import Network, Proxy
 
 SOON_S = 0.05
 WAIT_S = 5.0

@@ -13,7 +13,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 600
-COUNTED = ("src", "bench", "sim", "faults", "package", "tools", "devtools", "tests")
+COUNTED = ("src", "bench", "sim", "faults", "testkit", "package", "tools", "devtools", "tests")
 
 ALLOWED_FILES: dict[str, int] = {}
 ALLOWED_FUNCTIONS: dict[str, int] = {}

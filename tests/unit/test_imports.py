@@ -200,7 +200,9 @@ OUTSIDE_OF_SERVERS = {
     "petcd.cli.compiling.__main__": {"setuptools"},
     "petcd.cli.compiling.backend": {"setuptools"},
 }
-NOT_SHIPPED = {"tests", "bench", "sim", "faults", "package", "tools", "devtools", "conftest"}
+NOT_SHIPPED = {
+    *("tests", "bench", "sim", "faults", "testkit", "package", "tools", "devtools", "conftest"),
+}
 
 ARCHITECTURE = ROOT / "docs" / "reference/architecture.md"
 
@@ -350,7 +352,8 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
     public_interface = (
         *("bench/client_calls.py", "bench/embedded_calls.py", "bench/failover/host_program.py"),
     )
-    for path in sorted([*(ROOT / "bench").rglob("*.py"), *(ROOT / "faults").rglob("*.py")]):
+    packages = ("bench", "faults", "testkit")
+    for path in sorted(path for package in packages for path in (ROOT / package).rglob("*.py")):
         for name in imported_names(ast.parse(path.read_text()), f"bench.{path.stem}", False):
             if str(path.relative_to(ROOT)) in public_interface and name == "petcd":
                 continue

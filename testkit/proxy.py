@@ -2,7 +2,8 @@
 
 All peers reach a member at the same address, so the member's proxy identifies the caller from the
 first bytes of a connection: every Raft request has an `X-Server-From` header. Connections without
-that header, such as requests for the version or the member list, are not affected by faults.
+that header, such as requests for the version or the member list, and all TLS connections use the
+link `Network.unidentified`, which by default has no faults.
 
     a dials b:   a ====> proxy of b ====> b        bytes from a use the link a -> b,
                    <====            <====          bytes from b use the link b -> a
@@ -69,8 +70,9 @@ LOST.held = True
 class Network:
     """All links of a cluster, by names. `names` knows members by the ids that they send."""
 
-    def __init__(self, chance: random.Random) -> None:
+    def __init__(self, chance: random.Random, unidentified: Link = PASSING) -> None:
         self.chance = chance
+        self.unidentified = unidentified
         self.links: dict[tuple[str, str], Link] = {}
         self.names: dict[int, str] = {}
         self.proxies: list[Proxy] = []
@@ -231,14 +233,16 @@ class Connection:
     def request_link(self) -> Link:
         if self.is_lost:
             return LOST
-        sender = self.proxy.network.names.get(self.sender_id)
-        return self.proxy.network.link(sender, self.proxy.target) if sender else PASSING
+        network = self.proxy.network
+        sender = network.names.get(self.sender_id)
+        return network.link(sender, self.proxy.target) if sender else network.unidentified
 
     def response_link(self) -> Link:
         if self.is_lost:
             return LOST
-        sender = self.proxy.network.names.get(self.sender_id)
-        return self.proxy.network.link(self.proxy.target, sender) if sender else PASSING
+        network = self.proxy.network
+        sender = network.names.get(self.sender_id)
+        return network.link(self.proxy.target, sender) if sender else network.unidentified
 
     def link_changed(self) -> None:
         if self.request_link().cut or self.response_link().cut:
