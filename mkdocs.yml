@@ -114,3 +114,4 @@ nav:
       - Architecture: reference/architecture.md
       - Deterministic simulation: reference/simulation.md
       - Fault testing: reference/fault-testing.md
+      - Neighbours benchmark: reference/neighbours.md

@@ -24,6 +24,7 @@ from bench.groups import GROUPS, QUICK, Group, Sizes
 from bench.h2load import LoadFailed
 from bench.loads import command as loads
 from bench.measures import BY_NAME
+from bench.neighbours import command as neighbours
 from bench.overload import command as overload
 from bench.report import Report, Runs, machine, text, write_json, write_pages
 from bench.requests import MILLION_STRIDE, PutTxns
@@ -39,6 +40,7 @@ PEAKS_OPTIONS = ("--only", "--keys", "--server", "--json")  # the options that `
 SUITES = {
     "loads": (loads.options, loads.run),
     "overload": (overload.options, overload.run),
+    "neighbours": (neighbours.options, neighbours.run),
     "failover": (failover.options, failover.run),
     "backup": (backup.options, backup.run),
     "scale": (scale.options, scale.run),

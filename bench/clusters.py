@@ -6,6 +6,7 @@ import time
 from collections.abc import AsyncIterator, Iterable, Sequence
 
 from bench.connection import GrpcError
+from bench.ports import free_port
 from bench.requests import STATUS
 from bench.servers import Server, ServerFailed
 from petcd.wire.maintenance import StatusRequest, StatusResponse
@@ -54,6 +55,20 @@ async def leader_of(members: Iterable[Server]) -> Server | None:
 def fresh_members(kinds: Sequence[str], *flags: str) -> list[Server]:
     """`m1`, `m2` ... of these kinds, on fresh data directories."""
     return [Server(kind, *flags, name=f"m{number}") for number, kind in enumerate(kinds, 1)]
+
+
+def enable_tls(member: Server) -> str:
+    """Configure client and peer TLS and cheap logins, and return the member's TLS endpoint.
+
+    Call this before creating the `Cluster`. The plain port remains, for startup checks.
+    """
+    url = f"https://127.0.0.1:{free_port()}"
+    member.peer_url = f"https://127.0.0.1:{member.peer_port}"
+    member.flags += (
+        *("--listen-client-urls", f"http://127.0.0.1:{member.port},{url}", "--auto-tls"),
+        *("--listen-peer-urls", member.peer_url, "--peer-auto-tls", "--bcrypt-cost", "4"),
+    )
+    return url
 
 
 class Cluster:

@@ -117,6 +117,7 @@ class Server:
         self.kind = kind
         self.name = name
         self.flags = flags
+        self.program: list[str] = []  # replaces the default command of `kind`
         self.is_kept = folder is not None
         self.folder = folder or scratch_folder(kind)
         self.peer_port, *more = free_ports(1 if port else 2)
@@ -130,7 +131,7 @@ class Server:
     def command(self) -> list[str]:
         client, peer = f"http://127.0.0.1:{self.port}", f"http://127.0.0.1:{self.peer_port}"
         return [
-            *command_of(self.kind),
+            *(self.program or command_of(self.kind)),
             *("--name", self.name, "--data-dir", str(self.folder / "data")),
             *("--listen-client-urls", client, "--advertise-client-urls", client),
             *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", self.peer_url),

@@ -61,9 +61,10 @@ def docs(arguments: list[str]) -> int:
 def bench(arguments: list[str]) -> int:
     ensure("runtime", "bench")
     env = with_checkout_on_path()
-    if not any(word.partition("=")[0] == "--etcd" for word in arguments):
+    options = {word.partition("=")[0] for word in arguments}
+    if "--etcd" not in options:
         env["PETCD_REAL_ETCD"] = str(ensure_real_etcd())
-    if not {"--plain", "-h", "--help"} & set(arguments) and builds.has_c_compiler():
+    if not {"--plain", "--petcd", "-h", "--help"} & options and builds.has_c_compiler():
         builds.compile_petcd()
     if builds.has_compiled_petcd():
         env["PETCD_COMPILED"] = str(COMPILED)
@@ -157,7 +158,7 @@ def clean(arguments: list[str]) -> int:
     generated = [VENV, REAL_ETCD, CACHE, ROOT / "build", DIST, SITE, ROOT / ".hypothesis"]
     generated += [ROOT / name for name in (".mypy_cache", ".ruff_cache", ".pytest_cache")]
     generated += ROOT.glob("src/*.egg-info")
-    for name in ("src", "tests", "bench", "sim", "faults", "package", "tools", "devtools"):
+    for name in testing.LINTED:
         generated += ROOT.glob(f"{name}/**/__pycache__")
     existing = [path for path in generated if path.exists()]
     for path in existing:

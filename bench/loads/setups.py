@@ -7,8 +7,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.clusters import Cluster, fresh_members
-from bench.ports import free_ports
+from bench.clusters import Cluster, enable_tls, fresh_members
 from bench.servers import ServerFailed
 
 SOURCE = Path(__file__).parent / "go_load"
@@ -92,28 +91,13 @@ class Target:
         return output
 
 
-def _secure_cluster(kind: str) -> tuple[Cluster, list[str]]:
-    """Return three members and their TLS endpoints. Their plain ports serve only startup checks."""
-    members = fresh_members([kind] * 3)
-    urls = [f"https://127.0.0.1:{port}" for port in free_ports(len(members))]
-    for member, url in zip(members, urls, strict=True):
-        member.peer_url = f"https://127.0.0.1:{member.peer_port}"
-        member.flags = (
-            *("--listen-client-urls", f"http://127.0.0.1:{member.port},{url}", "--auto-tls"),
-            *("--listen-peer-urls", member.peer_url, "--peer-auto-tls", "--bcrypt-cost", "4"),
-        )
-    return Cluster(members), urls
-
-
 @contextlib.asynccontextmanager
 async def running_target(kind: str, setup: str, program: Path, keys: int) -> AsyncIterator[Target]:
     """Yield a cluster of `kind` in one of the `SETUPS`, with its keys written."""
     is_secure = setup == "production"
-    if is_secure:
-        cluster, urls = _secure_cluster(kind)
-    else:
-        cluster = Cluster(fresh_members([kind]))
-        urls = [f"http://127.0.0.1:{cluster.members[0].port}"]
+    members = fresh_members([kind] * (3 if is_secure else 1))
+    urls = [enable_tls(m) if is_secure else f"http://127.0.0.1:{m.port}" for m in members]
+    cluster = Cluster(members)
     try:
         await cluster.start()
         leader = cluster.members.index(await cluster.leader())
