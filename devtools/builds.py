@@ -43,7 +43,7 @@ def has_compiled_petcd() -> bool:
 
 
 def has_compiled_sim() -> bool:
-    return is_current(COMPILED_SIM, "src/petcd", "sim")
+    return is_current(COMPILED_SIM, "src/petcd", "sim", "testkit")
 
 
 def has_c_compiler() -> bool:
@@ -79,8 +79,8 @@ def compile_sim() -> None:
     if has_compiled_sim():
         return
     shutil.rmtree(COMPILED_SIM, ignore_errors=True)
-    stamp = sources_stamp("src/petcd", "sim")
-    for source in (ROOT / "sim", ROOT / "src" / "petcd"):
+    stamp = sources_stamp("src/petcd", "sim", "testkit")
+    for source in (ROOT / "sim", ROOT / "testkit", ROOT / "src" / "petcd"):
         shutil.copytree(source, COMPILED_SIM / source.name)
     command = [str(PYTHON), "sim/setup.py", "build_ext", "--inplace"]
     log_path = COMPILED_SIM / "log"

@@ -330,6 +330,16 @@ class Connection:
             self.broken = True
             self._to_server(self._cancel_all)
 
+    def delay(self, span_s: float) -> None:
+        """Hold back what either side sends during the next `span_s` seconds."""
+        until_s = self._client.now_s() + span_s
+        self._client_due_s = max(self._client_due_s, until_s)
+        self._server_due_s = max(self._server_due_s, until_s)
+
+    def half_close(self) -> None:
+        """Make the member cancel the open calls. The client notices nothing until its timeout."""
+        self._to_server(self._cancel_all)
+
     def break_off(self, after_s: float) -> None:
         """The member has gone, and the client is told after a while."""
         self._client.call_later(after_s, self._broken)

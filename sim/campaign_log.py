@@ -155,7 +155,8 @@ def commit_of_worlds() -> str:
     """The commit that last changed what happens in a world; a + where more has changed since."""
 
     def git(*words: str) -> str:
-        paths = [":/src/petcd", ":/sim", *(f":(top,exclude)sim/{name}" for name in BESIDE_WORLDS)]
+        paths = [":/src/petcd", ":/sim", ":/testkit/conditions.py"]
+        paths += [f":(top,exclude)sim/{name}" for name in BESIDE_WORLDS]
         command = ["git", "-C", str(Path(__file__).parent), *words, "--", *paths]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 

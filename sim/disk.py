@@ -170,6 +170,7 @@ class Disk:
         self.random = random
         self.store = MemoryStore()
         self.sync_s: Callable[[], float] = lambda: 0.0
+        self.latency_s = 0.0  # added to every sync, whatever faults do to `sync_s`
         self.stall: Callable[[float], None] = lambda duration_s: None
         # Whether a worker is at the WAL, so that nobody else may write it.
         self.is_taken: Callable[[], bool] = lambda: False
@@ -361,7 +362,7 @@ class Disk:
             self.failed = "failed sync"
             inode.fail_sync(self.random)
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
-        self.stall(self.sync_s())
+        self.stall(self.sync_s() + self.latency_s)
         inode.unsynced.clear()
 
 

@@ -1,6 +1,7 @@
 """Optional features of a simulation run, chosen by the seed or by the options.
 
     backup          members that capture a continuous backup; only on request
+    conditions      the latency, client links and clock step of the test kit; only on request
     priorities      members with random leader priorities, and disks that stay slow for seconds
     quota           a backend that reaches its quota, and an operator who frees space
     refused-ports   exited processes and firewalls that refuse connections, and so fast failovers
@@ -23,6 +24,7 @@ from random import Random
 from typing import NamedTuple
 
 from sim.options import Options
+from testkit.conditions import Conditions, draw_conditions
 
 # How often a world has a feature, when the seed chooses.
 CHANCES = {"quota": 0.25, "slow-watchers": 0.4, "v2": 0.4}
@@ -36,6 +38,7 @@ USERS = "users"
 USERS_CHANCE = 0.35
 VERSIONS = "versions"
 BACKUP = "backup"
+CONDITIONS = "conditions"
 NONE = "none"
 # What a usual load fills in some ten seconds, or in half a minute.
 QUOTA_BYTES = (8_000, 15_000, 30_000)
@@ -56,6 +59,7 @@ class Features(NamedTuple):
     refused_ports: bool = False
     backup: bool = False
     priorities: bool = False
+    conditions: Conditions | None = None
 
     def text(self) -> str:
         """For the story of a world."""
@@ -78,6 +82,8 @@ class Features(NamedTuple):
             parts.append("continuous backup")
         if self.priorities:
             parts.append("leader priorities")
+        if self.conditions is not None:
+            parts.append(self.conditions.text())
         return ", ".join(parts)
 
 
@@ -97,7 +103,7 @@ def features_of(options: Options) -> Features:
         drawn.add(PRIORITIES)
     if options.features:
         drawn = set() if options.features == NONE else set(options.features.split(","))
-    known = {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, PRIORITIES, VERSIONS, BACKUP}
+    known = {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, PRIORITIES, VERSIONS, BACKUP, CONDITIONS}
     unknown = sorted(drawn - known)
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
@@ -114,4 +120,5 @@ def features_of(options: Options) -> Features:
         REFUSED_PORTS in drawn,
         BACKUP in drawn,
         PRIORITIES in drawn,
+        draw_conditions(options.seed)._replace(memory_cap_bytes=0) if CONDITIONS in drawn else None,
     )

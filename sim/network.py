@@ -61,6 +61,8 @@ class Wires:
     def __init__(self, random: Random) -> None:
         self.random = random
         self.weather = FAIR
+        # The one-way latency of every link, in addition to the delays of faults.
+        self.latency_s = 0.0
         self.encode: Callable[[Message], bytes] | None = None
         self.decode: Callable[[bytes], Message] | None = None
         self.look: Callable[[int, Message], None] = lambda sender, message: None
@@ -127,7 +129,7 @@ class Wires:
             due_s = sender.process.now_s() + weather.delay_s + weather.jitter_s * chance()
             if weather.late and chance() < weather.late:
                 due_s += STRAGGLE_S * chance()
-            due_s = on_grid(due_s)
+            due_s = on_grid(due_s + self.latency_s)
             if not weather.reordered:
                 due_s = max(due_s, self._last_due_s.get(link, 0.0))
                 self._last_due_s[link] = due_s
@@ -150,7 +152,7 @@ class Wires:
         weather, chance = self.weather, self.random.random
         if (sender.id, receiver.id) not in self.cut and chance() >= weather.lost:
             due_s = sender.process.now_s() + weather.delay_s + weather.jitter_s * chance()
-            receiver.process.call_at_global(on_grid(due_s), callback, *args)
+            receiver.process.call_at_global(on_grid(due_s + self.latency_s), callback, *args)
 
     def _encoded(self, message: Message) -> Message:
         """The message, now and then through its encoding: nothing else of it may matter."""

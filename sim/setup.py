@@ -6,7 +6,8 @@ petcd than the server's hot modules, because a simulated member never waits and 
 the run time. Not compiled are the command-line interface, the seeded bugs, which patch code, and
 the trace replay.
 
-Run `python sim/setup.py build_ext --inplace` in a directory with copies of `petcd` and `sim`.
+Run `python sim/setup.py build_ext --inplace` in a directory with copies of `petcd`, `sim` and
+`testkit`.
 """
 
 import runpy

@@ -32,7 +32,7 @@ class WalThread:
     ) -> bool:
         """Start `job`, and return whether it ended within `wait_s`."""
         assert self._job is None, "two WAL jobs at once"
-        process, duration_s = self._process, self._disk.sync_s()
+        process, duration_s = self._process, self._disk.sync_s() + self._disk.latency_s
         if duration_s <= wait_s:
             process.stall(duration_s)
             self._perform(job)

@@ -93,7 +93,8 @@ class Client:
             return
         world = self._world
         connection = self._connection
-        if connection is None or connection.broken or self.random.random() < 0.01:
+        reconnect_chance = world.environment.reconnect_chance
+        if connection is None or connection.broken or self.random.random() < reconnect_chance:
             if connection is not None:
                 connection.close()
             connection = self._connection = world.connect(self.random)
@@ -116,6 +117,7 @@ class Client:
         patience_s = PATIENCE_S * (1 + 0.5 * self.random.random())
         self._impatience = world.clients_process.call_later(patience_s, self._lost)
         self._send(connection, operation, request)
+        world.environment.impair(self.number, connection)
 
     def _send(self, connection: Connection, operation: h.Operation, request: Any) -> None:
         path, body = encoded(request)

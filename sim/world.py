@@ -30,6 +30,7 @@ from sim.check.lease_ends import LeaseEnds, Step
 from sim.check.user_model import ROOT
 from sim.check.v2_records import LEASE_BASE
 from sim.cluster import BCRYPT_COST, Slot, leader_of, running, state_of
+from sim.environment import Environment
 from sim.faults import RESTART_S, Nemesis
 from sim.features import features_of
 from sim.keeper import Keeper
@@ -87,7 +88,7 @@ class World:
         self.schedule = Schedule()
         self.history = h.History()
         self.lease_ends = LeaseEnds(self._step)
-        self.invariants = Invariants(self.lease_ends)
+        self.invariants = Invariants(self.lease_ends, self.features.members)
         quota_bytes = self.features.quota_bytes
         self.alarm_record = AlarmRecord(quota_bytes) if quota_bytes else None
         self.users = Users() if self.features.users else None
@@ -102,6 +103,9 @@ class World:
         self.clients_process = Process(self.schedule, 0)
         self.beat_s = self.random.choice(BEATS_S)
         self.slots = self._found()
+        self.environment = Environment(
+            options, self.clients_process, self.wires, self.slots, self.history
+        )
         self.clients: list[Client] = []
         self.keeper: Keeper | None = None
         self.warden: Warden | None = None
@@ -221,6 +225,7 @@ class World:
     def add(self, slot: Slot) -> None:
         """One more place."""
         self.slots.append(slot)
+        self.environment.prepare(slot)
         self._by_number[slot.number] = slot
         if self.nemesis is not None:
             self.nemesis.prepare(slot)
@@ -249,7 +254,10 @@ class World:
             if self.features.priorities:
                 self.degrading_disks = DegradingDisks(self, Random(f"disks {options.seed}"))
         self._sample()
+        if self.features.conditions is not None:
+            self.environment.start(self.features.conditions)
         self.schedule.run(options.duration_s)
+        self.environment.stop()
         if self.nemesis is not None:
             self.nemesis.heal()
         try:

@@ -87,7 +87,10 @@ class Invariants:
     `lease_ends` is told of all entries.
     """
 
-    def __init__(self, lease_ends: LeaseEnds | None = None) -> None:
+    def __init__(self, lease_ends: LeaseEnds | None = None, initial_members: int = 0) -> None:
+        # An initial member's Raft knows all initial members before it applies their entries, so
+        # configurations are comparable only from the last of those entries on.
+        self._bootstrap_index = initial_members
         self.looks = 0
         self._lease_ends = lease_ends
         self._found: Broken | None = None
@@ -324,6 +327,8 @@ class Invariants:
         snapshot = log.unstable.snapshot
         index = applied if snapshot is None else max(applied, snapshot.metadata.index)
         change = self._last_change(index)
+        if index < self._bootstrap_index:
+            return
         found = _plain(config)
         if change and found != self._configurations.setdefault(change, found):
             wanted = self._configurations[change]
@@ -344,6 +349,8 @@ class Invariants:
         """
         view, config = self._view(member), raft.tracker.config
         if config is view.compared or raft.log.unstable.snapshot is not None:
+            return
+        if raft.log.applied < self._bootstrap_index:
             return
         view.compared = config
         listed = membership.members()
