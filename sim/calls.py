@@ -158,11 +158,6 @@ class ServerCall:
         if not self._parts_missing:
             self.send(b"".join(self._parts))
 
-    def abort(self) -> None:
-        """Reset the stream."""
-        self.finish(13, "stream reset")
-        self.cancel()
-
     def finish(self, code: int = 0, message: str = "") -> None:
         """The end of the call."""
         if not self._over and not self.cancelled:

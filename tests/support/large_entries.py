@@ -116,4 +116,4 @@ def _steps(applier: Applier, data: bytes) -> Iterator[object]:
     outcome = yield from unfinished.steps
     assert not isinstance(outcome, Exception), outcome
     if isinstance(outcome, TxnResult):
-        yield from applier.store.txn_response_steps(outcome)
+        yield from applier.store.txn_response_steps(outcome, applier.store.pin(outcome.oldest_read))

@@ -244,18 +244,18 @@ def writing_and_reading_in_a_txn(world: World) -> Iterator[object]:
     read = RequestOp(request_range=RangeRequest(**EVERYTHING))
     inner = RequestOp(request_txn=TxnRequest(success=[read]))
     result = world.store.txn(TxnRequest(success=[read, put, inner, read]))
-    yield from world.store.txn_response_steps(result)
+    yield from world.store.txn_response_steps(result, world.store.pin(result.oldest_read))
 
 
 def deleting(world: World) -> Iterator[object]:
     outcome = yield from world.store.delete_range_steps(DeleteRangeRequest(**HALF, prev_kv=True))
-    yield from world.store.delete_response_steps(outcome)
+    yield from world.store.delete_response_steps(outcome, world.store.pin(outcome.revision - 1))
 
 
 def deleting_in_a_txn(world: World) -> Iterator[object]:
     delete = RequestOp(request_delete_range=DeleteRangeRequest(**HALF, prev_kv=True))
     result = yield from world.store.txn_steps(TxnRequest(success=[delete]))
-    yield from world.store.txn_response_steps(result)
+    yield from world.store.txn_response_steps(result, world.store.pin(result.oldest_read))
 
 
 def applying(name: str) -> Work:

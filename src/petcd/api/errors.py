@@ -9,6 +9,7 @@ Source: the error table of etcd's client API as of 3.5.
 from typing import Final
 
 from petcd.auth import errors as auth
+from petcd.base.errors import Overloaded
 from petcd.cluster import (
     ChangeRejected,
     LastVoter,
@@ -21,7 +22,6 @@ from petcd.cluster import (
 from petcd.go_text.quoting import shorten
 from petcd.lease import LeaseExists, LeaseNotFound, TtlTooLarge
 from petcd.member import errors as member
-from petcd.memory_budget import Overloaded
 from petcd.mvcc import errors as mvcc
 from petcd.wire.codec import DecodeError
 

@@ -12,11 +12,11 @@ from typing import Any, Protocol, TypeVar
 from petcd.api.large_responses import LargeResponses
 from petcd.auth import Identity
 from petcd.auth.store import Login
+from petcd.base.memory_budget import MemoryBudget
 from petcd.cluster import MemberInfo
 from petcd.lease import TimeToLive
 from petcd.member import Member
 from petcd.member.apply import Outcome
-from petcd.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import Scheduler
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.joining import JoinRequest
@@ -317,6 +317,7 @@ class Host(Protocol):
     scheduler: Scheduler
     memory: MemoryBudget
     large_responses: LargeResponses
+    write_responses: LargeResponses
     maintenance: Maintenance
     member_changes: MemberChanges
     joins: Joins

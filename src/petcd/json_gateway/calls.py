@@ -188,11 +188,6 @@ class UnaryGatewayCall(GatewayCall):
         """The bytes of a large response that the client has not read yet."""
         return 0 if self.streamed is None else self.streamed.queued_bytes
 
-    def abort(self) -> None:
-        """Discard the rest of a large response."""
-        if self.streamed is not None:
-            self.streamed.abort()
-
 
 class JsonCall(UnaryGatewayCall):
     """A unary call with a JSON request and response.

@@ -100,12 +100,6 @@ class StreamCall(GatewayCall):
         if not self.has_ended:
             self._write_part(data, is_first, self._left_bytes == 0)
 
-    def abort(self) -> None:
-        """Cut off the response, so that the client sees it as incomplete, and cancel the call."""
-        if not self.has_ended:
-            self._respond.cut()
-        self.cancel()
-
     def finish(self, code: int = OK, message: str = "") -> None:
         """Close the stream with a gRPC status code and message."""
         if not self.has_ended:

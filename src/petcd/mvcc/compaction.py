@@ -26,7 +26,8 @@ every row up to C once; ``hash_compactions=False`` disables it.
 
 Invariant: a compaction never deletes a row that a read in progress still needs. Such a read pins
 its revision, and rows are deleted only up to ``space.trim_revision()``, which is at most the lowest
-pinned revision. The compaction continues when the reader releases the pin.
+pinned revision. The compaction continues when the reader releases the pin. Rows are also retained
+for watchers that wait for the member to send their events (``KeySpace.advance_retained``).
 
 A failed call of ``Compactor.step`` leaves rows in the backend that are no longer in the index. The
 compactor therefore remembers the error and raises it again on every later call. If it did not, only
@@ -112,6 +113,7 @@ class Compactor:
             self._hashing = _hash_steps(space, before, revision)
         space.backend.put(META_BUCKET, SCHEDULED_COMPACT, row_key(revision, 0))
         space.compact_revision = revision
+        space.advance_retained()
         space.index.turnover.forget(revision)
 
     def step(self) -> bool:

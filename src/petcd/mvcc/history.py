@@ -58,7 +58,7 @@ def prev_kv(space: KeySpace, change: Change) -> bytes | None:
     Returns None if the key did not exist, or if that value is compacted or hidden from v3 clients.
     """
     prev = change.prev_revision
-    if prev is None or change.revision - 1 < space.compact_revision:
+    if prev is None or change.revision - 1 < space.retained:
         return None
     if space.hidden.revisions and space.hidden.has(change.key, prev[0]):
         return None

@@ -24,7 +24,7 @@ The callers check requests and implement transactions.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from heapq import merge
 from typing import Final
 
@@ -91,9 +91,11 @@ class KeySpace:
         "lease_of",
         "leases",
         "pins",
+        "retained",
         "revision",
         "step_work",
         "sub",
+        "watchers",
     )
 
     def __init__(self, backend: Buckets, leases: LeaseBook) -> None:
@@ -107,6 +109,8 @@ class KeySpace:
         self.lease_of: KeyMap[int] = KeyMap()
         self.changes: list[Change] = []
         self.pins: list[int] = []
+        self.watchers: list[Callable[[], int]] = []  # see `Store.retain_for`
+        self.retained = -1  # the last result of `advance_retained`
         self.counts = Counts()
         # The work units per step of a large write (see `step_budget`).
         self.step_work = STEP_WORK
@@ -329,7 +333,7 @@ class KeySpace:
         return [k for k in keys if not hidden.has_live(k)] if hidden.revisions else keys
 
     def pin(self, revision: int) -> None:
-        """Keep ``revision`` readable until ``unpin``. It must not be below ``compact_revision``."""
+        """Keep ``revision`` readable until ``unpin``. Its rows must still exist."""
         self.pins.append(revision)
 
     def unpin(self, revision: int) -> None:
@@ -339,6 +343,28 @@ class KeySpace:
     def trim_revision(self) -> int:
         """Return the highest revision up to which compaction may delete old versions now.
 
-        This is the compact revision, or the revision of a read in progress if that is lower.
+        This is the compact revision, unless a read in progress or a watcher needs an older one.
         """
-        return min([self.compact_revision, *self.pins])
+        return min([self.advance_retained(), *self.pins])
+
+    def advance_retained(self) -> int:
+        """Move ``retained`` toward the compact revision as far as watchers allow, and return it."""
+        if self.retained < self.compact_revision:
+            needed = [oldest_needed() for oldest_needed in self.watchers]
+            self.retained = max(self.retained, min([self.compact_revision, *needed]))
+        return self.retained
+
+
+class Pin:
+    """Keeps a revision of a keyspace readable until `release` is called."""
+
+    __slots__ = ("_revision", "space")
+
+    def __init__(self, space: KeySpace, revision: int) -> None:
+        self.space = space
+        self._revision = revision
+        space.pin(revision)
+
+    def release(self) -> None:
+        """Let compaction pass the revision. Call this exactly once."""
+        self.space.unpin(self._revision)

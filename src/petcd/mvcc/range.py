@@ -21,7 +21,7 @@ compacted while the generator is paused. The result is still consistent, because
 3. The scan resumes after the last key it saw, and covers the index's lists of both live and deleted
    keys. A key that exists at R stays in one of those two lists until R is unpinned.
 
-A generator that is closed or garbage-collected before the end releases its pin.
+A generator that is closed before the end releases its pin.
 
 Limit, filter and sort are applied in the same order as in etcd. With a sort order or a filter, the
 limit applies to the filtered and sorted result. With a sort target but no sort order or filter,

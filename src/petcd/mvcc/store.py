@@ -33,7 +33,7 @@ Source: etcd's server/mvcc and server/etcdserver/apply.go.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import islice
 from typing import TypeVar
 
@@ -45,10 +45,9 @@ from petcd.mvcc.entry import unpack_revision
 from petcd.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound, StoreReplaced
 from petcd.mvcc.hashing import HashJob, HashKV, hash_steps
 from petcd.mvcc.history import prev_kv, read_history
-from petcd.mvcc.keyspace import Counts, KeySpace
+from petcd.mvcc.keyspace import Counts, KeySpace, Pin
 from petcd.mvcc.lease_book import LeaseBook
 from petcd.mvcc.loading import attach_steps, load_steps
-from petcd.mvcc.pin import Pin
 from petcd.mvcc.range import RangeResult, Steps, range_now, range_steps
 from petcd.mvcc.range_chunk import RangeChunk, read_chunk
 from petcd.mvcc.revision import KEY_BUCKET, SUB_END, Change, row_key
@@ -166,6 +165,7 @@ class Store:
         assert not self._space.sub, "keyspace replaced while a revision is being written"
         old = self._space
         space.step_work, space.counts = old.step_work, old.counts
+        space.watchers, space.retained = old.watchers, space.compact_revision
         space.backend, space.leases = old.backend, old.leases
         self._attach(space)
         return old
@@ -424,7 +424,6 @@ class Store:
                 request=RangeRequest(key=key, range_end=range_end),
                 revision=space.revision,
                 sub_end=SUB_END,
-                pin=Pin(space.pins, space.revision),
             )
         space.counts.deletes += 1
         budget = StepBudget(space.step_work)
@@ -433,14 +432,16 @@ class Store:
         outcome.revision = space.revision
         return outcome
 
-    def delete_response_steps(self, outcome: DeleteOutcome) -> Generator[None, None, TxnReading]:
+    def delete_response_steps(
+        self, outcome: DeleteOutcome, pin: Pin
+    ) -> Generator[None, None, TxnReading]:
         """Read the previous KeyValues for the response to a delete, in time slices.
 
         This is needed if there was too much to read when the delete was applied
         (``outcome.unread``).
         """
         assert outcome.unread is not None
-        return self._while_current(_read_deleted(outcome.revision, outcome.unread))
+        return self._steps_on(pin.space, _read_deleted(outcome.revision, outcome.unread))
 
     def delete_keys_steps(
         self, key: bytes, range_end: bytes, lease: int, budget: StepBudget
@@ -472,18 +473,34 @@ class Store:
         """Apply a transaction that consists only of a few puts. May raise LeaseNotFound."""
         return txn.execute_puts(self._space, puts)
 
-    def txn_response_steps(self, result: TxnResult) -> Generator[None, None, TxnReading]:
+    def txn_response_steps(self, result: TxnResult, pin: Pin) -> Generator[None, None, TxnReading]:
         """Finish the response to an applied transaction, in time slices.
 
         This reads the range results that were not read when the transaction was applied.
         """
-        return self._while_current(result.steps())
+        return self._steps_on(pin.space, result.steps())
 
     def txn_read_steps(self, request: TxnRequest) -> Generator[None, None, TxnReading]:
         """Execute a transaction that consists only of ranges, in time slices."""
         return self._while_current(txn.read_steps(self._space, request))
 
     # ------------------------------------------------------------ compaction and hash
+
+    def pin(self, revision: int) -> Pin:
+        """Keep `revision` readable until the pin is released.
+
+        A write does not pin the state that its response needs, because only one member reads the
+        response. That member must call this method before the next `compact_step`.
+        """
+        return Pin(self._space, revision)
+
+    def retain_for(self, oldest_needed: Callable[[], int]) -> None:
+        """Register watchers. `oldest_needed` returns the revision before their next event."""
+        self._space.watchers.append(oldest_needed)
+
+    def retained_revision(self) -> int:
+        """Return the compact revision as it applies to existing watchers. It never decreases."""
+        return self._space.advance_retained()
 
     def compact(self, revision: int) -> int:
         """Apply a compaction and return the current revision.
@@ -571,8 +588,8 @@ class Store:
         space.pin(compacted)
         try:
             while not self._compactor.is_trimmed(compacted):
+                yield  # first, because the current step may not have called `pin` yet
                 self._compactor.step()
-                yield
             exists_any = yield from exists_any_steps(space, revision)
         finally:
             space.unpin(compacted)

@@ -42,7 +42,6 @@ from typing import Final
 from petcd.mvcc.delete import delete_steps, read_prev_kvs
 from petcd.mvcc.errors import LeaseNotFound
 from petcd.mvcc.keyspace import KeySpace
-from petcd.mvcc.pin import Pin
 from petcd.mvcc.range import RANGE_KVS, SLICE_KEYS, pinned_range_steps, steps_within_revision
 from petcd.mvcc.revision import SUB_END
 from petcd.mvcc.step_budget import UNIT_BYTES, StepBudget
@@ -93,7 +92,7 @@ def execute_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None,
     run = _Run(space, budget)
     response = yield from run.execute(plan.ops, succeeded)
     space.publish()
-    return TxnResult(space.revision, succeeded, response)
+    return TxnResult(space.revision, succeeded, response, run.oldest_read)
 
 
 def execute_puts(space: KeySpace, puts: Puts) -> TxnResult:
@@ -166,16 +165,24 @@ class _Run:
     """Executes the checked plan of a transaction.
 
     ``_read_keys`` and ``_read_bytes`` are how much the transaction may still read for its response
-    while it is applied. Later reads are deferred, and share one ``_pin``.
+    while it is applied. Later reads are deferred.
     """
 
-    __slots__ = ("_budget", "_main", "_pin", "_put_response", "_read_bytes", "_read_keys", "_space")
+    __slots__ = (
+        "_budget",
+        "_main",
+        "_put_response",
+        "_read_bytes",
+        "_read_keys",
+        "_space",
+        "oldest_read",
+    )
 
     def __init__(self, space: KeySpace, budget: StepBudget) -> None:
         self._space = space
         self._budget = budget
         self._main = space.revision + 1
-        self._pin: Pin | None = None
+        self.oldest_read = space.revision
         self._read_bytes = SLICE_BYTES
         self._read_keys = SLICE_KEYS
         # All puts of this transaction get an identical PutResponse, unless they return a previous
@@ -232,9 +239,7 @@ class _Run:
     def _defer(self, kind: bytes, request: RangeRequest, main: int) -> Unread:
         """Return a read of the current state, for a response with ``main`` in its header."""
         revision, sub_end = self._position(request)
-        if self._pin is None:
-            self._pin = Pin(self._space.pins, self._main - 1)
-        self._pin.extend_to(revision)
+        self.oldest_read = min(self.oldest_read, revision)
         return Unread(
             kind,
             main=main,
@@ -242,7 +247,6 @@ class _Run:
             request=request,
             revision=revision,
             sub_end=sub_end,
-            pin=self._pin,
         )
 
     def _put(self, request: PutRequest) -> Piece:

@@ -21,7 +21,6 @@ from collections.abc import Generator
 from typing import Final
 
 from petcd.mvcc.keyspace import KeySpace
-from petcd.mvcc.pin import Pin
 from petcd.mvcc.range import RANGE_KVS, RangeResult, Steps, steps_within_revision
 from petcd.wire.hot import range_response
 from petcd.wire.kv import RangeRequest, TxnResponse
@@ -47,11 +46,11 @@ class Unread:
     """The response to one operation, whose read is deferred until the write has been applied.
 
     `kind` is RANGE_RESPONSE, PUT_RESPONSE or DELETE_RESPONSE, and `main` is the revision in the
-    response's header. The read sees the state before the change (revision, sub_end). `pin` protects
-    that state from compaction until the read has finished or this object is discarded.
+    response's header. The read sees the state before the change (revision, sub_end). The reader
+    must protect that state from compaction: see `Store.pin`.
     """
 
-    __slots__ = ("_kind", "_main", "_pin", "_request", "_revision", "_space", "_sub_end")
+    __slots__ = ("_kind", "_main", "_request", "_revision", "_space", "_sub_end")
 
     def __init__(
         self,
@@ -62,7 +61,6 @@ class Unread:
         request: RangeRequest,
         revision: int,
         sub_end: int,
-        pin: Pin,
     ) -> None:
         self._kind = kind
         self._main = main
@@ -70,19 +68,17 @@ class Unread:
         self._request = request
         self._revision = revision
         self._sub_end = sub_end
-        self._pin: Pin | None = pin
 
     def read_steps(self) -> Steps:
-        """Read the key-value pairs, each with its protobuf tag and length. Call this only once."""
+        """Read the key-value pairs, each with its protobuf tag and length."""
         tag = RANGE_KVS if self._kind == RANGE_RESPONSE else _PUT_PREV_KV
         if self._kind == DELETE_RESPONSE:
             tag = _DELETE_PREV_KVS
-        assert self._pin is not None, "a deferred read ran twice"
         yield  # the write, or the previous read, has used up the current time slice
         space, request = self._space, self._request
-        found = yield from steps_within_revision(space, request, self._revision, self._sub_end, tag)
-        self._pin = None
-        return found
+        return (
+            yield from steps_within_revision(space, request, self._revision, self._sub_end, tag)
+        )
 
     def response_steps(self) -> Generator[None, None, list[bytes]]:
         """Read the key-value pairs, and return the parts of an element of TxnResponse.responses."""
@@ -149,15 +145,14 @@ def _embedded(tag: bytes, parts: list[bytes]) -> list[bytes]:
 
 
 def _parts_steps(piece: Piece) -> Generator[None, None, list[bytes]]:
-    """Complete the deferred reads of a piece, and return its encoded parts. Empties the piece."""
+    """Complete the deferred reads of a piece, and return its encoded parts."""
     if isinstance(piece, bytes):
         return [piece]
     if isinstance(piece, Unread):
         return (yield from piece.response_steps())
     parts: list[bytes] = []
-    piece.pieces.reverse()
-    while piece.pieces:
-        inner = yield from _parts_steps(piece.pieces.pop())
+    for each in piece.pieces:
+        inner = yield from _parts_steps(each)
         parts += inner
     return _embedded(piece.tag, parts) if piece.tag else parts
 
@@ -187,24 +182,24 @@ class TxnResult:
 
     ``revision`` is the store's revision after the transaction. ``unread`` is true if some reads
     were too large to perform while the transaction was applied. `steps` performs these reads to
-    complete the response.
+    complete the response. They need the history from the revision ``oldest_read`` on.
     """
 
-    __slots__ = ("_parts", "_response", "revision", "succeeded", "unread")
+    __slots__ = ("_response", "oldest_read", "revision", "succeeded", "unread")
 
-    def __init__(self, revision: int, succeeded: bool, response: Piece) -> None:
+    def __init__(
+        self, revision: int, succeeded: bool, response: Piece, oldest_read: int = 0
+    ) -> None:
+        self.oldest_read = oldest_read
         self.revision = revision
         self.succeeded = succeeded
         self.unread = not isinstance(response, bytes)
         self._response = response
-        self._parts: list[bytes] = []
 
     def steps(self) -> Generator[None, None, TxnReading]:
         """Complete the deferred reads, in time slices."""
-        if not self._parts:
-            self._parts = yield from _parts_steps(self._response)
-            self.unread = False
-        return TxnReading(self.revision, self._parts)
+        parts = yield from _parts_steps(self._response)
+        return TxnReading(self.revision, parts)
 
     def encode(self, header: bytes) -> bytes:
         """Encode the TxnResponse with this header, completing deferred reads without yielding."""

@@ -7,8 +7,8 @@ unlimited, so a delivery counts its work and yields whenever the count reaches S
 may be removed from the group between two steps, but no watcher is added.
 
 The events of a large response wait in memory until their revision has been read completely. If
-other responses have used up the memory budget for watches, the response is dropped and its watchers
-are postponed. They get the revision again from the store's history.
+other responses have used up the memory budget for watches, a response that exceeds its share is
+dropped and its watchers are postponed. They get the revision again from the store's history.
 
 `watch_hub` reads the changes, and tracks the position of each group.
 """
@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Generator
 from typing import Final, Protocol
 
-from petcd.memory_budget import MemoryBudget
+from petcd.base.memory_budget import MemoryBudget
 from petcd.mvcc.revision import Change
 from petcd.mvcc.watch_events import (
     EventEncoder,
@@ -206,10 +206,12 @@ class Delivery:
     def _reserve(self, events: Events, options: int) -> bool:
         """Charge `events` to the memory budget. Return False if the response must be dropped.
 
-        One response may exceed the budget, because it could otherwise never be sent.
+        While it is built, a response has a guaranteed share, like a connection.
         """
         account = self._hub.memory.watches
-        if account.used_bytes - events.charged_bytes >= account.limit_bytes:
+        if not account.may_overdraw(events.charged_bytes) and events.size > account.share_of(
+            events
+        ):
             return False
         events.charge()
         return not self._is_too_large(events, options)
@@ -245,28 +247,33 @@ class Delivery:
             if watcher.topic is not topic:
                 continue
             output = watcher.outlet.output
-            if not output.is_ready() and not self._joins_backlog(output, events):
+            is_ready = output.is_ready()
+            if not is_ready and not self._joins_backlog(output, events):
                 hub.park(watcher, events.first)
                 continue
             watcher.quiet = False
             hub.events_total += events.count
             if joined:
                 self._work += len(joined) >> 10
-                if output.add(head + watcher.id_field + joined):
+                if not is_ready:
+                    output.queue(head + watcher.id_field + joined, None)
+                elif output.add(head + watcher.id_field + joined):
                     self._batched.append(output)
             else:
                 self._work += LARGE_RESPONSE_WORK
-                output.add_large(head + watcher.id_field, events)
+                output.queue(head + watcher.id_field, events)
                 hub.resume(watcher.outlet)
         events.release()
 
     def _joins_backlog(self, output: WatchOutput, events: Events) -> bool:
-        """Return whether a stream that is sending a large response must also accept `events`.
+        """Return whether a stream that is not ready must nevertheless accept `events`.
 
         Parking the watcher would save no memory if the stream already holds the same events. It
         would be wasteful if the events belong to the same large revision, which would have to be
         read again for each of the stream's watchers.
         """
+        if output.can_queue(events.size):
+            return True
         last = output.last_large
         if last is None or output.is_closed:
             return False

@@ -24,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from petcd.memory_budget import Account
+from petcd.base.memory_budget import Account
 from petcd.mvcc.revision import Change
 from petcd.wire.hot import uvarint, watch_event, watch_response
 
@@ -141,11 +141,12 @@ class Events:
             return b"".join(self._tail)
         self._end_chunk()
         self.charge()
+        self._account.attribute(self, -self.charged_bytes)  # from now on, streams hold the events
         return b""
 
     def charge(self) -> None:
         """Charge the memory budget for the events that were added since the last call."""
-        self._account.charge(self.size - self.charged_bytes)
+        self._account.charge(self, self.size - self.charged_bytes)
         self.charged_bytes = self.size
 
     def hold(self) -> None:
@@ -157,7 +158,8 @@ class Events:
         assert self._holders > 0, (self.first, self.last)
         self._holders -= 1
         if self._holders == 0 and self.charged_bytes:
-            self._account.release(self.charged_bytes)
+            self._account.attribute(self, -self._account.held_by(self))
+            self._account.used_bytes -= self.charged_bytes
 
     def _end_chunk(self) -> None:
         if not self._tail:

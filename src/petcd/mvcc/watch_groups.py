@@ -27,7 +27,7 @@ from typing import Final
 
 from petcd.mvcc.revision import Change
 from petcd.mvcc.watch_events import Events
-from petcd.mvcc.watch_output import WatchOutput, WatchSink
+from petcd.mvcc.watch_output import WatchOutput
 from petcd.mvcc.watch_ranges import RangeIndex
 from petcd.wire.hot import watch_response
 
@@ -50,8 +50,8 @@ class Outlet:
 
     __slots__ = ("is_resuming", "output", "parked")
 
-    def __init__(self, sink: WatchSink) -> None:
-        self.output = WatchOutput(sink)
+    def __init__(self, output: WatchOutput) -> None:
+        self.output = output
         self.parked: dict[Watcher, None] = {}
         self.is_resuming = False
 

@@ -25,10 +25,11 @@ bookmarkable):
   preserved when the watcher changes state.
 * All changes reach `notify` in order and without gaps, unless the hub is told through `skip_to`
   that some revisions were skipped.
-* If events are compacted before a watcher receives them, the watcher is cancelled with a response
-  that reports the compact revision. Events are never skipped silently.
-* The hub buffers only the response that a stream is sending, so memory use does not grow with a
-  watcher's lag.
+* The store retains the events of every watcher that waits for the member, whatever is compacted.
+  Only a parked watcher, which waits for its client, or a snapshot from the leader can make a
+  watcher miss events. The watcher is then cancelled with a response that reports the compact
+  revision. Events are never skipped silently.
+* A stream's backlog is bounded (see `watch_output`), so memory use does not grow with the lag.
 
 The hub has no timers. When it has work, it calls the server's `on_unsynced` callback, and the
 server then calls `catch_up_step` until that returns False. Each stream's sink (`WatchSink`) handles
@@ -48,7 +49,7 @@ from typing import Final, Protocol
 
 from sortedcontainers import SortedDict
 
-from petcd.memory_budget import MemoryBudget
+from petcd.base.memory_budget import MemoryBudget
 from petcd.mvcc.revision import Change
 from petcd.mvcc.watch_delivery import Delivery, Steps
 from petcd.mvcc.watch_events import HeaderFactory, PrevReader
@@ -67,6 +68,8 @@ SLICE_WATCHERS: Final = 250
 # The size above which a watch response is split, if the watcher requested fragments. As in etcd, it
 # is the default --max-request-bytes plus 512 KiB of gRPC overhead.
 FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
+# The position of new watchers whose start revision is compacted. It is below any compact revision.
+_NEVER_RETAINED: Final = -2
 REASON_TOO_LARGE: Final = (
     "petcd: the events of revision %d are too large for the member's memory or for one message; "
     "read the keys again and watch from the current revision"
@@ -81,6 +84,10 @@ class WatchedStore(Protocol):
 
     @property
     def compact_revision(self) -> int: ...
+
+    def retain_for(self, oldest_needed: Callable[[], int]) -> None: ...
+
+    def retained_revision(self) -> int: ...
 
     def history(
         self, start_revision: int, end_revision: int, with_prev: bool = True
@@ -124,17 +131,19 @@ class WatchHub:
         self._synced = WatcherGroup(0)
         self._cohorts: SortedDict[int, WatcherGroup] = SortedDict()
         self._postponed: dict[Watcher, None] = {}
+        self._in_tasks: list[int] = []  # the positions of the groups that tasks hold
         self._tasks: deque[Steps] = deque()
         # Round-robin cursor for `catch_up_step`, which serves one cohort per call. It holds the
         # next revision that the cohort served last needs.
         self._last_served = 0
         self._task_is_next = self._signalled = False
+        store.retain_for(self._oldest_needed)
 
     # ------------------------------------------------------------ called by the server ------------
 
-    def open(self, sink: WatchSink) -> WatchStream:
-        """Open a watch stream that sends its responses to `sink`."""
-        stream = WatchStream(self, sink)
+    def open(self, sink: WatchSink, holder: object = None) -> WatchStream:
+        """Open a watch stream that sends its responses to `sink`, on the connection `holder`."""
+        stream = WatchStream(self, sink, holder)
         self._streams[stream] = None
         return stream
 
@@ -156,7 +165,7 @@ class WatchHub:
             if _step(steps):
                 self._synced = WatcherGroup(0)
                 self.departures += 1
-                self.run(self._continue(delivery, steps, synced, last + 1))
+                self._run_retaining(first, self._continue(delivery, steps, synced, last + 1))
 
     def skip_to(self, revision: int) -> None:
         """Advance to `revision` although `notify` was not called for the changes up to it.
@@ -187,8 +196,9 @@ class WatchHub:
         if self._tasks and (self._task_is_next or not behind):
             self.run(self._tasks.popleft())
         elif behind:
+            retained = self._store.retained_revision()  # while `_cohorts` still has the cohort
             index = self._cohorts.bisect_right(self._last_served)
-            self._advance(self._cohorts.popitem(index if index < behind else 0)[1])
+            self._advance(self._cohorts.popitem(index if index < behind else 0)[1], retained)
         self._signalled = bool(self._tasks) or self._count_behind() > 0
         return self._signalled
 
@@ -196,14 +206,12 @@ class WatchHub:
         """Notify all streams that the progress notification interval has elapsed."""
         self.run(self._tick_streams())
 
-    def free_memory(self) -> None:
-        """Retry the postponed watchers, if any. Call this every few seconds.
-
-        A client that has read nothing since the previous call is disconnected first, because its
-        unsent responses occupy the memory that the postponed watchers need.
-        """
-        if self._postponed:
-            self.run(self._free_memory())
+    def retry_postponed(self) -> None:
+        """Resume the postponed watchers if memory has been released. Call this periodically."""
+        if self._postponed and self.memory.watches.is_full:
+            self.memory.watches.is_needed = True
+        elif self._postponed:
+            self.run(self._retry_postponed())
 
     # ------------------------------------------------------------ statistics ----------------------
 
@@ -239,7 +247,12 @@ class WatchHub:
     def add(self, watcher: Watcher) -> None:
         """Start delivering events to a new watcher."""
         self.watcher_count += 1
-        self._place_one(watcher, watcher.start_revision or self._store.revision + 1)
+        store = self._store
+        store.retained_revision()  # a new watcher must not retain history that is already compacted
+        if 0 < watcher.start_revision < store.compact_revision:
+            self._place_one(watcher, _NEVER_RETAINED)
+        else:
+            self._place_one(watcher, watcher.start_revision or store.revision + 1)
 
     def remove(self, watcher: Watcher) -> None:
         """Permanently stop delivering events to a watcher."""
@@ -313,12 +326,28 @@ class WatchHub:
             group.absorb(other, SLICE_WATCHERS)
             if other.size:
                 self.departures += 1
-                self.run(self._place_later(other, position))
+                self._run_retaining(position, self._place_later(other, position))
         if is_synced:
             self._synced = group
         else:
             self._cohorts[position] = group
             self._signal()
+
+    def _run_retaining(self, position: int, steps: Steps) -> None:
+        """Run a task that holds a group of watchers, whose events from `position` on must stay."""
+        self.run(self._retaining(position, steps))
+
+    def _retaining(self, position: int, steps: Steps) -> Steps:
+        self._in_tasks.append(position)
+        yield from steps
+        self._in_tasks.remove(position)
+
+    def _oldest_needed(self) -> int:
+        """Return the revision before the next event of any watcher that is not parked."""
+        positions = [(self._notified if self._synced.size else self._store.revision) + 1]
+        positions += islice(self._cohorts, 1)
+        positions += [watcher.next_revision for watcher in self._postponed]
+        return min(positions + self._in_tasks) - 1
 
     def _place_later(self, group: WatcherGroup, position: int) -> Steps:
         yield
@@ -349,21 +378,13 @@ class WatchHub:
                 if outlet.parked:
                     yield
         outlet.is_resuming = False
-        account = self.memory.watches
-        if had_backlog and self._postponed and 2 * account.used_bytes < account.limit_bytes:
-            yield from self._retry_postponed()
+        if had_backlog:
+            self.retry_postponed()
 
     def _retry_postponed(self) -> Steps:
         for _ in range(0, len(self._postponed), SLICE_WATCHERS):
             self._resume_some(self._postponed)
             yield
-
-    def _free_memory(self) -> Steps:
-        for count, stream in enumerate(list(self._streams), 1):
-            stream.abort_if_stalled()
-            if count % SLICE_WATCHERS == 0:
-                yield
-        yield from self._retry_postponed()
 
     def _tick_streams(self) -> Steps:
         count = 0
@@ -391,10 +412,10 @@ class WatchHub:
 
     # ------------------------------------------------------------ catching up ---------------------
 
-    def _advance(self, cohort: WatcherGroup) -> None:
+    def _advance(self, cohort: WatcherGroup, retained: int) -> None:
         """Start sending the next missed events to a group that was just taken out of `_cohorts`."""
         self._last_served = cohort.position
-        if cohort.position < self._store.compact_revision:
+        if cohort.position < retained:
             self.run(self._end_compacted(cohort))
             return
         limit = self._notified + 1
@@ -409,7 +430,7 @@ class WatchHub:
             steps = delivery.steps(cohort, self._store.shown(changes), True)
         self._last_served = position
         if _step(steps):
-            self.run(self._continue(delivery, steps, cohort, position))
+            self._run_retaining(cohort.position, self._continue(delivery, steps, cohort, position))
         else:
             self._place(cohort, position)
 
@@ -437,7 +458,7 @@ class WatchHub:
         store, revision = self._store, cohort.position
         yield  # `_read` has used up this step
         history = store.history(revision, revision + 1, cohort.prev_kv_count > 0)
-        while cohort.size and revision >= store.compact_revision:
+        while cohort.size and revision >= store.retained_revision():
             changes, is_complete = _take_changes(history)
             yield from delivery.steps(cohort, store.shown(changes), is_complete)
             if is_complete:

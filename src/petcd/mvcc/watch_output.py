@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, Protocol
 
+from petcd.base.memory_budget import Account
 from petcd.mvcc.watch_events import FRAGMENT_FIELD, Events
 
 # Once a batch has this many bytes, it is passed to the sink, and the sink is asked again whether it
@@ -25,12 +26,15 @@ from petcd.mvcc.watch_events import FRAGMENT_FIELD, Events
 FLUSH_BYTES: Final = 64 * 1024
 # One call of `send_backlog` sends at most this many chunks.
 CHUNKS_PER_STEP: Final = 4
+# The responses that may wait for a busy stream before its watchers are parked, as in etcd. They let
+# a watcher survive a compaction while its client is still reading a large response.
+BACKLOG_MAX: Final = 128
 
 
 class WatchSink(Protocol):
     """Receives the encoded responses of one watch stream, to send them to the client.
 
-    Only `abort` may call back into the `WatchHub` or the watch stream.
+    No method may call back into the `WatchHub` or the watch stream.
     """
 
     def ready(self) -> bool:
@@ -53,10 +57,6 @@ class WatchSink(Protocol):
         """Accept the next complete events of the response that `begin` started."""
         ...
 
-    def abort(self) -> None:
-        """Disconnect a client that has stopped reading, and close its stream."""
-        ...
-
 
 class _Queued:
     """A response in the backlog, with the position of its next chunk.
@@ -70,6 +70,10 @@ class _Queued:
         self.head = head
         self.events = events
         self.fragment = self.chunk = 0
+
+    @property
+    def size(self) -> int:
+        return len(self.head) + (0 if self.events is None else self.events.size)
 
     def send_next(self, sink: WatchSink) -> bool:
         """Send the next chunk. Return whether the whole response has now been sent."""
@@ -94,26 +98,28 @@ class WatchOutput:
 
     Attributes:
         is_blocked: True from the moment that the sink is found not to be ready until it has
-            drained. No events are sent during that time.
-        is_stalled: True if the sink has not drained since the hub set this attribute.
+            drained. Events then wait in the backlog or in the store's history.
         last_large: The events that were most recently added to the backlog, or None if the backlog
             is empty.
     """
 
     __slots__ = (
+        "_account",
         "_backlog",
         "_batch",
         "_batch_bytes",
+        "_holder",
         "is_blocked",
         "is_closed",
-        "is_stalled",
         "last_large",
         "sink",
     )
 
-    def __init__(self, sink: WatchSink) -> None:
+    def __init__(self, sink: WatchSink, account: Account, holder: object) -> None:
         self.sink = sink
-        self.is_blocked = self.is_stalled = self.is_closed = False
+        self._account = account
+        self._holder = holder
+        self.is_blocked = self.is_closed = False
         self.last_large: Events | None = None
         self._batch: list[bytes] = []
         self._batch_bytes = 0
@@ -128,13 +134,28 @@ class WatchOutput:
         self.is_blocked = not self.sink.ready()
         return not self.is_blocked
 
+    def can_queue(self, size: int) -> bool:
+        """Return whether a response may wait in the backlog of a stream that is not ready.
+
+        Apart from the response that is being sent, the backlog must fit into its connection's share
+        of the memory budget.
+        """
+        account, holder, backlog = self._account, self._holder, self._backlog
+        if holder is None or self.is_closed:
+            return False
+        if backlog:
+            if len(backlog) >= BACKLOG_MAX:
+                return False
+            size -= backlog[0].size
+        return account.held_by(holder) + size <= account.share_of(holder)
+
     def add(self, response: bytes) -> bool:
         """Add a small response. Return True if the caller must call `flush` before its step ends.
 
         The result is True only for the first response of a batch.
         """
         if self._backlog:
-            self._backlog.append(_Queued(response, None))
+            self.queue(response, None)
             return False
         self._batch.append(response)
         self._batch_bytes += len(response)
@@ -154,14 +175,20 @@ class WatchOutput:
         if not self.is_closed and self.add(response):
             self.flush()
 
-    def add_large(self, head: bytes, events: Events) -> None:
-        """Add a response to the backlog. The caller must then call `send_backlog`."""
+    def queue(self, head: bytes, events: Events | None) -> None:
+        """Add a response to the backlog. If `events` is None, `head` is the whole response.
+
+        The caller must then call `send_backlog`, unless the stream was not ready.
+        """
         self.flush()
         if self._backlog is None:
             self._backlog = deque()
-        events.hold()
         self._backlog.append(_Queued(head, events))
-        self.last_large = events
+        self._account.charge(self._holder, len(head))
+        if events is not None:
+            events.hold()
+            self._account.attribute(self._holder, events.size)
+            self.last_large = events
 
     def send_backlog(self) -> bool:
         """Send the next chunks of the backlog. Return whether more could be sent at once."""
@@ -179,9 +206,11 @@ class WatchOutput:
         """Remove the first response from the backlog. Return False if the backlog was empty."""
         if not self._backlog:
             return False
-        events = self._backlog.popleft().events
-        if events is not None:
-            events.release()
+        first = self._backlog.popleft()
+        self._account.charge(self._holder, -len(first.head))
+        if first.events is not None:
+            self._account.attribute(self._holder, -first.events.size)
+            first.events.release()
         if not self._backlog:
             self.last_large = None
         return True

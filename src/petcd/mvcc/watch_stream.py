@@ -24,9 +24,10 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from typing import Final, Protocol
 
+from petcd.base.memory_budget import MemoryBudget
 from petcd.mvcc.watch_events import HeaderFactory
 from petcd.mvcc.watch_groups import FRAGMENT, NO_DELETE, NO_PUT, PREV_KV, Outlet, Watcher
-from petcd.mvcc.watch_output import WatchSink
+from petcd.mvcc.watch_output import WatchOutput, WatchSink
 from petcd.wire.hot import watch_response
 from petcd.wire.watch import FilterType, WatchCreateRequest, WatchRequest
 
@@ -58,6 +59,11 @@ class Watching(Protocol):
     @property
     def header(self) -> HeaderFactory:
         """Encodes a ResponseHeader for a revision."""
+        ...
+
+    @property
+    def memory(self) -> MemoryBudget:
+        """The member's memory budget."""
         ...
 
     @property
@@ -95,9 +101,9 @@ class WatchStream:
 
     __slots__ = ("_created", "_hub", "_is_checking", "_next_id", "_outlet", "_output", "_watchers")
 
-    def __init__(self, hub: Watching, sink: WatchSink) -> None:
+    def __init__(self, hub: Watching, sink: WatchSink, holder: object) -> None:
         self._hub = hub
-        self._outlet = Outlet(sink)
+        self._outlet = Outlet(WatchOutput(sink, hub.memory.watches, holder))
         self._output = self._outlet.output
         self._watchers: dict[int, Watcher] = {}
         self._next_id = 0
@@ -208,15 +214,8 @@ class WatchStream:
         """Resume delivery, because the sink is ready again."""
         output = self._output
         if output.is_blocked and not output.is_closed:
-            output.is_blocked = output.is_stalled = False
+            output.is_blocked = False
             self._hub.resume(self._outlet)
-
-    def abort_if_stalled(self) -> None:
-        """Disconnect the client if its sink has been blocked since the previous call."""
-        output = self._output
-        if output.is_stalled and not output.is_closed:
-            output.sink.abort()
-        output.is_stalled = output.is_blocked
 
     def close(self) -> None:
         """Remove all watches without responding, after the client disconnects. Idempotent."""

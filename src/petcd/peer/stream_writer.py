@@ -1,7 +1,7 @@
 """Writes Raft messages into the response body of a stream that a peer has opened.
 
 `send` encodes a message immediately, and `flush` sends all pending messages in one write. If the
-peer reads too slowly and more than `STREAM_BYTES_MAX` bytes are queued, new messages are dropped.
+peer reads too slowly and too many bytes are queued, new messages are dropped.
 """
 
 from __future__ import annotations
@@ -16,8 +16,11 @@ from petcd.transport.http import HttpResponder
 
 _APP = MessageType.APP
 STREAM_BYTES_MAX = 16 << 20
-"""The maximum number of unsent bytes that one stream may queue. etcd limits the number of messages
-instead, to 4096, regardless of their size."""
+"""Appends are dropped while a stream has more unsent bytes than this. Raft sends them again. etcd
+limits the number of messages instead, to 4096, regardless of their size."""
+FORWARDED_BYTES_MAX = 512 << 20
+"""The limit for other messages. A forwarded proposal is never sent again, so this limit exceeds
+what the default memory budget lets clients have pending."""
 
 
 class StreamWriter:
@@ -73,7 +76,7 @@ class StreamWriter:
     def send(self, message: Message) -> bool:
         """Queue a message for the next `flush`. Return False if the buffer is full."""
         assert self._respond is not None
-        if self.queued_bytes > STREAM_BYTES_MAX:
+        if self.queued_bytes > (STREAM_BYTES_MAX if message.type == _APP else FORWARDED_BYTES_MAX):
             return False
         encoded = self._encoder.encode(message)
         self._pending.append(encoded)

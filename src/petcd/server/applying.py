@@ -76,13 +76,12 @@ class Applying:
             return False
         if self._pause_for_watchers():
             return True
-        first_index = self._first_index = member.applied_index + 1
+        self._first_index = member.applied_index + 1
         started_s, was_unfinished = self._stopwatch_s(), member.is_entry_unfinished
         if not was_unfinished:
             self._started_s = started_s
         outcomes = member.apply_some(self._loop.time(), self._stopwatch_s, started_s + STEP_S)
-        count = member.applied_index + 1 - first_index
-        self._pending.queue.applied(count, was_unfinished or member.has_unapplied)
+        self._pending.queue.applied(member.has_unapplied)
         if outcomes:
             self._deliver(outcomes)
         changes = member.store.take_changes()

@@ -17,11 +17,10 @@ passes in simulated ones.
 
 from collections.abc import Callable, Sequence
 
-from petcd.api.large_responses import LargeResponses
 from petcd.api.v3.maintenance import status_message
+from petcd.base.memory_budget import MemoryBudget
 from petcd.cluster import MemberInfo
 from petcd.member import Member
-from petcd.memory_budget import MemoryBudget
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.scheduling.scheduler import Scheduler
 from petcd.server.applying import Applying
@@ -392,15 +391,11 @@ class Engine:
 
     def _assemble_runtime(self, network: Network, passwords: PasswordHashing | None) -> None:
         config, loop, member = self._config, self._environment.loop, self.member
-        self.large_responses = LargeResponses(
-            self.memory, self.scheduler, loop, lambda: member.store.counts.read_bytes
-        )
         self.runtime: Runtime = Runtime(
             config=config,
             loop=loop,
             scheduler=self.scheduler,
             memory=self.memory,
-            large_responses=self.large_responses,
             member=member,
             backend=self.opened.backend,
             proposals=self.proposals,

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from petcd.memory_budget import MIB, MemoryBudget
+from petcd.base.memory_budget import MIB, MemoryBudget
 from petcd.server.cgroups import directories, numbers
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Loop

@@ -17,17 +17,15 @@ bounded steps. `proposal_queue` decides the order of the requests.
 from collections.abc import Callable, Generator
 from typing import Final
 
+from petcd.base.memory_budget import ESSENTIAL_BYTES_MAX, Account, holder_of
 from petcd.member.apply import Outcome
 from petcd.member.errors import Stopped, TimedOutByLeaderFailure, TooManyRequests
-from petcd.memory_budget import Account
 from petcd.scheduling.scheduler import RAFT, Scheduler
 from petcd.server.essential_requests import is_essential
 from petcd.server.proposal_queue import DONE, PROPOSED, Lane, Proposal, ProposalQueue
 
 # A connection may have as many pending requests as this limit has free, which is at most half.
 PENDING_MAX: Final = 200_000
-# The bytes that a connection may use for essential requests when the memory budget is exhausted.
-ESSENTIAL_BYTES_MAX: Final = 1 << 20
 # How many requests one step fails, and how many requests one step examines.
 FAILED_PER_STEP: Final = 128
 EXAMINED_PER_STEP: Final = 4_096
@@ -70,38 +68,34 @@ class PendingRequests:
 
     def enqueue(self, proposal: Proposal) -> None:
         """Queue a proposal in its connection's lane, or fail the proposal if a limit is reached."""
-        lane = self.queue.lane_of(getattr(proposal.caller, "share", None))
+        lane = self.queue.lane_of(holder_of(proposal.caller))
         rejection = self._rejection(proposal, lane)
         if rejection is None:
+            self._memory.charge(lane.share, proposal.size_bytes)
             self.track(proposal)
             self.queue.add(proposal, lane)
         else:
             proposal.finish(proposal.context, rejection)
 
     def _rejection(self, proposal: Proposal, lane: Lane) -> Exception | None:
-        """Return the error for a proposal that does not fit.
-
-        A connection may use only as much as is still free, so a flood leaves room for others.
-        """
+        """Return the error for a proposal that does not fit."""
         if lane.count and lane.count >= PENDING_MAX - len(self.by_id):
             return TooManyRequests()
         memory = self._memory
-        if lane.size_bytes + proposal.size_bytes <= memory.limit_bytes - memory.used_bytes:
+        if not memory.is_full or memory.admits(lane.share, proposal.size_bytes):
             return None
-        if memory.limit_bytes and not memory.used_bytes:  # one request may exceed a small budget
-            return None
-        has_room = lane.share is None or lane.size_bytes < ESSENTIAL_BYTES_MAX
+        has_room = lane.share is None or memory.held_by(lane.share) < ESSENTIAL_BYTES_MAX
         return None if has_room and is_essential(proposal.data) else memory.rejection()
 
     def track(self, proposal: Proposal) -> None:
         """Wait for the outcome of a proposal, without queueing the proposal."""
-        self._memory.used_bytes += proposal.size_bytes  # cheaper than calling `charge`
         self.by_id[proposal.id] = proposal
 
     def forget(self, proposal: Proposal) -> None:
         """Drop a pending proposal without calling back."""
         del self.by_id[proposal.id]
-        self._memory.used_bytes -= proposal.size_bytes
+        if proposal.lane is not None:
+            self._memory.charge(proposal.lane.share, -proposal.size_bytes)
         self.queue.remove(proposal)
 
     def end(self, proposal: Proposal, outcome: Outcome) -> None:

@@ -162,7 +162,7 @@ class Proposals:
     @property
     def can_flush(self) -> bool:
         """Whether `flush` would make progress now."""
-        has_queued = bool(self._queue.ready) or bool(self._changes)
+        has_queued = bool(self._queue.ready) or bool(self._changes) or self._queue.can_widen
         return has_queued and self._blocked_by != self._member.leader_id
 
     def flush(self) -> None:
@@ -171,6 +171,7 @@ class Proposals:
         if self._held_back and member.membership.v2_writes != kinds.WAITING:
             self._queue.put_back(self._held_back)
             self._held_back = []
+        self._queue.widen()
         if not self._queue.ready and not self._changes:
             return
         self._follow_leader()
@@ -226,7 +227,6 @@ class Proposals:
     def tick(self) -> None:
         """Fail the requests that have timed out or were lost with a previous leader."""
         self.pending.expire()
-        self._queue.tick()
         if self._held_back:
             self._held_back = [each for each in self._held_back if each.stage != DONE]
         self.fail_orphans()

@@ -11,10 +11,10 @@ from petcd.api.large_responses import LargeResponses
 from petcd.api.service_host import Applied, ContextT, Done
 from petcd.api.v3.callers import Callers
 from petcd.api.v3.credentials import Credentials
+from petcd.base.memory_budget import MemoryBudget
 from petcd.buckets import Buckets
 from petcd.member import Member
 from petcd.member.apply import ALARM, Outcome
-from petcd.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import Scheduler
 from petcd.server.config.settings import ServerConfig
 from petcd.server.linear_reads import LinearReads
@@ -41,7 +41,6 @@ class Runtime:
         loop: Loop,
         scheduler: Scheduler,
         memory: MemoryBudget,
-        large_responses: LargeResponses,
         member: Member,
         backend: Buckets,
         proposals: Proposals,
@@ -61,7 +60,10 @@ class Runtime:
         self.member = member
         self.scheduler = scheduler
         self.memory = memory
-        self.large_responses = large_responses
+        self.large_responses, self.write_responses = [
+            LargeResponses(memory, account, scheduler, loop, lambda: member.store.counts.read_bytes)
+            for account in (memory.responses, memory.write_responses)
+        ]
         self.after_cycle = after_cycle
         self.maintenance = maintenance
         self.member_changes = member_changes

@@ -183,7 +183,7 @@ class Server:
             memory=self._memory.budget,
         )
         self._metrics = observe_member(engine, port.network.counters)
-        self._metrics.add(lambda: memory_families(engine.memory, engine.large_responses))
+        self._metrics.add(lambda: memory_families(engine.runtime))
         self._metrics.add(self._long_steps.families)
         engine.scheduler.on_long_step = self._long_steps.report
         check = CorruptionCheck(engine.runtime, port.network.client, log, config.request_timeout_s)
@@ -373,6 +373,9 @@ class Server:
         )
         self._listener.on_refused = self._log_refused_connections
         self._listener.on_rejected = rejections(self._log)
+        self._listener.on_evicted = lambda why, peer: self._log.warn(
+            "evicted a stalled client connection", remote_addr=peer, error=why
+        )
         self._connect(self._listener, engine)
         grpc_only = Offer(router, None) if http_sockets else None
         http_only = Offer(Router(), self._endpoints.handle)

@@ -31,7 +31,7 @@ from petcd.wire.v2request import Request
 
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
-WATCH_MEMORY_INTERVAL_S = 10.0
+WATCH_MEMORY_INTERVAL_S = 1.0
 # The most lease revocations proposed per `LEASE_INTERVAL_S`, and in one step. etcd revokes at most
 # 1,000 leases per second.
 REVOKES_MAX = 2_000
@@ -103,7 +103,7 @@ class Timers:
         self._every(TICK, self._heartbeat_s, self._tick)
         self._every("commit", self._commit_interval_s, self._commit)
         self._every("progress", self._progress_interval_s, self._hub.progress_tick)
-        self._every("watch memory", WATCH_MEMORY_INTERVAL_S, self._hub.free_memory)
+        self._every("watch memory", WATCH_MEMORY_INTERVAL_S, self._hub.retry_postponed)
         self._every("leases", LEASE_INTERVAL_S, self._run_periodic_checks)
         if self._compaction is not None:
             self._every("compaction", self._compaction.interval_s, self._compact)

@@ -23,10 +23,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from petcd.base.memory_budget import MemoryBudget
 from petcd.buckets import Buckets
 from petcd.member import Member
 from petcd.member.meta import load_conf_state, save_wal_start
-from petcd.memory_budget import MemoryBudget
 from petcd.raft.sizes import payloads_size
 from petcd.raft.storage import MemoryStorage
 from petcd.raft.types import ConfState, Entry, HardState

@@ -17,7 +17,7 @@ import socket
 from collections.abc import Callable
 from typing import Any, cast
 
-from petcd.memory_budget import MemoryBudget
+from petcd.base.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import CLIENT, Job, Scheduler
 from petcd.transport.http import HttpHandler
 from petcd.transport.limits import STREAMS_PER_STEP
@@ -47,6 +47,7 @@ class Listener(ConnectionGroup):
     * `on_refused(count)` reports, once a second, the connections dropped at the connection limit.
     * `on_rejected(why, peer, count)` reports, once a second for each reason, the connections
       rejected before their first request. `peer` is the first such client's address.
+    * `on_evicted(why, peer)` reports a stalled connection that was closed to free memory.
     * `open_sink(request, responder)` may return a `BodySink`, which then receives the body of an
       HTTP/1.1 request in chunks as it arrives.
     """
@@ -69,6 +70,7 @@ class Listener(ConnectionGroup):
             router, http_handler, limits, scheduler=scheduler, priority=priority, memory=memory
         )
         self._unswept: list[ServerConnection] = []
+        self._stalled: dict[object, ServerConnection] = {}  # found by this sweep, by holder
         share = self.scheduler.common_share(priority)
         self._sweeping = Job(share, "connection timeouts", self._sweep_step)
         self._sweeper: asyncio.TimerHandle | None = None
@@ -203,4 +205,18 @@ class Listener(ConnectionGroup):
         for connection in batch:
             if connection in self.connections:
                 connection.sweep(now)
+                if connection.progress.is_stalled:
+                    self._stalled[connection.share] = connection
+        if not self._unswept:
+            self._evict_stalled()
         return bool(self._unswept)
+
+    def _evict_stalled(self) -> None:
+        stalled, self._stalled = self._stalled, {}
+        if self.buffers is None:
+            return
+        holders = [holder for holder in stalled if not stalled[holder].closing]
+        for holder, why in self.buffers.memory.choose_evictions(holders).items():
+            stalled[holder].evict(why)
+            if self.on_evicted is not None:
+                self.on_evicted(why, stalled[holder].peer)

@@ -112,6 +112,7 @@ class ScheduledConnection(asyncio.Protocol):
         self.peer = ""
         self.paused = self.closing = False
         self.reading = True
+        self.received_bytes = self.written_bytes = 0
         self._is_peer = priority == RAFT
         self._records = ByteQueue()
         self._input = ByteQueue()
@@ -163,6 +164,7 @@ class ScheduledConnection(asyncio.Protocol):
         """
         if self.closing:
             return False
+        self.received_bytes += len(data)
         is_first = not self.has_input
         (self._input if self.tls is None else self._records).add(data)
         scheduler, share = self.scheduler, self.share
@@ -286,6 +288,7 @@ class ScheduledConnection(asyncio.Protocol):
             if not data:
                 break
             transport.write(data)
+            self.written_bytes += len(data)
             self._awaits_urgent = False
             if self.scheduler.is_step_over():
                 self.io.start()
@@ -326,9 +329,8 @@ class ScheduledConnection(asyncio.Protocol):
     def _account(self, queued_bytes: int, unsent_bytes: int) -> None:
         buffers = self.buffers
         if buffers is not None:
-            if queued_bytes != self._charged_bytes:
-                buffers.add_input(queued_bytes - self._charged_bytes)
-            buffers.unsent_bytes += unsent_bytes - self._unsent_bytes
+            buffers.requests.charge(self.share, queued_bytes - self._charged_bytes)
+            buffers.unsent.charge(self.share, unsent_bytes - self._unsent_bytes)
             self._charged_bytes, self._unsent_bytes = queued_bytes, unsent_bytes
 
     def _release_buffers(self) -> None:

@@ -22,13 +22,18 @@ from collections.abc import Callable
 from email.utils import formatdate
 from typing import NamedTuple, cast
 
-from petcd.memory_budget import MemoryBudget
+from petcd.base.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import CLIENT, STEP_S, Scheduler
-from petcd.transport.buffer_budget import BufferBudget
+from petcd.transport.buffer_budget import BufferBudget, Progress
 from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder, SinkOpener
 from petcd.transport.http1.head import HttpError
 from petcd.transport.http1.server import Http1ServerEngine
-from petcd.transport.http2.frame_format import INADEQUATE_SECURITY, PREFACE, Http2Error
+from petcd.transport.http2.frame_format import (
+    ENHANCE_YOUR_CALM,
+    INADEQUATE_SECURITY,
+    PREFACE,
+    Http2Error,
+)
 from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
@@ -97,6 +102,8 @@ class ServerConnection(ScheduledConnection):
         self.first = b""
         self.since = 0.0
         self.draining = False
+        self.progress = Progress()
+        self.evicted_until = 0.0  # an evicted client has until this time to read the reason
         self.taken = 0
         """The value of `_delivered_bytes` at the last timeout check (`sweep`). That value grows
         whenever the client receives data, so comparing the two shows whether the client is still
@@ -154,6 +161,8 @@ class ServerConnection(ScheduledConnection):
 
     def on_closing(self) -> None:
         self.since = self.time()
+        assert self.transport is not None
+        self.taken = _delivered_bytes(self.transport, self.written_bytes)
 
     # -- protocols -------------------------------------------------------------------------------
 
@@ -212,12 +221,13 @@ class ServerConnection(ScheduledConnection):
         engine, transport = self.engine, self.transport
         assert transport is not None
         if self.closing or self.paused:
-            before, self.taken = self.taken, _delivered_bytes(transport)
+            before, self.taken = self.taken, _delivered_bytes(transport, self.written_bytes)
             if self.taken > before:
                 self.since = now
                 if isinstance(engine, Http1ServerEngine):
                     engine.taken(now)
-        waited = now - self.since
+        self.progress.check(self._awaited_progress())
+        waited = now - max(self.since, self.evicted_until)
         if self.closing:
             if waited > _CLOSE_TIMEOUT_S:
                 transport.abort()
@@ -232,6 +242,31 @@ class ServerConnection(ScheduledConnection):
             engine.tick(now)
             if engine.closed:
                 self.write_output()
+
+    def _awaited_progress(self) -> int | None:
+        """Return the bytes that count as the client's progress, or None if no transfer is pending.
+
+        While output is unsent, only reading counts, because sending frees no memory.
+        """
+        engine, transport = self.engine, self.transport
+        if engine is None or transport is None or self.closing or self.is_held():
+            return None
+        if self.paused or engine.queued_bytes:
+            return _delivered_bytes(transport, self.written_bytes)
+        return self.received_bytes + self.written_bytes if engine.kept_bytes else None
+
+    def evict(self, why: str) -> None:
+        """Drop the requests and responses of a stalled client, and close the connection."""
+        engine = self.engine
+        assert engine is not None
+        self.evicted_until = self.time() + self.listener.limits.idle_timeout_s
+        if isinstance(engine, Http2ServerEngine):
+            engine.fail(Http2Error(ENHANCE_YOUR_CALM, why))
+        elif engine.kept_bytes:
+            engine.reject(HttpError(429, why))
+        else:
+            self._reset()  # HTTP/1.1 cannot give a reason in the middle of a response
+        self.write_output()
 
     def reject(self, why: str) -> None:
         """Reject the connection with HTTP 403 or an HTTP/2 GOAWAY, and close it."""
@@ -289,6 +324,7 @@ class ConnectionGroup:
         self.on_failure: Callable[[str, Exception], None] = self._log
         self.open_sink: SinkOpener | None = None
         self.on_refused: Callable[[int], None] | None = None
+        self.on_evicted: Callable[[str, str], None] | None = None
         self.refused = 0
         self.on_rejected: Callable[[str, str, int], None] | None = None
         self._rejections: dict[str, tuple[str, int]] = {}
@@ -428,11 +464,11 @@ class ConnectionGroup:
                 self.on_rejected(why, peer, count)
 
 
-def _delivered_bytes(transport: asyncio.Transport) -> int:
+def _delivered_bytes(transport: asyncio.Transport, written_bytes: int) -> int:
     """Return a number that grows whenever the client receives data.
 
-    On Linux, this is the kernel's count of acknowledged bytes. Elsewhere, it is the negated size of
-    asyncio's write buffer. That size shows progress only coarsely, because the kernel takes more
+    On Linux, this is the kernel's count of acknowledged bytes. Elsewhere, it is what has left
+    asyncio's write buffer. That count shows progress only coarsely, because the kernel takes more
     data from asyncio only when a third of the kernel's own multi-megabyte buffer is free.
     """
     sock = transport.get_extra_info("socket")
@@ -441,4 +477,4 @@ def _delivered_bytes(transport: asyncio.Transport) -> int:
             info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ACKNOWLEDGED.stop)
             if len(info) == _ACKNOWLEDGED.stop:  # Linux 4.1 and later
                 return int.from_bytes(info[_ACKNOWLEDGED], sys.byteorder)
-    return -transport.get_write_buffer_size()
+    return written_bytes - transport.get_write_buffer_size()

@@ -38,10 +38,6 @@ class StreamedBody:
         respond = self._respond
         return 0 if respond.closed else self._untaken_bytes + respond.queued_bytes
 
-    def abort(self) -> None:
-        """Discard the rest of the body, so that the client sees an incomplete response."""
-        self._respond.cut()
-
     def peek(self) -> bytes:
         """Return the next part without removing it."""
         return self._parts[0]

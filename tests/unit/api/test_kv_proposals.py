@@ -7,8 +7,8 @@ import pytest
 
 from petcd.api.errors import DATA_LOSS
 from petcd.api.v3.kv import KvService
+from petcd.base.errors import Overloaded
 from petcd.client.errors import RESPONSE_LOST_PREFIX
-from petcd.memory_budget import Overloaded
 from petcd.mvcc.errors import Compacted, StoreReplaced
 from petcd.mvcc.store import DeleteOutcome
 from petcd.mvcc.txn_response import Message, TxnResult
@@ -123,7 +123,11 @@ def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_re
     host, method, error
 ):
     host.delete_response_steps = host.txn_response_steps = lambda outcome: None
-    host.large_responses = SimpleNamespace(build=lambda call, _, done, *a, **k: done(call, error))
+    pins = []
+    host.pin = lambda revision: pins.append(revision) or SimpleNamespace(release=pins.pop)
+    host.write_responses = SimpleNamespace(
+        read=lambda c, s, done, context, **k: done(context, error)
+    )
     if method == "txn":
         host.outcome = TxnResult(2, True, Message(b"", []))
         request = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"k"))])
@@ -133,5 +137,5 @@ def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_re
         request = DeleteRangeRequest(key=b"k", prev_kv=True)
     call = FakeCall()
     getattr(KvService(host), method)(call, request.encode())
-    assert call.code == DATA_LOSS
+    assert call.code == DATA_LOSS and not pins
     assert call.text.startswith(RESPONSE_LOST_PREFIX)

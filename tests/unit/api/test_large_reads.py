@@ -1,4 +1,4 @@
-"""Large reads in every encoding, on a running member whose `responses` account holds 0.5 MiB."""
+"""Large reads in every encoding, on a running member whose `responses` account holds 0.8 MiB."""
 
 import base64
 import json
@@ -6,12 +6,11 @@ import socket
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 
 import pytest
 
 import petcd
-from petcd.api import large_responses
+from petcd.transport import buffer_budget
 
 ABORTED = "petcd_large_responses_aborted_total"
 KEYS, VALUE = 100, b"v" * 100_000
@@ -50,9 +49,9 @@ def metric(member, name):
     return next(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
-def wait_for_usage(member, is_expected):
+def wait_for_usage(member, is_expected, account="responses"):
     until_s = time.monotonic() + 30
-    while not is_expected(metric(member, 'petcd_memory_budget_used_bytes{account="responses"}')):
+    while not is_expected(metric(member, f'petcd_memory_budget_used_bytes{{account="{account}"}}')):
         assert time.monotonic() < until_s
         time.sleep(0.02)
 
@@ -61,26 +60,24 @@ def wait_for_usage(member, is_expected):
 def test_a_client_that_does_not_read_gives_way_to_other_readers(member, monkeypatch, name):
     method, path, body = REQUESTS[name]
     data = b"" if body is None else json.dumps(body).encode()
+    account = "write_responses" if name == "write" else "responses"
     aborted = metric(member, ABORTED)
     head = f"{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(data)}\r\n\r\n"
-    with ExitStack() as sockets:
-        # A v2 listing is complete in one step, so a second listing can still enter the account.
-        for _ in range(2 if name == "v2" else 1):
-            stalled = sockets.enter_context(socket.socket())
-            stalled.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            stalled.connect(("127.0.0.1", member.port))
-            stalled.sendall(head.encode() + data)
-            stalled.recv(1)
-        wait_for_usage(member, lambda used: used > 1 << 20)
+    with socket.socket() as stalled:
+        stalled.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        stalled.connect(("127.0.0.1", member.port))
+        stalled.sendall(head.encode() + data)
+        stalled.recv(1)
+        wait_for_usage(member, lambda used: used > 1 << 20, account)
         with ThreadPoolExecutor(1) as pool:
-            monkeypatch.setattr(large_responses, "STALL_S", 0.2)
+            monkeypatch.setattr(buffer_budget, "STALL_CHECKS", 1)
             response = pool.submit(fetch, member, method, path, body)
             while metric(member, ABORTED) == aborted:
                 assert not response.done() or metric(member, ABORTED) > aborted
                 time.sleep(0.02)
             monkeypatch.undo()
     assert json.dumps(json.loads(response.result())).count('"value"') == KEYS
-    wait_for_usage(member, lambda used: used == 0)
+    wait_for_usage(member, lambda used: used == 0, account)
 
 
 def test_concurrent_grpc_reads_that_exceed_the_budget_all_succeed(member):

@@ -6,8 +6,9 @@ import random
 
 import pytest
 
-from petcd.api.large_responses import STALL_S, WAIT_S_MAX, LargeResponses
-from petcd.memory_budget import MIB, MemoryBudget, Overloaded
+from petcd.api.large_responses import LargeResponses
+from petcd.base.errors import Overloaded
+from petcd.base.memory_budget import MIB, MemoryBudget
 from petcd.scheduling.scheduler import CallerGone, Scheduler
 
 STEP = 512 << 10
@@ -19,9 +20,11 @@ class Member:
     def __init__(self, free_bytes=1 << 40):
         self.now_s, self.timers, self.order = 0.0, [], itertools.count()
         self.read_bytes = self.held_bytes = self.peak_bytes = self.open_reads = 0
-        self.budget = MemoryBudget(64 * MIB, lambda: free_bytes - self.held_bytes)
+        self.budget = MemoryBudget(40 * MIB, lambda: free_bytes - self.held_bytes)
         self.scheduler = Scheduler(self, lambda: 0.0)
-        self.large = LargeResponses(self.budget, self.scheduler, self, lambda: self.read_bytes)
+        self.large = LargeResponses(
+            self.budget, self.budget.responses, self.scheduler, self, lambda: self.read_bytes
+        )
 
     def time(self):
         return self.now_s
@@ -47,7 +50,7 @@ class Call:
     def __init__(self, member, size_bytes, pace_bytes=10 * MIB, share=None):
         self.member, self.size_bytes, self.pace_bytes = member, size_bytes, pace_bytes
         self.share = share or member.scheduler.new_share()
-        self.queued_bytes, self.outcome, self.cancelled, self.is_aborted = 0, None, False, False
+        self.queued_bytes, self.outcome, self.cancelled = 0, None, False
         member.large.read(self, self.steps, self.respond, None, name="range")
 
     def steps(self):
@@ -80,54 +83,55 @@ class Call:
         if self.queued_bytes and self.pace_bytes:
             self.member.call_later(0.1, self.take)
 
-    def abort(self):
-        self.member.allocate(-self.queued_bytes)
-        self.queued_bytes, self.is_aborted = 0, True
-
     def leave(self):
         self.cancelled = True
         self.share.caller_left()
 
 
 @pytest.mark.parametrize(("count", "size_bytes"), [(200, 5 * MIB), (24, 40 * MIB), (900, 300_000)])
-def test_concurrent_reads_hold_at_most_the_account_and_one_response(count, size_bytes):
+def test_concurrent_reads_hold_at_most_twice_the_account_and_one_response(count, size_bytes):
     member = Member()
     calls = [Call(member, size_bytes) for _ in range(count)]
     member.run(50)
-    assert all(call.outcome == size_bytes and not call.is_aborted for call in calls)
-    assert member.peak_bytes <= 8 * MIB + size_bytes + 2 * STEP
+    assert all(call.outcome == size_bytes for call in calls)
+    assert member.peak_bytes <= 16 * MIB + size_bytes + 2 * STEP
+    assert member.read_bytes <= 2 * count * size_bytes
     assert (member.budget.responses.used_bytes, member.timers) == (0, [])
 
 
-def test_a_client_that_does_not_read_is_aborted_only_when_others_wait():
+def test_the_memory_of_unread_responses_is_needed_only_when_others_wait():
     member = Member()
-    stalled = Call(member, 40 * MIB, pace_bytes=0)
-    member.run(3 * STALL_S)
-    assert not stalled.is_aborted
-    other = Call(member, 40 * MIB)
-    member.run(STALL_S)
-    assert stalled.is_aborted
-    assert other.outcome == 40 * MIB
-
-
-def test_small_reads_pass_large_reads_that_wait():
-    member = Member()
-    large = [Call(member, 40 * MIB, pace_bytes=100_000) for _ in range(10)]
+    Call(member, 40 * MIB, pace_bytes=0)
+    member.run(100)
+    assert not member.budget.responses.is_needed
+    Call(member, 40 * MIB)
     member.run(1)
-    small = [Call(member, 1000), Call(member, 200_000)]
-    member.run(0)
-    assert [call.outcome for call in small] == [1000, 200_000]
-    assert large[-1].outcome is None
+    assert member.budget.responses.is_needed
 
 
-def test_a_read_that_waits_too_long_is_rejected_and_releases_its_revision():
+@pytest.mark.parametrize("pace_bytes", [0, 60_000])
+@pytest.mark.parametrize("neighbours", [1, 2, 50])
+@pytest.mark.parametrize("size_bytes", [1000, 200_000, 1_500_000])
+def test_a_read_within_its_share_passes_slow_readers(size_bytes, neighbours, pace_bytes):
     member = Member()
-    slow = Call(member, 400 * MIB, pace_bytes=10_000)
+    for _ in range(neighbours):
+        Call(member, 70 * MIB, pace_bytes)
+    member.run(1)
+    call = Call(member, size_bytes)
+    member.run(0)
+    assert call.outcome == size_bytes
+
+
+def test_a_waiting_read_holds_nothing_and_is_served_however_long_it_waits():
+    member = Member()
+    Call(member, 40 * MIB, pace_bytes=30_000)
     member.run(1)
     waiting = Call(member, 40 * MIB)
-    member.run(WAIT_S_MAX + 1)
-    assert "memory budget for responses" in str(waiting.outcome)
-    assert (member.open_reads, slow.is_aborted) == (0, False)
+    member.run(90)
+    assert (waiting.outcome, member.open_reads) == (None, 0)
+    assert member.budget.responses.held_by(waiting.share) == 0
+    member.run(90)
+    assert waiting.outcome == 40 * MIB
 
 
 def test_a_connection_with_many_reads_does_not_delay_another_connection():

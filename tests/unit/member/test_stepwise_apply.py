@@ -111,7 +111,10 @@ def plain(applier: Applier, value: object) -> object:
     if isinstance(value, DeleteOutcome):
         body = txn.delete_response(b"", value.deleted, value.prevs)
         if value.unread is not None:
-            body = b"".join(finish(applier.store.delete_response_steps(value)).with_header(b""))
+            pin = applier.store.pin(value.revision - 1)
+            reading = finish(applier.store.delete_response_steps(value, pin))
+            pin.release()
+            body = b"".join(reading.with_header(b""))
         return value.revision, value.deleted, DeleteRangeResponse.decode(body)
     if isinstance(value, Event):
         return value.action, value.index, plain(applier, value.node), plain(applier, value.prev)

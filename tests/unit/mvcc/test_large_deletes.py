@@ -46,7 +46,7 @@ def test_a_deferred_response_notices_a_snapshot_before_its_first_step(store):
     for number in range(1_000):
         store.put_plain(b"%d" % number, b"")
     outcome = store.delete_range(DeleteRangeRequest(key=b"0", range_end=b"\0", prev_kv=True))
-    steps = store.delete_response_steps(outcome)
+    steps = store.delete_response_steps(outcome, store.pin(outcome.revision - 1))
     store.adopt(finish(store.read_steps(store.backend)))
     with pytest.raises(StoreReplaced):
         finish(steps)

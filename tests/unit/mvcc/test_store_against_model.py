@@ -215,7 +215,24 @@ class History:
             header = ResponseHeader(revision=found.revision).encode()
             assert DeleteRangeResponse.decode(b"".join(found.with_header(header))) == answer
 
-        self.read_on(self.store.delete_response_steps(outcome), check)
+        self.read_on(
+            self.pinned(self.store.delete_response_steps, outcome, outcome.revision - 1), check
+        )
+
+    def pinned(self, read: Any, outcome: Any, revision: int) -> Any:
+        """Return the steps of a deferred read, with `revision` pinned from now until they end."""
+
+        def steps() -> Any:
+            pin = self.store.pin(revision)
+            try:
+                yield
+                return (yield from read(outcome, pin))
+            finally:
+                pin.release()
+
+        started = steps()
+        next(started)
+        return started
 
     def txn(self) -> None:
         request = self.requests.txn()
@@ -236,7 +253,8 @@ class History:
             expected = self.model.apply(RequestOp(request_txn=request)).response_txn
         except (MvccError, self.failure):
             return
-        steps = self.store.txn_response_steps(self.store.txn(request))
+        result = self.store.txn(request)
+        steps = self.pinned(self.store.txn_response_steps, result, result.oldest_read)
         self.read_on(steps, self.same_answer(expected))
         self.clean = False
 

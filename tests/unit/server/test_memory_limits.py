@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from petcd.memory_budget import MIB
+from petcd.base.memory_budget import MIB
 from petcd.server import cgroups
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
@@ -72,7 +72,7 @@ def test_the_monitor_follows_the_usage_and_a_resized_container():
         read_usage=lambda: Sizes(sizes["used"], 0, 0),
     )
     monitor.start(loop)
-    assert not monitor.budget.requests.try_reserve(1)
+    assert not monitor.budget.requests.admits(None, 1)
     sizes["limit"] = 1000 * MIB
     for callback, *arguments in list(due):
         callback(*arguments)

@@ -5,16 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from petcd.base.errors import Overloaded
+from petcd.base.memory_budget import Account
 from petcd.member.apply import DELETE_RANGE, LEASE_REVOKE, PUT, TXN
 from petcd.member.errors import Stopped, TimedOut, TimedOutByLeaderFailure, TooManyRequests
-from petcd.memory_budget import Account, Overloaded
 from petcd.scheduling.scheduler import Scheduler
 from petcd.server.pending_requests import FAILED_PER_STEP, PendingRequests
 from petcd.server.proposal_queue import (
+    GUARANTEED_BYTES,
+    OVERHEAD_BYTES,
     PROPOSED,
-    SHARED_TICKS,
-    WINDOW_BYTES,
-    WINDOW_IDLE,
+    STANDING_S,
+    WINDOW_BYTES_MAX,
     Proposal,
 )
 from petcd.wire.hot import internal_request
@@ -49,9 +51,15 @@ class Rig:
         self.pending.enqueue(proposal)
         return proposal
 
+    def lag(self, span_s):
+        self.queue.applied(True)
+        self.loop.now_s += span_s
+        self.queue.applied(True)
+
     def apply_batch(self, is_lagging=False):
+        self.queue.widen()
         batch = self.queue.take_batch()
-        self.queue.applied(len(batch), is_lagging)
+        self.queue.applied(is_lagging)
         self.pending.deliver([(proposal.id, None) for proposal in batch])
         return batch
 
@@ -113,53 +121,40 @@ def test_many_requests_fail_in_bounded_steps_and_release_their_memory(rig, fail,
     assert rig.memory.used_bytes == 0 and not rig.queue._lanes
 
 
-def test_a_flood_keeps_its_order_and_does_not_queue_ahead_of_another_connection(rig):
+def test_while_applying_lags_a_flood_keeps_its_order_and_waits_in_its_own_lane(rig):
+    rig.lag(STANDING_S)
     flood = [rig.ask("flooder") for _ in range(20_000)]
     applied = []
     while len(applied) < len(flood):
-        other = rig.ask("other")
-        assert rig.queue.ready.index(other) <= (48 if applied else WINDOW_IDLE // 2)
-        while other.id not in rig.outcomes:
-            applied += [each for each in rig.apply_batch() if each is not other]
+        others = [rig.ask("other") for _ in range(200)]
+        assert rig.queue.ready[-200:] == others
+        assert len(rig.queue.ready) - 200 <= GUARANTEED_BYTES // OVERHEAD_BYTES
+        applied += rig.apply_batch(is_lagging=True)[:-200]
     assert applied == flood
+
+
+def test_an_entry_of_a_few_steps_holds_no_proposal_back(rig):
     for _ in range(10):
-        rig.queue.tick()
-    assert rig.queue.window == WINDOW_IDLE
+        rig.queue.applied(False)
+        rig.lag(STANDING_S / 2)
+    assert [rig.ask("busy") for _ in range(5_000)] == rig.queue.ready
 
 
-def batch_of_a_flood(rig):
-    """The size of a batch once the window has adapted to a flood."""
-    for _ in range(5_000):
-        rig.ask("flooder")
-    return [len(rig.apply_batch()) for _ in range(6)][-1]
+def test_the_window_reopens_without_waiting_for_a_commit(rig):
+    rig.lag(STANDING_S)
+    waiting = [rig.ask("busy") for _ in range(5_000)]
+    assert not rig.queue.can_widen
+    rig.queue.applied(False)
+    while rig.queue.can_widen:
+        rig.queue.widen()
+    assert rig.queue.ready == waiting
 
 
-def test_a_connection_that_writes_alone_again_gets_larger_batches(rig):
-    rig.ask("other")
-    assert batch_of_a_flood(rig) == 48
-    for _ in range(SHARED_TICKS):
-        rig.queue.tick()
-    assert batch_of_a_flood(rig) == 192
-
-
-def test_a_high_commit_latency_does_not_limit_the_rate_of_a_connection(rig):
-    for _ in range(60):
-        rig.ask("other")
-        rig.loop.now_s += 0.02
-        rig.apply_batch()
-    rig.queue.tick()
-    assert batch_of_a_flood(rig) == 480
-
-
-def test_the_latency_of_a_flood_does_not_raise_its_limit(rig):
-    for _ in range(5_000):
-        rig.ask("flooder")
-    for _ in range(60):
-        rig.ask("other")
-        rig.loop.now_s += 0.02
-        rig.queue.tick()
-        last = rig.apply_batch()
-    assert len(last) == 49
+def test_a_rise_of_the_commit_latency_holds_no_proposal_back(rig):
+    for latency_s in [0.001] * 20 + [0.4] * 5:
+        asked = [rig.ask("other"), *[rig.ask("busy") for _ in range(int(2_000 * latency_s))]]
+        rig.loop.now_s += latency_s
+        assert rig.apply_batch() == asked
 
 
 def test_many_connections_share_one_large_batch(rig):
@@ -174,15 +169,8 @@ def test_many_connections_share_one_large_batch(rig):
 
 def test_large_proposals_of_one_connection_fill_only_half_of_the_window(rig):
     for _ in range(10):
-        rig.ask("flooder", bytes(WINDOW_BYTES // 4))
+        rig.ask("flooder", bytes(WINDOW_BYTES_MAX // 4))
     assert len(rig.queue.ready) == 2
-
-
-def test_a_connection_has_one_proposal_in_the_log_while_a_large_entry_is_applied(rig):
-    rig.queue.applied(0, True)
-    for connection in "aaabbb":
-        rig.ask(connection)
-    assert [proposal.id for proposal in rig.queue.ready] == [1, 4]
 
 
 def test_a_flood_is_rejected_before_it_uses_the_memory_of_other_connections(rig):

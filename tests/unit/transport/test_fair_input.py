@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from petcd.memory_budget import MemoryBudget
+from petcd.base.memory_budget import MemoryBudget
 from petcd.scheduling.scheduler import RAFT, CallerGone, Scheduler, Steps, Wakeup, run_for
+from petcd.transport.buffer_budget import STALL_CHECKS
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http2 import frame_format as f
@@ -327,8 +328,8 @@ def test_past_the_budget_large_requests_are_rejected_and_small_requests_are_serv
     site = Site(memory=memory)
     uploads = [begin_upload(site, kind) for _ in range(5)]
     rejected = [BUDGET_ERROR in b"".join(upload.transport.writes) for upload in uploads]
-    assert rejected == [False, False, False, True, True]
-    assert memory.requests.used_bytes == 180_000
+    assert rejected == [False, False, False, False, True]
+    assert memory.requests.used_bytes == 240_000
 
     memory.requests.limit_bytes = 0
     small, data = site.connect(), message(bytes(16_000))
@@ -348,7 +349,7 @@ def test_a_request_that_ends_in_the_middle_of_a_message_releases_its_memory() ->
     assert memory.requests.used_bytes == 0
 
 
-@pytest.mark.parametrize(("limit_bytes", "granted"), [(1 << 20, 3), (10, 1)])
+@pytest.mark.parametrize(("limit_bytes", "granted"), [(4 << 20, 3), (10, 1)])
 def test_flow_control_admits_one_long_message_at_a_time_when_memory_is_tight(
     limit_bytes: int, granted: int
 ) -> None:
@@ -377,7 +378,7 @@ def test_unread_responses_past_the_budget_delay_only_the_connections_that_do_not
     stalled.resume_writing()
     site.run()
     assert site.served[-1] == b"delayed"
-    assert site.listener.buffers is not None and site.listener.buffers.unsent_bytes == 0
+    assert site.listener.buffers is not None and site.listener.buffers.unsent.used_bytes == 0
 
 
 def test_an_empty_chunk_counts_as_input() -> None:
@@ -387,3 +388,37 @@ def test_an_empty_chunk_counts_as_input() -> None:
     queue.add(b"ab")
     assert [(queue.chunks, queue.take(1)) for _ in range(3)] == [(2, b""), (1, b"a"), (1, b"b")]
     assert queue.chunks == queue.size == 0
+
+
+def sweep(site: Site, seconds: int) -> None:
+    for _ in range(seconds):
+        site.loop.now += 1
+        site.listener._sweep()
+
+
+@pytest.mark.parametrize("kind", ["gRPC", "HTTP/2", "HTTP/1.1"])
+def test_a_paused_upload_is_evicted_with_a_reason_once_its_memory_is_needed(kind: str) -> None:
+    memory = MemoryBudget()
+    site = Site(memory=memory)
+    paused = begin_upload(site, kind)
+    memory.requests.limit_bytes = 50_000
+    sweep(site, 2 * STALL_CHECKS)
+    assert not paused.closing
+    memory.requests.rejection()
+    sweep(site, 30)
+    assert b"the client stalled" in b"".join(paused.transport.writes)
+    assert paused.closing and not paused.transport.aborted and memory.requests.used_bytes == 0
+
+
+@pytest.mark.parametrize("bytes_per_s", [0, 100])
+def test_a_client_is_evicted_only_if_it_reads_nothing(bytes_per_s: int) -> None:
+    memory = MemoryBudget()
+    site = Site(memory=memory)
+    reader = site.connect()
+    reader.pause_writing()
+    memory.responses.charge(reader.share, 1 << 30)
+    for _ in range(3 * STALL_CHECKS):
+        reader.transport.unsent -= bytes_per_s
+        memory.responses.is_needed = True
+        sweep(site, 1)
+    assert reader.closing == (bytes_per_s == 0)

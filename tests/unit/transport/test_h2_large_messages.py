@@ -123,8 +123,8 @@ def test_abort_drops_the_unsent_response(service: Service, is_finished: bool) ->
     if is_finished:
         call.finish()
     service.exchange()
-    call.abort()
-    call.abort()
+    service.engine.abort_response(call)
+    service.engine.abort_response(call)
     service.exchange()
     assert answer.reset == f.INTERNAL_ERROR and call.has_ended
     assert call.queued_bytes == service.engine.queued_bytes == 0

@@ -13,7 +13,7 @@ from typing import Final
 from petcd.api.large_responses import Clock
 from petcd.api.service_host import Host
 from petcd.api.tenants.usage import PrefixUsage, Totals, Usage, stored_bytes
-from petcd.memory_budget import Overloaded
+from petcd.base.errors import Overloaded
 
 ANY_USER: Final = "*"
 USAGE_INTERVAL_S: Final = 0.1

@@ -9,11 +9,11 @@ from typing import Final
 
 from petcd.api.errors import status_of
 from petcd.auth import AuthError
+from petcd.base.errors import Overloaded
 from petcd.go_text.json_strings import quote_json
 from petcd.go_text.quoting import shorten
 from petcd.member.errors import V2NotWritable
 from petcd.member.v2 import errors as v2
-from petcd.memory_budget import Overloaded
 
 KEY_NOT_FOUND: Final = 100
 COMPARE_FAILED: Final = 101

@@ -487,13 +487,15 @@ class KeysHandler:
         revision = self._store.revision
         if listing is not None and node.is_dir:
             parts = [b'{"action":"get","node":', *listing.parts(node), b"}\n"]
-            large = self._host.large_responses
-            if has_turn or large.has_room(sum([len(part) for part in parts])):
+            large, size_bytes = self._host.large_responses, sum([len(part) for part in parts])
+            if has_turn or large.has_room(respond, size_bytes):
                 self._stats.gets_success += 1
                 self._responses.send_parts(respond, 200, revision, more, parts)
             else:
-                steps = self._show_in_turn(reading)
-                large.build(respond, steps, self._turn_ended, reading, name="v2 listing")
+                steps = large.with_room(respond, size_bytes, self._show_in_turn(reading))
+                self._host.scheduler.run(
+                    steps, self._turn_ended, reading, name="v2 listing", caller=respond
+                )
             return
         self._stats.gets_success += 1
         self._send_event(respond, 200, more, Event(nodes.GET, node, None, revision), True)

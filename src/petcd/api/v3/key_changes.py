@@ -70,9 +70,6 @@ class KeyChanges:
         """Queue the next events of a large response."""
         self._queue(self._head + events)
 
-    def abort(self) -> None:
-        """Do nothing, because the queued responses are delivered without waiting for a client."""
-
     def _deliver(self) -> bool:
         waiting, self._waiting = self._waiting, []
         if self._is_closed:

@@ -21,11 +21,12 @@ from petcd.api.v3.large_txn import LargeTxn, Write, needs_revision_check
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.auth import Identity
+from petcd.base.errors import Overloaded
 from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN, Outcome
 from petcd.member.errors import NoSpace, RequestTooLarge, ResponseLost
 from petcd.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
-from petcd.memory_budget import Overloaded
 from petcd.mvcc.errors import Compacted, MvccError, StoreReplaced
+from petcd.mvcc.keyspace import Pin
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.store import DeleteOutcome, PutOutcome
 from petcd.mvcc.txn import delete_response
@@ -324,7 +325,8 @@ class KvService:
     def _respond_delete(self, context: tuple[UnaryCall, bytes], outcome: Outcome) -> None:
         call, body = context
         if isinstance(outcome, DeleteOutcome) and outcome.unread is not None:
-            self._read_applied(call, self._store.delete_response_steps(outcome))
+            start = partial(self._store.delete_response_steps, outcome)
+            self._read_applied(call, outcome.revision - 1, start)
         elif isinstance(outcome, DeleteOutcome):
             header = self._header(outcome.revision)
             self._reply_write(call, delete_response(header, outcome.deleted, outcome.prevs))
@@ -414,18 +416,28 @@ class KvService:
         call, request = context
         self._respond_parts(call, self._read_denial(call, request) or outcome)
 
-    def _read_applied(self, call: UnaryCall, steps: Steps) -> None:
-        """Read the rest of the response to a write that has been applied."""
-        self._large.build(
-            call, steps, self._respond_applied, call, name="response", is_applied=True
+    def _read_applied(
+        self, call: UnaryCall, oldest_read: int, start: Callable[[Pin], Steps]
+    ) -> None:
+        """Read the rest of the response to a write that has just been applied."""
+        pin = self._store.pin(oldest_read)
+        self._host.write_responses.read(
+            call,
+            partial(start, pin),
+            self._respond_applied,
+            (call, pin),
+            name="response",
+            is_applied=True,
         )
 
-    def _respond_applied(self, call: UnaryCall, outcome: object) -> None:
+    def _respond_applied(self, context: tuple[UnaryCall, Pin], outcome: object) -> None:
         """Respond to an applied write whose response had to be read from the store afterwards.
 
         If a snapshot replaced the store during that read, the call fails with ResponseLost. The
         usual error, StoreReplaced, would make the client retry a write that was already applied.
         """
+        call, pin = context
+        pin.release()
         if isinstance(outcome, (Overloaded, MemoryError)):
             call.fail(DATA_LOSS, _NO_MEMORY_FOR_RESPONSE)
             return
@@ -441,13 +453,14 @@ class KvService:
         """Send the complete response to a write. A large response counts until it is sent."""
         call.reply(response)
         if len(response) > SMALL_BYTES:
-            self._large.hold(call)
+            self._host.write_responses.hold(call)
 
     def _respond_txn(self, context: tuple[UnaryCall, bytes], outcome: Outcome) -> None:
         call, body = context
         if isinstance(outcome, TxnResult):
             if outcome.unread:
-                self._read_applied(call, self._store.txn_response_steps(outcome))
+                start = partial(self._store.txn_response_steps, outcome)
+                self._read_applied(call, outcome.oldest_read, start)
             else:
                 self._reply_write(call, outcome.encode(self._header(outcome.revision)))
         elif self._host.callers.should_retry(call, outcome):

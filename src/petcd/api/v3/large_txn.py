@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from petcd.api.service_host import Host
 from petcd.auth import AuthError
 from petcd.auth.errors import OldRevision
+from petcd.base.memory_budget import holder_of
 from petcd.member.errors import NoSpace
 from petcd.member.quota import txn_cost_steps
 from petcd.mvcc.errors import Compacted, FutureRevision, MvccError
@@ -75,13 +76,13 @@ class LargeTxn:
                 outcome = error.with_traceback(None)  # the traceback refers to the request
             yield from release_steps(request)
         finally:
-            self._host.memory.requests.release(self._reserved_bytes)
+            self._host.memory.requests.charge(holder_of(self._call), -self._reserved_bytes)
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
 
     def _decode(self) -> Generator[None, None, TxnRequest]:
-        account = self._host.memory.requests
+        account, holder = self._host.memory.requests, holder_of(self._call)
         decoding = decode_steps(TxnRequest, self._body, self._host.max_txn_ops)
         while True:
             try:
@@ -89,8 +90,9 @@ class LargeTxn:
             except StopIteration as end:
                 request: TxnRequest = end.value
                 return request
-            if not account.try_reserve(STEP_MEMORY_BYTES):
+            if not account.admits(holder, STEP_MEMORY_BYTES):
                 raise account.rejection()
+            account.charge(holder, STEP_MEMORY_BYTES)
             self._reserved_bytes += STEP_MEMORY_BYTES
             yield
 

@@ -2,8 +2,8 @@
 
     chunk, chunk, ... last chunk + header, more, count
 
-All chunks are read at the same revision. About QUEUE_BYTES, or one chunk, are read at a time, in a
-turn of `api.large_responses`, once the client has room. As in etcd, the call fails if the
+All chunks are read at the same revision. About QUEUE_BYTES, or one chunk, are read at a time,
+once the client and `api.large_responses` have room. As in etcd, the call fails if the
 revision is compacted before the client has read everything. A user who loses read permission
 receives no further chunks.
 """
@@ -115,15 +115,15 @@ class RangeStreamSender:
         """Read the next chunk, unless a read is in progress or the last chunk is still queued."""
         if self._is_open and not self._is_reading and self._call.queued_bytes <= QUEUE_BYTES:
             self._is_reading = True
-            self._host.large_responses.build(
-                self._call, self._send_chunks(), self._chunk_sent, None, name="range stream"
-            )
+            host, call = self._host, self._call
+            steps = host.large_responses.with_room(call, QUEUE_BYTES, self._send_chunks())
+            host.scheduler.run(steps, self._chunk_sent, None, name="range stream", caller=call)
 
     def _chunk_sent(self, context: None, outcome: object) -> None:
         if isinstance(outcome, Exception):
             self._fail(outcome)
         elif self._is_open:
-            # Continue in a later step, because the turn of these chunks has not ended yet.
+            # Continue in a later step, so that the calls do not nest.
             share = getattr(self._call, "share", None) or self._host.scheduler.common_share(CLIENT)
             Job(share, "range stream", self._continue).start()
 
@@ -143,16 +143,17 @@ class RangeStreamSender:
                 raise rejection
             left = limit - self._sent
             chunk = self._store.range_chunk(request, self._revision, self._last_key, left)
-            self._store.counts.read_bytes += len(chunk.kvs)
             sent_bytes += len(chunk.kvs)
             self._sent += chunk.count
             self._last_key = chunk.last_key
             if not chunk.last_key or chunk.count == left:
                 rest = yield from self._count_rest()
                 self._send_last(chunk.kvs, self._newest, rest > 0, self._sent + rest)
+                self._host.large_responses.hold(self._call)
                 return
             if chunk.count:
                 self._call.send(_RANGE_RESPONSE + uvarint(len(chunk.kvs)) + chunk.kvs)
+                self._host.large_responses.hold(self._call)
             yield
 
     def _count_rest(self) -> Generator[None, None, int]:

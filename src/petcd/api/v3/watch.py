@@ -2,8 +2,8 @@
 
 The store's `WatchHub` routes the events. This module writes them to the gRPC call and tells the hub
 when the client is not keeping up. Once STREAM_QUEUE_BYTES bytes are queued for a client, the hub
-pauses that stream's watches. When the queue has drained, the watches read the events that they
-missed from the store's history.
+buffers a bounded backlog and then pauses that stream's watches. When the queue has drained, the
+watches read the events that they missed from the store's history.
 
 While authentication is enabled, a watch requires read permission for its range. The
 `watch_permissions` module cancels the watch when the user loses that permission.
@@ -14,7 +14,7 @@ from collections import deque
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.watch_permissions import WatchPermissions, range_to_watch
-from petcd.memory_budget import Account
+from petcd.base.memory_budget import Account, holder_of
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.transport.grpc_status import status_text
 from petcd.transport.http2.call import Call
@@ -23,11 +23,10 @@ from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchRequest
 
-# A stream's watches are paused once this many bytes are waiting to be sent to its client. etcd's
-# limit is 1,024 responses per stream. petcd counts bytes instead, because responses vary in size.
+# A stream accepts no more events once this many bytes are waiting to be sent to its client.
 STREAM_QUEUE_BYTES = 1024 * 1024
-# The limit that applies instead while the memory budget for watches is exhausted. At this size the
-# transport also stops reading the stream's requests.
+# The limit that applies instead while the memory budget admits nothing more for the connection. At
+# this size the transport also stops reading the stream's requests.
 STREAM_QUEUE_BYTES_MIN = STREAM_OUTPUT_HIGH_BYTES + 1
 REASON_NO_MEMORY = "petcd: the member is almost out of memory and accepts no new watch; retry later"
 
@@ -38,11 +37,12 @@ class CallSink:
     The call's unsent bytes are charged to `account`, until the caller calls `settle(0)`.
     """
 
-    __slots__ = ("_account", "_call", "_charged_bytes")
+    __slots__ = ("_account", "_call", "_charged_bytes", "_holder")
 
     def __init__(self, call: Call, account: Account) -> None:
         self._call = call
         self._account = account
+        self._holder = holder_of(call)
         self._charged_bytes = 0
 
     def ready(self) -> bool:
@@ -52,12 +52,11 @@ class CallSink:
             self.settle(queued_bytes)
         if queued_bytes < STREAM_QUEUE_BYTES_MIN:
             return True
-        return queued_bytes < STREAM_QUEUE_BYTES and account.used_bytes < account.limit_bytes
+        return queued_bytes < STREAM_QUEUE_BYTES and account.admits(self._holder, 0)
 
     def settle(self, queued_bytes: int) -> None:
         """Set the number of bytes that this stream is charged for."""
-        self._account.charge(queued_bytes)
-        self._account.release(self._charged_bytes)
+        self._account.charge(self._holder, queued_bytes - self._charged_bytes)
         self._charged_bytes = queued_bytes
 
     def send_many(self, responses: list[bytes]) -> None:
@@ -72,10 +71,6 @@ class CallSink:
     def send_part(self, events: bytes) -> None:
         """Send the next events of a large response."""
         self._call.send_part(events)
-
-    def abort(self) -> None:
-        """Reset the stream and drop its unsent responses."""
-        self._call.abort()
 
 
 class WatchService:
@@ -127,7 +122,7 @@ class _Requests:
         self._permissions = permissions
         self._memory = hub.memory
         self._sink = CallSink(call, hub.memory.watches)
-        self._stream = hub.open(self._sink)
+        self._stream = hub.open(self._sink, holder_of(call))
         self._waiting: deque[WatchRequest] = deque()
         self._is_checking = self._is_busy = False
         permissions.streams[self._stream] = call

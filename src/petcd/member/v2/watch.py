@@ -119,6 +119,11 @@ class V2Watchers:
         self._notified = view.store.revision
         self._live: dict[bytes, dict[V2Watch, None]] = {}
         self._behind: dict[V2Watch, None] = {}
+        view.store.retain_for(self._oldest_needed)
+
+    def _oldest_needed(self) -> int:
+        live = self._notified if self._live else self._store.revision
+        return min([live, *[watch.next_revision - 1 for watch in self._behind]])
 
     def add(
         self,
@@ -280,7 +285,7 @@ class V2Watchers:
             watch = next(iter(self._behind))
             del self._behind[watch]
             self._behind[watch] = None
-            if watch.next_revision <= self._store.compact_revision:
+            if watch.next_revision <= self._store.retained_revision():
                 self.end(watch)
             else:
                 self._read(watch)

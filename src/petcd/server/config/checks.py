@@ -2,7 +2,7 @@
 
 from urllib.parse import urlsplit
 
-from petcd.memory_budget import BUDGET_BYTES_MIN
+from petcd.base.memory_budget import BUDGET_BYTES_MIN
 from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings, read_value

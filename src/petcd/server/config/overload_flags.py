@@ -5,7 +5,7 @@ The `flag_table` module includes these flags and explains the fields of each dec
 
 import re
 
-from petcd.memory_budget import DEFAULT_BYTES
+from petcd.base.memory_budget import DEFAULT_BYTES
 from petcd.server.config.flag import Flag, Kind
 
 OVERLOAD = (

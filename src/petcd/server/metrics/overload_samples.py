@@ -1,13 +1,13 @@
 """Metrics about overload protection."""
 
-from petcd.api.large_responses import LargeResponses
+from petcd.api.service_host import Host
 from petcd.api.tenants.limits import BYTES, KEYS, TenantLimits
-from petcd.memory_budget import MemoryBudget
 from petcd.prometheus import Family
 
 
-def memory_families(budget: MemoryBudget, large: LargeResponses) -> list[Family]:
+def memory_families(host: Host) -> list[Family]:
     """Return the size, usage and rejections of each account of the memory budget."""
+    budget = host.memory
     accounts, labels = budget.accounts, ("account",)
     return [
         Family(
@@ -32,6 +32,13 @@ def memory_families(budget: MemoryBudget, large: LargeResponses) -> list[Family]
             [((account.name,), account.rejected_total) for account in accounts],
         ),
         Family(
+            "petcd_memory_budget_evictions_total",
+            "The total number of stalled connections that were closed to free memory.",
+            "counter",
+            labels,
+            [((account.name,), account.evicted_total) for account in accounts],
+        ),
+        Family(
             "petcd_memory_free_bytes",
             "The memory that the process has left. The member rejects writes if this is negative.",
             "gauge",
@@ -40,17 +47,17 @@ def memory_families(budget: MemoryBudget, large: LargeResponses) -> list[Family]
         ),
         Family(
             "petcd_large_responses_waiting",
-            "The number of large reads that wait for memory.",
+            "The number of large responses that wait for memory.",
             "gauge",
             (),
-            [((), large.waiting_count)],
+            [((), host.large_responses.waiting_count + host.write_responses.waiting_count)],
         ),
         Family(
             "petcd_large_responses_aborted_total",
-            "The total number of responses aborted because their clients did not read them.",
+            "The total number of connections closed because they did not read large responses.",
             "counter",
             (),
-            [((), large.aborted_total)],
+            [((), budget.responses.evicted_total + budget.write_responses.evicted_total)],
         ),
     ]
 

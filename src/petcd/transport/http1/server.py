@@ -66,7 +66,6 @@ class Http1ServerEngine(Http1Output):
         "_body",
         "_body_bytes_max",
         "_budget",
-        "_charged_bytes",
         "_drain_due",
         "_ended_at",
         "_handler",
@@ -86,6 +85,7 @@ class Http1ServerEngine(Http1Output):
         "buffers",
         "common_name",
         "draining",
+        "kept_bytes",
         "limits",
         "lingers",
         "now",
@@ -110,7 +110,7 @@ class Http1ServerEngine(Http1Output):
         self.on_failure: Callable[[str, Exception], None] = lambda what, error: None
         self.open_sink: SinkOpener | None = None
         self.buffers: BufferBudget | None = None
-        self._charged_bytes = 0
+        self.kept_bytes = 0  # of an incomplete request body
         self.now = 0.0
         self.lingers = False
         """Whether the client may still be sending when the server closes the connection. If so, the
@@ -213,9 +213,9 @@ class Http1ServerEngine(Http1Output):
         """Count the incomplete body toward the memory budget. Raises HttpError if the body has
         grown and does not fit."""
         if self.buffers is not None:
-            change, self._charged_bytes = body_bytes - self._charged_bytes, body_bytes
-            self.buffers.add_input(change)
-            why = self.buffers.rejection(body_bytes) if change > 0 else ""
+            change, self.kept_bytes = body_bytes - self.kept_bytes, body_bytes
+            self.buffers.requests.charge(self.share, change)
+            why = self.buffers.rejection(self.share, body_bytes) if change > 0 else ""
             if why:
                 raise HttpError(429, why)
 

@@ -174,11 +174,6 @@ class Call(ResponseStream):
         if self.state != DONE:
             self.engine.send_part(self, part)
 
-    def abort(self) -> None:
-        """Discard the unsent response and reset the stream. If the handler has not finished the
-        call, the call is marked as `cancelled`, and `on_cancel` is called."""
-        self.engine.abort_response(self)
-
     def fail(self, code: int, message: str) -> None:
         """End the call with an error status."""
         self.finish(code, message)
@@ -395,7 +390,7 @@ class Http2Dispatcher(Http2Responses):
         unsent_bytes = self.queued_bytes - self.streaming_bytes
         if unsent_bytes > self.limits.output_bytes_max:
             return True
-        return self.buffers is not None and self.buffers.delays_requests(unsent_bytes)
+        return self.buffers is not None and self.buffers.delays_requests(self.share, unsent_bytes)
 
     def _hold(self, call: Call, body: bytes) -> None:
         call.message = body

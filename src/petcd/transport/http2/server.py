@@ -269,14 +269,16 @@ class Http2ServerEngine(Http2Dispatcher):
         return "" if self.last_head is None else head_name(self.last_head)
 
     def may_lend(self, credit: int) -> bool:
-        is_tight = self.buffers is not None and self.buffers.is_input_tight
-        return not is_tight and super().may_lend(credit)
+        buffers = self.buffers
+        if buffers is not None and buffers.is_input_tight(self.share, self.reserve_used + credit):
+            return False
+        return super().may_lend(credit)
 
     def on_kept(self, stream: Stream, kept: int, change: int) -> None:
         if self.buffers is None:
             return
-        self.buffers.add_input(change)
-        why = self.buffers.rejection(kept) if change > 0 else ""
+        self.buffers.requests.charge(self.share, change)
+        why = self.buffers.rejection(self.share, kept) if change > 0 else ""
         if why and isinstance(stream, Call):
             stream.end(status.RESOURCE_EXHAUSTED, why)
         elif why and isinstance(stream, Http2Exchange):

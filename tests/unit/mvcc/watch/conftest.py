@@ -44,6 +44,12 @@ class ListStore:
         self.rows.append(change)
         self.changes.append(change)
 
+    def retain_for(self, oldest_needed) -> None:
+        """Retains nothing, like a store that a snapshot replaces."""
+
+    def retained_revision(self) -> int:
+        return self.compact_revision
+
     def take_changes(self) -> list[Change]:
         changes, self.changes = self.changes, []
         return changes
@@ -77,7 +83,6 @@ class Sink:
         self.asked_in_vain = False
         self.begun = b""
         self.missing = 0
-        self.on_abort = None
 
     def ready(self) -> bool:
         ready = self.room is None or self.room > 0
@@ -95,9 +100,6 @@ class Sink:
         if not self.missing:
             self.send_many([self.begun])
 
-    def abort(self) -> None:
-        self.on_abort()
-
     def send_many(self, responses: list[bytes]) -> None:
         assert responses and not self.missing
         self.calls += 1
@@ -112,7 +114,6 @@ class Client:
     def __init__(self, hub: WatchHub) -> None:
         self.sink = Sink()
         self.stream = hub.open(self.sink)
-        self.sink.on_abort = self.stream.close
 
     def create(self, key: bytes = b"k", **fields: object) -> int:
         return self.stream.create(WatchCreateRequest(key=key, **fields))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.memory_budget import MemoryBudget
+from petcd.base.memory_budget import MemoryBudget
 from petcd.mvcc import watch_delivery, watch_events
 from petcd.mvcc.revision import DELETE, Change
 from petcd.wire.hot import encode_kv
@@ -65,7 +65,7 @@ def test_responses_that_arise_during_a_large_response_follow_it(world, client):
     ]
 
 
-def test_a_compaction_in_the_middle_of_a_large_revision_cancels_its_watchers(world, client):
+def test_a_snapshot_in_the_middle_of_a_large_revision_cancels_its_watchers(world, client):
     client.created(**PREFIX)
     delete_many(world)
     for _ in range(20):
@@ -110,19 +110,25 @@ def test_a_second_large_response_waits_until_the_first_has_been_sent(world, clie
     assert [len(r.events) for r in stalled.take() + client.take()] == [KEYS, KEYS]
 
 
-def test_a_client_that_reads_nothing_is_disconnected_only_if_others_need_the_memory(world, client):
-    stalled_in_a_large_response(world)
-    for _ in range(3):
-        world.hub.free_memory()
-        world.catch_up()
-    assert world.hub.stream_count == 2
+def test_the_memory_of_a_stalled_client_is_needed_only_if_other_watchers_wait(world, client):
+    stalled = stalled_in_a_large_response(world)
+    world.hub.retry_postponed()
+    assert not world.hub.memory.watches.is_needed
     client.created(**PREFIX, start_revision=2)
-    for streams in (2, 1):
-        world.catch_up()
-        world.hub.free_memory()
-        assert world.hub.stream_count == streams
+    world.catch_up()
+    world.hub.retry_postponed()
+    assert world.hub.memory.watches.is_needed
+    stalled.stream.close()
+    world.hub.retry_postponed()
     world.catch_up()
     assert [len(r.events) for r in client.take()] == [KEYS]
+
+
+def test_a_response_within_its_share_does_not_wait_for_a_stalled_client(world, client):
+    stalled_in_a_large_response(world)
+    client.created(b"k000000", range_end=b"k000500", start_revision=2)
+    world.catch_up()
+    assert [len(r.events) for r in client.take()] == [500]
 
 
 def test_a_response_that_cannot_fit_into_memory_cancels_its_watch_with_the_reason(

@@ -146,7 +146,7 @@ class Watched:
         """Retry the postponed watchers without disconnecting the blocked clients."""
         for client in self.clients:
             client.sink.on_abort = lambda: None
-        self.hub.free_memory()
+        self.hub.retry_postponed()
 
     def do_snapshot(self, number, choices) -> None:
         for n in range(number % 4):
