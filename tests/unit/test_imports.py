@@ -24,6 +24,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "prometheus": (),
     "slices": (),
     "untracked": (),
+    "tracebacks": (),
     "scheduling": (),
     "saved_text": (),
     "memory_budget": (),
@@ -38,15 +39,16 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "backup": ("wire", "mvcc", "storage", "buckets", "saved_text"),
     "member": (
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "buckets", "slices", "version"),
+        "tracebacks",
     ),
     "usage": ("wire", "mvcc", "buckets", "transport.call_meter"),
     "api": (
         *("usage", "buckets"),
         "scheduling",
         *("wire", "member", "mvcc", "lease", "auth", "cluster", "transport", "version"),
-        *("memory_budget", "go_text", "slices"),
+        *("memory_budget", "go_text", "slices", "tracebacks"),
     ),
-    "json_gateway": ("scheduling", "wire", "transport", "go_text", "slices"),
+    "json_gateway": ("scheduling", "wire", "transport", "go_text", "slices", "tracebacks"),
     "doctor": ("wire", "client", "go_text", "transport.tls"),
     "console": (
         *("doctor", "usage"),
