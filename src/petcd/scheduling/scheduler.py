@@ -173,6 +173,7 @@ class Task(Work):
         except Exception as error:  # the caller receives the error as the outcome
             outcome = error
         self._done(self._context, outcome)
+        outcome = None  # An exception's traceback refers to this frame, which would form a cycle.
         return False
 
     def _wait(self, wakeup: Wakeup) -> bool:
@@ -196,7 +197,7 @@ class Job(Work):
         self, share: Share, name: str, step: Callable[[], bool], caller: object = None
     ) -> None:
         super().__init__(share, name, caller)
-        self._step = step
+        self._step: Callable[[], bool] | None = step
         self._is_queued = False
 
     def start(self) -> None:
@@ -205,9 +206,16 @@ class Job(Work):
             self._is_queued = True
             self.share.push(self)
 
+    def close(self) -> None:
+        """Never call the step function again, and drop the references to the job's owner."""
+        self._step = None
+        self.caller = None
+        if self.share.io is self:
+            self.share.io = None
+
     def step(self) -> bool:
         self._is_queued = False
-        if not self._step() or self._is_queued:
+        if self._step is None or not self._step() or self._is_queued:
             return False
         self._is_queued = True
         return True
