@@ -152,6 +152,7 @@ class Call(ResponseStream):
     def reply(self, body: bytes) -> None:
         """Respond to a unary call with a message and status OK."""
         self.engine.reply(self, body)
+        self.on_cancel = None
 
     def reply_parts(self, parts: list[bytes]) -> None:
         """Respond with status OK and one message given in parts, without joining the parts."""
@@ -202,11 +203,14 @@ class Call(ResponseStream):
         """End a streaming call with a status, after the messages that are already queued."""
         if self.state != DONE:
             self.engine.finish(self, code, message)
+        self.on_cancel = None
+        self._drop_request_callbacks()
 
     def end(self, code: int, message: str) -> None:
         """End the call with a status from outside its handler, for example at its deadline. The
         call is marked as `cancelled`, and the handler's `on_cancel` is called."""
-        self.finish(code, message)
+        if self.state != DONE:
+            self.engine.finish(self, code, message)
         self.cancel()
 
     def resume_reading(self) -> None:
