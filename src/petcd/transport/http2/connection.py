@@ -157,7 +157,7 @@ class Http2Connection(Http2Output):
 
     def fail(self, error: Http2Error) -> None:
         """Close the connection: send GOAWAY and abort every stream."""
-        self.error = error
+        self.error = Http2Error(error.code, error.reason)  # A traceback would refer to `self`.
         self.closed = True
         self.rest = b""
         self.block = None

@@ -142,6 +142,7 @@ class Http2Exchange(Stream):
             self.exchanges.forget(self.sid)
             if self.cancelled and self.on_close is not None:
                 self.on_close()
+            self.on_close = None  # Breaks the reference cycle with the handler.
 
     # -- the response ------------------------------------------------------------------------------
 
@@ -197,6 +198,7 @@ class Http2Exchange(Stream):
         """Complete the response, after `start`."""
         if self.state != DONE:
             self.state = DONE
+            self.on_close = None
             self.engine.close_sender(self.engine.sender_of(self))
 
     def cut(self) -> None:
@@ -214,10 +216,9 @@ class Exchanges:
     requests before it reads any response.
     """
 
-    __slots__ = ("_budget", "_engine", "_left_bytes", "_waiting")
+    __slots__ = ("_budget", "_left_bytes", "_waiting")
 
-    def __init__(self, engine: Http2Dispatcher) -> None:
-        self._engine = engine
+    def __init__(self) -> None:
         self._budget = RequestBudget()
         self._left_bytes = 0
         """The connection's unsent output (`queued_bytes`) at the end of the previous event-loop
@@ -227,7 +228,7 @@ class Exchanges:
     def serve(self, exchange: Http2Exchange) -> None:
         """Serve a complete request now. Queue it instead if other requests are waiting, or if the
         connection has reached its limit of requests or output for this event-loop iteration."""
-        if self._waiting or not self._may_serve():
+        if self._waiting or not self._may_serve(exchange.engine):
             self._waiting[exchange.sid] = exchange
         else:
             self._serve(exchange)
@@ -236,34 +237,32 @@ class Exchanges:
         """Remove a closed stream from the queue."""
         self._waiting.pop(sid, None)
 
-    def begin_iteration(self) -> None:
+    def begin_iteration(self, engine: Http2Dispatcher) -> None:
         """Serve queued requests at the start of an event-loop iteration. Does nothing unless
         `wants_iteration` returned True at the end of the previous iteration."""
         if not self._budget.begins():
             return
-        self._engine.idle = False
-        while self._waiting and self._may_serve():
+        engine.idle = False
+        while self._waiting and self._may_serve(engine):
             exchange = self._waiting.popitem(last=False)[1]
             if exchange.state != DONE:
                 self._serve(exchange)
 
-    def wants_iteration(self) -> bool:
+    def wants_iteration(self, engine: Http2Dispatcher) -> bool:
         """Return whether queued requests need another event-loop iteration. The engine calls this
         when its output is empty. The result is False while the connection exceeds its output limit,
         because no request could be served."""
-        engine = self._engine
         self._left_bytes = engine.queued_bytes
         return not engine.is_full() and self._budget.ended()
 
-    def _may_serve(self) -> bool:
-        engine = self._engine
+    def _may_serve(self, engine: Http2Dispatcher) -> bool:
         unsent = engine.queued_bytes
         if not engine.is_full():
             unsent += engine.iteration_bytes - self._left_bytes
         return self._budget.may_serve(unsent, engine.share)
 
     def _serve(self, exchange: Http2Exchange) -> None:
-        engine = self._engine
+        engine = exchange.engine
         assert engine.http_handler is not None
         self._budget.served += 1
         engine.last_head = exchange.head

@@ -36,7 +36,7 @@ from petcd.transport.limits import (
 )
 
 
-def _ignore_output() -> None:
+def ignore_output() -> None:
     """The default `on_output`, which does nothing."""
 
 
@@ -70,7 +70,7 @@ class Http2Output:
     def __init__(self) -> None:
         self.out: list[bytes | memoryview] = []
         self.idle = True
-        self.on_output: Callable[[], None] = _ignore_output
+        self.on_output: Callable[[], None] = ignore_output
         self.send_window = DEFAULT_WINDOW
         self.peer_window = DEFAULT_WINDOW
         self.peer_frame_bytes = FRAME_BYTES_MAX

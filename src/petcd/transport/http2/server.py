@@ -24,6 +24,7 @@ Other modules parse request headers (`header_cache`), build responses (`response
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from petcd.scheduling.scheduler import Job
@@ -37,6 +38,7 @@ from petcd.transport.http2.deadlines import Deadlines
 from petcd.transport.http2.exchange import Exchanges, Http2Exchange, head_name
 from petcd.transport.http2.frame_format import Http2Error
 from petcd.transport.http2.header_cache import HeaderCache
+from petcd.transport.http2.output import ignore_output
 from petcd.transport.http2.request_headers import Rejection, RequestHeaders
 from petcd.transport.http2.stream import AWAITS_UNARY, DONE, OPEN, Stream
 from petcd.transport.http2.timeouts import ClientTimeouts
@@ -117,7 +119,7 @@ class Http2ServerEngine(Http2Dispatcher):
         self.preface = True
         self.has_backlog = False
         self.header_cache = HeaderCache(self.decoder, router, http_handler is not None)
-        self.exchanges = Exchanges(self)
+        self.exchanges = Exchanges()
         self.stop_reason = ""
         self.deadlines = Deadlines()
         self.abuse = AbuseLimits()
@@ -370,12 +372,14 @@ class Http2ServerEngine(Http2Dispatcher):
         per-iteration request limit, then return the bytes to write."""
         if self.held:
             self.on_queue_shrunk()
-        self.exchanges.begin_iteration()
+        self.exchanges.begin_iteration(self)
         self.written_sid = self.last_sid
         if self.bdp_ack_due and (self.queued_bytes or self.message_bytes_sent >= self.bdp_ack_due):
             self._ack_bdp_ping()
         data = super().take_output()
-        if not data and (self.exchanges.wants_iteration() or (self.held and not self.is_full())):
+        if not data and (
+            self.exchanges.wants_iteration(self) or (self.held and not self.is_full())
+        ):
             self.wake()
         return data
 
@@ -512,16 +516,21 @@ class Http2ServerEngine(Http2Dispatcher):
         streams = list(self.streams.values())
         self.held.clear()
         self.reserve_waiting.clear()
-
-        def step() -> bool:
-            batch = streams[:STREAMS_PER_STEP] if self.share is not None else streams[:]
-            del streams[: len(batch)]
-            for stream in batch:
-                self.abort(stream, code)
-            return bool(streams)
-
+        step = partial(self._abort_batch, streams, code)
         if step() and self.share is not None:
             Job(self.share, "closing a connection", step).start()
+
+    def _abort_batch(self, streams: list[Stream], code: int) -> bool:
+        batch = streams[:STREAMS_PER_STEP] if self.share is not None else streams[:]
+        del streams[: len(batch)]
+        for stream in batch:
+            self.abort(stream, code)
+        return bool(streams)
+
+    def connection_lost(self) -> None:
+        super().connection_lost()
+        self.on_output = ignore_output  # The driver's callbacks would form reference cycles.
+        self.on_deadline = no_clock
 
     def forget(self, stream: Stream) -> None:
         super().forget(stream)
