@@ -102,6 +102,10 @@ def status_line(status: int) -> bytes:
     return _STATUS_LINES.get(status) or b"HTTP/1.1 %d status code %d\r\n" % (status, status)
 
 
+def ignore_output() -> None:
+    """The `on_output` of an engine that has no socket."""
+
+
 class Http1Output:
     """The base class of an HTTP/1.1 server connection, with the state that `Http1Responder` needs
     to write a response. It holds the output buffer and the properties of the current request, such
@@ -134,7 +138,7 @@ class Http1Output:
         self.last_headers = LastHeaders()
         self.method = self.target = self.peer = ""
         self.minor = 1
-        self.on_output: Callable[[], None] = lambda: None
+        self.on_output: Callable[[], None] = ignore_output
         self.share: Share | None = None
         self.needs_reset = False
         """Whether the handler aborted a response whose end is marked only by closing the connection
@@ -307,6 +311,7 @@ class Http1Responder:
 
     def _finish(self) -> None:
         self.closed = True
+        self._drop_callbacks()
         self._engine.response_finished()
 
     def abandon(self) -> None:
@@ -318,3 +323,9 @@ class Http1Responder:
                 self._engine.share.caller_left()
             if self.on_close is not None:
                 self.on_close()
+            self._drop_callbacks()
+
+    def _drop_callbacks(self) -> None:
+        """Break the reference cycle between the response and its handler."""
+        self.on_close = None
+        self.on_drain = None

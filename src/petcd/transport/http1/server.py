@@ -39,6 +39,7 @@ from petcd.transport.http1.responder import (
     REASONS,
     Http1Output,
     Http1Responder,
+    ignore_output,
     status_line,
 )
 from petcd.transport.limits import (
@@ -544,6 +545,8 @@ class Http1ServerEngine(Http1Output):
         self._out.clear()
         self._out_bytes = 0
         self._sink = self._body = None
+        self._switched = None
+        self.on_output = ignore_output
         self._charge(0)
         responder = self._responder
         self._responder = None
