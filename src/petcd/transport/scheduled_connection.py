@@ -242,6 +242,10 @@ class ScheduledConnection(asyncio.Protocol):
         self._release_buffers()
         if self.engine is not None:
             self.engine.connection_lost()
+        # These objects refer back to the connection, and would keep it alive in a cycle.
+        self.io.close()
+        self.tls = None
+        self.transport = None
 
     # -- output ------------------------------------------------------------------------------------
 

@@ -123,10 +123,8 @@ class ServerSession:
         except SSL.WantReadError:
             return False
         except SSL.Error as error:
-            rejected = self._tls.get_app_data().rejected
-            if rejected is not None:
-                raise HandshakeFailed(describe_rejection(rejected, "the client")) from None
-            raise HandshakeFailed(describe(_reason(error), "the client")) from None
+            rejection = self._tls.get_app_data().rejection
+            raise HandshakeFailed(rejection or describe(_reason(error), "the client")) from None
         try:
             if self._verifier is not None:
                 chain = self._presented_chain()
@@ -195,21 +193,21 @@ class _Screening:
 
     def __init__(self, verifier: Verifier | None) -> None:
         self._verifier = verifier
-        self.rejected: CertificateRejected | None = None
+        self.rejection: str | None = None
 
     def may_continue(self, leaf: crypto.X509, code: int) -> bool:
         """Return whether the handshake may continue. `code` is the X509_V_ERR code that OpenSSL
         reports for the leaf. OpenSSL has no trusted CAs here, so it finds every issuer unknown."""
-        if code == verification.EXPIRED:
-            self.rejected = CertificateRejected(code, "certificate has expired")
-        elif code == verification.NOT_YET_VALID:
-            self.rejected = CertificateRejected(code, "certificate is not yet valid")
-        elif code in (verification.UNKNOWN_ISSUER, verification.SELF_SIGNED):
-            try:
+        try:
+            if code == verification.EXPIRED:
+                raise CertificateRejected(code, "certificate has expired")
+            if code == verification.NOT_YET_VALID:
+                raise CertificateRejected(code, "certificate is not yet valid")
+            if code in (verification.UNKNOWN_ISSUER, verification.SELF_SIGNED):
                 self._require_known_issuer(parse_chain([_der(leaf)])[0], code)
-            except CertificateRejected as error:
-                self.rejected = error
-        return self.rejected is None
+        except CertificateRejected as error:
+            self.rejection = describe_rejection(error, "the client")
+        return self.rejection is None
 
     def _require_known_issuer(self, leaf: Certificate, code: int) -> None:
         assert self._verifier is not None

@@ -126,10 +126,8 @@ class TlsSocket(asyncio.Protocol):
             self._listener.rejected(self._peer, "the client left during the TLS handshake")
         self._closing = True
         self._listener.handshakes.end(self)
-        if self._ready:
-            self._above.connection_lost(exc)
-        else:
-            self._listener.forget(self._above)
+        self._handshake.close()
+        self._above.connection_lost(exc)
 
     # -- the handshake ---------------------------------------------------------------------------
 
@@ -152,6 +150,7 @@ class TlsSocket(asyncio.Protocol):
             self._fail("the client does not speak TLS, this port does (https://)")
             return
         self._listener.handshakes.end(self)
+        self._handshake.close()
         self._socket.set_protocol(self._above)
         self._above.connection_made(self._socket)
         if not self._socket.is_closing():
