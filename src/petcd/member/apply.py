@@ -28,6 +28,7 @@ Source: the apply layer of etcd 3.5 (backend, quota and alarm appliers).
 """
 
 from collections.abc import Callable, Generator
+from functools import partial
 from typing import Final
 
 from petcd.auth import AccessRules, AuthError, AuthStore, Identity
@@ -57,6 +58,7 @@ from petcd.mvcc.errors import MvccError
 from petcd.mvcc.step_budget import StepBudget
 from petcd.mvcc.store import DeleteOutcome, PutOutcome, Store
 from petcd.mvcc.txn_response import TxnResult
+from petcd.tracebacks import without_frames
 from petcd.wire.auth import AuthRoleDeleteRequest
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.hot import parse_internal, parse_put, parse_signed
@@ -236,7 +238,7 @@ class Applier:
             else:
                 outcome = self._handler(field_number)(body)
         except REJECTIONS as rejection:
-            outcome = rejection
+            outcome = without_frames(rejection)
         except DecodeError as error:
             raise UnreadableEntry(error) from None
         if self.lessor.with_detached_keys:  # at most one lease, after a put
@@ -262,7 +264,7 @@ class Applier:
         try:
             outcome = yield from handler
         except REJECTIONS as rejection:
-            outcome = rejection.with_traceback(None)
+            outcome = without_frames(rejection)
         except DecodeError as error:
             raise UnreadableEntry(error) from None
         if self.lessor.with_detached_keys:
@@ -357,7 +359,7 @@ class Applier:
         try:
             outcome = yield from self._decoded_txn(request)
         except REJECTIONS as rejection:
-            outcome = rejection.with_traceback(None)
+            outcome = without_frames(rejection)
         yield from release_steps(request)
         return outcome
 
@@ -452,15 +454,13 @@ class Applier:
         return None
 
     def _user_request(self, field_number: int) -> Callable[[bytes], Outcome]:
-        change = CHANGES.get(field_number)
-        if change is None:
+        if field_number not in CHANGES:
             return lambda body: NotSupported(field_number)
+        return partial(self._change_users, field_number)
 
-        def apply(body: bytes) -> Outcome:
-            self._require_root()
-            return change(self.users, body)
-
-        return apply
+    def _change_users(self, field_number: int, body: bytes) -> Outcome:
+        self._require_root()
+        return CHANGES[field_number](self.users, body)
 
     # -- cluster ------------------------------------------------------------------------------
 

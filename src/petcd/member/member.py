@@ -56,6 +56,7 @@ from petcd.raft.types import (
     Snapshot,
     StateType,
 )
+from petcd.tracebacks import without_frames
 from petcd.wire.raftpb import ConfChange as WireConfChange
 
 NORMAL: Final = EntryType.NORMAL
@@ -372,7 +373,7 @@ class Member:
             change_membership(self.membership, change)
         except ChangeRejected as rejection:
             self.node.apply_conf_change(ConfChange(change.type, 0, b"", change.id))
-            return change.id, rejection
+            return change.id, without_frames(rejection)
         self.applier.timeline.follow(change)
         state = self.node.apply_conf_change(change)
         self._update_sole_voter()

@@ -154,6 +154,7 @@ class V2Watchers:
         if watch.ended:
             return
         watch.ended = True
+        watch.deliver, watch.history = _discard, None  # Both refer back to the watch.
         self._view.stats.watchers -= 1
         if watch in self._behind:
             del self._behind[watch]
@@ -175,13 +176,13 @@ class V2Watchers:
     def end(self, watch: V2Watch) -> None:
         """Close a watch by delivering None, unless it is already closed."""
         if not watch.ended:
-            self.remove(watch)
-            watch.deliver(None)
+            self._deliver(watch, None)
 
-    def _deliver(self, watch: V2Watch, event: Event) -> None:
-        if not watch.stream:
+    def _deliver(self, watch: V2Watch, event: Event | None) -> None:
+        deliver = watch.deliver
+        if event is None or not watch.stream:
             self.remove(watch)
-        watch.deliver(event)
+        deliver(event)
 
     # -- live events -------------------------------------------------------------------------------
 
@@ -287,9 +288,10 @@ class V2Watchers:
         return bool(self._behind)
 
     def _read(self, watch: V2Watch) -> None:
-        if watch.history is None:
-            watch.history = self._history_steps(watch)
-        for _ in watch.history:
+        history = watch.history
+        if history is None:
+            history = watch.history = self._history_steps(watch)
+        for _ in history:
             return
         watch.history = None
         if not watch.ended and watch.next_revision > self._notified:
@@ -382,6 +384,10 @@ class V2Watchers:
         """Return the node that was put at the (main, sub) revision `row`, if there is one."""
         kv = None if row is None else self._store.kv_at(*row)
         return None if kv is None else self._view.node_of(kv)
+
+
+def _discard(event: Event | None) -> None:
+    """The `deliver` callback of a closed watch."""
 
 
 def _directory_gone(note: Note | None) -> bool:
