@@ -11,7 +11,7 @@ are fully decoded.
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from petcd.api.errors import DATA_LOSS, status_of
 from petcd.api.large_responses import SMALL_BYTES
@@ -40,7 +40,7 @@ from petcd.mvcc.validation import (
     is_serializable,
 )
 from petcd.scheduling.scheduler import Steps
-from petcd.transport.http2.call import Call, UnaryCall
+from petcd.transport.http2.call import UnaryCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import (
@@ -214,8 +214,9 @@ class KvService:
         self._host.range_ended(started_s, request, sum(map(len, parts)))
         _reply_parts(call, parts)
 
-    def range_stream(self, call: Call) -> None:
-        """Handle RangeStream, which returns a range of any size in chunks."""
+    def range_stream(self, call: Any) -> None:
+        """Handle RangeStream, which returns a range of any size in chunks. `call` may be a
+        wrapper of the audit log, which compiled code would reject as a `Call`."""
         RangeStreamSender(self._host, call)
 
     def _read_denial(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> object:
@@ -474,14 +475,7 @@ class KvService:
         self, context: tuple[UnaryCall, CompactionRequest], outcome: Outcome
     ) -> None:
         call, request = context
-
-        def respond() -> None:
-            if isinstance(outcome, Exception):
-                call.fail(*status_of(outcome))
-                return
-            header = header_message(self._host, self._store.revision)
-            call.reply(CompactionResponse(header=header).encode())
-
+        respond = partial(self._reply_compact, call, outcome)
         # With `physical` set, respond only after the compaction has finished in the backend. As in
         # etcd, this wait also applies if the response is the error that the revision is already
         # compacted.
@@ -489,6 +483,13 @@ class KvService:
             self._host.maintenance.when_compacted(self._store.compact_revision, respond)
         else:
             respond()
+
+    def _reply_compact(self, call: UnaryCall, outcome: Outcome) -> None:
+        if isinstance(outcome, Exception):
+            call.fail(*status_of(outcome))
+            return
+        header = header_message(self._host, self._store.revision)
+        call.reply(CompactionResponse(header=header).encode())
 
 
 def _reply_parts(call: UnaryCall, parts: list[bytes]) -> None:

@@ -140,7 +140,8 @@ class RangeStreamSender:
         while self._is_open and sent_bytes < QUEUE_BYTES:
             rejection = callers.denial(self._call, self._check) if callers.are_checked else None
             if rejection is not None:
-                raise rejection
+                self._fail(rejection)
+                return
             left = limit - self._sent
             chunk = self._store.range_chunk(request, self._revision, self._last_key, left)
             self._store.counts.read_bytes += len(chunk.kvs)
