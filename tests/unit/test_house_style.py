@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from petcd.cli.compiling.hot_modules import hot_paths
+
 ROOT = Path(__file__).resolve().parents[2]
 FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 600
@@ -202,3 +204,17 @@ def test_arguments_that_can_be_mixed_up_are_caught(arguments: str, is_caught: bo
     source = f"class A:\n    def __init__(self, {arguments}) -> None: ..."
     assert bool(mixed_up_arguments(source)) == is_caught
     assert not mixed_up_arguments(source.replace("A:", "A(ValueError):"))
+
+
+def test_compiled_modules_have_no_nested_functions() -> None:
+    """mypyc turns a nested `def` into a reference cycle that holds the enclosing variables. Use a
+    lambda or `functools.partial` instead."""
+    found = [
+        f"{path}:{inner.lineno}"
+        for path in hot_paths(str(ROOT / "src" / "petcd"))
+        for outer in ast.walk(ast.parse(Path(path).read_text()))
+        if isinstance(outer, ast.FunctionDef)
+        for inner in ast.walk(outer)
+        if isinstance(inner, ast.FunctionDef) and inner is not outer
+    ]
+    assert not found

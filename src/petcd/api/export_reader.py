@@ -61,6 +61,8 @@ class ExportReader:
         export, self._export = self._export, None
         if export is not None:
             self._maintenance.end_export(export)
+            # The callbacks refer to the reader's owner, and would form a reference cycle.
+            del self._queued_bytes, self._send, self._finish, self._fail
 
     def _read(self, context: None, outcome: object) -> None:
         export = self._export
@@ -72,11 +74,12 @@ class ExportReader:
             return
         assert isinstance(outcome, bytes), outcome
         self._left_bytes -= len(outcome)
-        self._send(outcome, self._left_bytes)
+        send, finish = self._send, self._finish  # `send` may close this reader.
+        send(outcome, self._left_bytes)
         self._reading = False
         if self._left_bytes:
             self.go()
         else:
-            self._send(export.digest, 0)
-            self._finish()
+            send(export.digest, 0)
+            finish()
             self.close()

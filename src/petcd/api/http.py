@@ -95,6 +95,20 @@ class ConsoleHandler(Protocol):
     def paths(self) -> list[str]: ...
 
 
+class _Probe:
+    """One /livez or /readyz request. `wanted` names the checks that have not started yet."""
+
+    def __init__(
+        self, kind: str, wanted: list[str], respond: Responder, *, is_verbose: bool
+    ) -> None:
+        self.kind = kind
+        self.wanted = wanted
+        self.respond = respond
+        self.is_verbose = is_verbose
+        self.report = ""
+        self.has_failed = False
+
+
 class HttpEndpoints:
     """Handles the HTTP requests that are not gRPC."""
 
@@ -252,27 +266,23 @@ class HttpEndpoints:
         _, kind, *one = path.split("/")
         excluded = set() if one else set(query.get("exclude", ()))
         wanted = [name for name in CHECKS[path] if name not in excluded]
-        lines: list[str] = []
-        failed = False
+        self._next_check(_Probe(kind, wanted, respond, is_verbose="verbose" in query))
 
-        def next_check() -> None:
-            if wanted:
-                name = wanted.pop(0)
-                self._run_check(name, lambda reason: note(name, reason))
-            elif failed:
-                send_text(respond, 503, "".join(lines) + "\n")
-            else:
-                body = ("".join(lines) if "verbose" in query else "") + "ok\n"
-                respond.send(200, [_TEXT, _NOSNIFF], body.encode())
+    def _next_check(self, probe: _Probe) -> None:
+        if probe.wanted:
+            name = probe.wanted.pop(0)
+            self._run_check(name, lambda reason: self._note_check(probe, name, reason))
+        elif probe.has_failed:
+            send_text(probe.respond, 503, probe.report + "\n")
+        else:
+            body = (probe.report if probe.is_verbose else "") + "ok\n"
+            probe.respond.send(200, [_TEXT, _NOSNIFF], body.encode())
 
-        def note(name: str, reason: str | None) -> None:
-            nonlocal failed
-            failed = failed or reason is not None
-            self._count_check(kind, name, reason is None)
-            lines.append(f"[+]{name} ok\n" if reason is None else f"[-]{name} failed: {reason}\n")
-            next_check()
-
-        next_check()
+    def _note_check(self, probe: _Probe, name: str, reason: str | None) -> None:
+        probe.has_failed = probe.has_failed or reason is not None
+        self._count_check(probe.kind, name, reason is None)
+        probe.report += f"[+]{name} ok\n" if reason is None else f"[-]{name} failed: {reason}\n"
+        self._next_check(probe)
 
     def _count_check(self, kind: str, name: str, ok: bool) -> None:
         key = (kind, name, "success" if ok else "error")

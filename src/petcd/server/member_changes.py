@@ -254,15 +254,19 @@ class MemberChanges:
             asked.add(change.id)
             self._proposals.propose_change(change, ended, context)
 
-        def again(why_not: Callable[[], Exception | None]) -> None:
-            if is_open:
-                if why_not() is None:
-                    propose()
-                self._loop.call_later(self._election_timeout_s, again, why_not)
+        def retry() -> bool:
+            if is_open and why_not is not None and why_not() is None:
+                propose()
+            return is_open
 
         propose()
         if why_not is not None:
-            self._loop.call_later(self._election_timeout_s, again, why_not)
+            self._loop.call_later(self._election_timeout_s, self._repeat, retry)
+
+    def _repeat(self, retry: Callable[[], bool]) -> None:
+        """Call `retry` now, and then once per election timeout until it returns False."""
+        if retry():
+            self._loop.call_later(self._election_timeout_s, self._repeat, retry)
 
     # -- promotion ----------------------------------------------------------------------------
 

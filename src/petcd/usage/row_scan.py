@@ -29,6 +29,31 @@ SEGMENT_KEYS: Final = 256
 STEP_ROWS: Final = 250
 
 
+def _read(
+    backend: Buckets, revision: int, compact_revision: int, segment_bits: int
+) -> Iterator[tuple[int, list[Row]]]:
+    """Yield all rows in chunks, each with the number of segments that are complete before it.
+
+    Compacted revisions have fewer rows, so they get their own segments.
+    """
+    end = revision + 1
+    first = end
+    for row, _ in backend.scan(KEY_BUCKET, b"", main_bound(end), 1):
+        first = unpack_row(row)[0]
+    middle = min(max(first, compact_revision), end)
+    segments = 1 << segment_bits
+    for count in range(segments):
+        segment = int(format(count, f"0{segment_bits}b")[::-1], 2)
+        for low, size in ((first, middle - first), (middle, end - middle)):
+            start = main_bound(low + size * segment // segments)
+            stop = main_bound(low + size * (segment + 1) // segments)
+            if start < stop:
+                for rows in backend.scan_chunks(KEY_BUCKET, start, stop, STEP_ROWS):
+                    yield count, rows
+        if count % STEP_ROWS == STEP_ROWS - 1 or count == segments - 1:
+            yield count + 1, []  # ends the step, however many segments are empty
+
+
 class RowScan:
     """One scan. Rows after the revision `recent_after` count as recent writes.
 
@@ -48,7 +73,6 @@ class RowScan:
         self.compact_revision = store.compact_revision
         self.is_finished = False
         self._store = store
-        self._backend = backend
         self._tally = Tally(request)
         self._recent_after = recent_after
         self._may_read = may_read
@@ -56,39 +80,21 @@ class RowScan:
         self._segments = 1 << self._segment_bits
         self._segments_done = 0
         self._is_compacting = store.compacting
-        self._chunks = self._read()
+        self._chunks = _read(backend, self.revision, self.compact_revision, self._segment_bits)
 
     def step(self) -> bool:
         """Count up to `STEP_ROWS` rows. Return whether rows remain."""
         if not self.is_finished:
             if self._store.compact_revision != self.compact_revision:
                 self._is_compacting = True
-            rows = next(self._chunks, None)
-            if rows is None:
+            chunk = next(self._chunks, None)
+            if chunk is None:
                 assert self._segments_done == self._segments, "an earlier step of the scan failed"
                 self.is_finished = True
             else:
+                self._segments_done, rows = chunk
                 self._count(rows)
         return not self.is_finished
-
-    def _read(self) -> Iterator[list[Row]]:
-        """Yield all rows. Compacted revisions have fewer rows, so they get their own segments."""
-        end = self.revision + 1
-        first = end
-        for row, _ in self._backend.scan(KEY_BUCKET, b"", main_bound(end), 1):
-            first = unpack_row(row)[0]
-        middle = min(max(first, self.compact_revision), end)
-        segments = self._segments
-        for count in range(segments):
-            segment = int(format(count, f"0{self._segment_bits}b")[::-1], 2)
-            for low, size in ((first, middle - first), (middle, end - middle)):
-                start = main_bound(low + size * segment // segments)
-                stop = main_bound(low + size * (segment + 1) // segments)
-                if start < stop:
-                    yield from self._backend.scan_chunks(KEY_BUCKET, start, stop, STEP_ROWS)
-            self._segments_done = count + 1
-            if count % STEP_ROWS == STEP_ROWS - 1:
-                yield []  # ends the step, however many segments are empty
 
     def _count(self, rows: list[Row]) -> None:
         store, tally, may_read = self._store, self._tally, self._may_read

@@ -27,6 +27,7 @@ from petcd.api.v2.responses import send_message
 from petcd.auth import AuthError, Identity
 from petcd.auth.errors import LoginFailed, NotEnabled, OldRevision
 from petcd.auth.identity import NOBODY
+from petcd.tracebacks import without_frames
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 # A permission check. It returns normally if the user is allowed, and raises AuthError otherwise.
@@ -185,7 +186,7 @@ class _AccessCheck:
             self._reject(rejection)
             return
         self._has_caught_up = True
-        self._rejection = rejection
+        self._rejection = without_frames(rejection)
         host.read(_recheck, self)
 
     def recheck(self, failure: object) -> None:

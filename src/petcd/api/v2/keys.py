@@ -189,16 +189,23 @@ class KeysHandler:
     ) -> bool:
         if not self._store.has(path):
             return False
-
-        def show(who: Identity) -> None:
-            if not self._get_plain(path, respond, more):
-                self.handle(path, b"", request, respond, more)
-
+        show = partial(self._get_admitted, path, request, respond, more)
         reject = partial(self._fail, respond, more=more)
         self._callers.admit(
             request, respond, lambda who: self._access.check_read(who, path), show, reject
         )
         return True
+
+    def _get_admitted(
+        self,
+        path: bytes,
+        request: HttpRequest,
+        respond: HttpResponder,
+        more: Sequence[Header],
+        who: Identity,
+    ) -> None:
+        if not self._get_plain(path, respond, more):
+            self.handle(path, b"", request, respond, more)
 
     def _put_plain(
         self, path: bytes, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
@@ -278,31 +285,36 @@ class KeysHandler:
     ) -> None:
         request_id = self._host.next_request_id()
         body = parsed.entry(request.method, request_id, self._clock_ns()).encode()
-        is_limited = self._tenants is not None and request.method != "DELETE" and not parsed.refresh
+        if not self._users.enabled:
+            self._write_admitted(parsed, request, respond, more, request_id, body, None)
+            return
+        propose = partial(self._write_admitted, parsed, request, respond, more, request_id, body)
+        reject = partial(self._fail, respond, more=more)
+        self._callers.admit(
+            request, respond, lambda who: self._access.check_write(who, body), propose, reject
+        )
 
-        def is_rejected(who: Identity) -> bool:
-            if not is_limited:
-                return False
+    def _write_admitted(
+        self,
+        parsed: KeysRequest,
+        request: HttpRequest,
+        respond: HttpResponder,
+        more: Sequence[Header],
+        request_id: int,
+        body: bytes,
+        who: Identity | None,
+    ) -> None:
+        """Propose a write unless it exceeds a limit. `who` is None without authentication."""
+        if self._tenants is not None and request.method != "DELETE" and not parsed.refresh:
             # A POST creates a new key in the directory.
             key = paths.below(parsed.path) + b"-" if request.method == "POST" else parsed.path
-            return self._exceeds_limits(who, respond, more, (key, len(parsed.value)))
-
-        if not self._users.enabled:
-            if not is_rejected(NOBODY):
-                self._propose(request_id, body, (respond, more, parsed.no_value, None))
-            return
-
-        def propose(who: Identity) -> None:
-            if is_rejected(who):
+            user = NOBODY if who is None else who
+            if self._exceeds_limits(user, respond, more, (key, len(parsed.value))):
                 return
+        signed: Signed | None = None
+        if who is not None:
             signed = Signed(who, partial(self._write, parsed, request, respond, more))
-            self._propose(request_id, body, (respond, more, parsed.no_value, signed))
-
-        def check(who: Identity) -> None:
-            self._access.check_write(who, body)
-
-        reject = partial(self._fail, respond, more=more)
-        self._callers.admit(request, respond, check, propose, reject)
+        self._propose(request_id, body, (respond, more, parsed.no_value, signed))
 
     def _exceeds_limits(
         self,
@@ -418,20 +430,19 @@ class KeysHandler:
     def _admit(self, reading: Reading, check: Check, proceed: Callable[[Reading], None]) -> None:
         """Call `proceed` if the user passes `check`, and send an error response otherwise."""
         _, request, respond, more, _ = reading
-
-        def admitted(who: Identity) -> None:
-            proceed(reading._replace(who=who))
-
         reject = partial(self._fail, respond, more=more)
-        self._callers.admit(request, respond, check, admitted, reject)
+        self._callers.admit(
+            request, respond, check, lambda who: proceed(reading._replace(who=who)), reject
+        )
 
     def _watch(self, reading: Reading) -> None:
         path, recursive = reading.parsed.path, reading.parsed.recursive
+        self._admit(
+            reading, lambda who: self._access.check_watch(who, path, recursive), self._begin_watch
+        )
 
-        def begin(reading: Reading) -> None:
-            self._watching.watch(reading.parsed, reading.respond, reading.more, reading.who)
-
-        self._admit(reading, lambda who: self._access.check_watch(who, path, recursive), begin)
+    def _begin_watch(self, reading: Reading) -> None:
+        self._watching.watch(reading.parsed, reading.respond, reading.more, reading.who)
 
     def _read(self, reading: Any, rejection: object) -> None:
         if isinstance(rejection, Exception):
@@ -449,13 +460,13 @@ class KeysHandler:
     def _show_in_turn(self, reading: Reading) -> Steps:
         """List a directory again, and keep the turn in `large_responses` until the response."""
         shown, parsed = Wakeup(), reading.parsed
-
-        def show(context: Reading, listing: Listing) -> None:
-            shown.set()
-            self._show(context, listing, True)
-
+        show = partial(self._show_and_end_turn, shown)
         self._listings.ask(parsed.path, parsed.recursive, self._clock_ns(), show, reading)
         yield shown
+
+    def _show_and_end_turn(self, shown: Wakeup, reading: Reading, listing: Listing) -> None:
+        shown.set()
+        self._show(reading, listing, True)
 
     def _turn_ended(self, reading: Reading, outcome: object) -> None:
         if isinstance(outcome, Exception):

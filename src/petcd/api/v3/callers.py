@@ -16,6 +16,7 @@ from typing import Any
 from petcd.api.service_host import Host
 from petcd.auth import AuthError, Identity
 from petcd.auth.errors import OldRevision, UserNameEmpty
+from petcd.tracebacks import without_frames
 from petcd.transport.http2.call import UnaryCall
 
 # Returns the user of a call, or None if the call has no credentials. Raises InvalidToken.
@@ -54,7 +55,7 @@ class Callers:
         try:
             check(self.who(call), *what)
         except AuthError as rejection:
-            return rejection
+            return without_frames(rejection)
         return None
 
     def should_retry(self, call: UnaryCall, outcome: object) -> bool:

@@ -12,9 +12,11 @@ generator keeps running after the client disconnects, because it may need to cle
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from petcd.api.errors import PERMISSION_DENIED, UNAUTHENTICATED, UNAVAILABLE, UNKNOWN, status_of
+from petcd.tracebacks import without_frames
 from petcd.transport.http2.call import CancellableCall
 from petcd.wire.codec import DecodeError, Message
 
@@ -95,23 +97,22 @@ def inner_call(call: CancellableCall, handler: Callable[..., Any], request: Mess
     return lambda resume: handler(InnerCall(call, resume), request.encode())
 
 
-def follow(steps: Waits, done: Resume) -> None:
-    """Run `steps` to completion, and pass its return value or exception to `done`."""
+def follow(steps: Waits, done: Resume, outcome: object = None) -> None:
+    """Run `steps` to completion, and pass its return value or exception to `done`.
 
-    def proceed(outcome: object) -> None:
-        try:
-            if isinstance(outcome, Exception):
-                wait = steps.throw(outcome)
-            else:
-                wait = steps.send(outcome)
-        except StopIteration as end:
-            done(end.value)
-        except Exception as error:
-            done(error)
-        else:
-            wait(proceed)
-
-    proceed(None)
+    `outcome` is the result of the operation that `steps` is waiting for, if it has started.
+    """
+    try:
+        wait = steps.throw(outcome) if isinstance(outcome, Exception) else steps.send(outcome)
+    except StopIteration as end:
+        done(end.value)
+    except Exception as error:
+        done(error)
+        without_frames(error)
+    else:
+        wait(partial(follow, steps, done))
+    if isinstance(outcome, Exception):
+        without_frames(outcome)
 
 
 def respond_with(call: CancellableCall, steps: Waits) -> None:

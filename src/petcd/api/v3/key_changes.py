@@ -44,7 +44,9 @@ class KeyChanges:
     def close(self) -> None:
         """Cancel all watches and stop delivering responses."""
         self._is_closed = True
+        self._delivery.close()
         self.stream.close()
+        del self.stream  # The stream refers back to this object.
 
     def ready(self) -> bool:
         """Return whether the hub may send more responses (`mvcc.watch_output.WatchSink`)."""
@@ -75,8 +77,6 @@ class KeyChanges:
 
     def _deliver(self) -> bool:
         waiting, self._waiting = self._waiting, []
-        if self._is_closed:
-            return False
         self._changed(waiting)
         if self._owes_drained and not self._is_closed:
             self._owes_drained = False

@@ -15,6 +15,7 @@ Streaming handlers are always wrapped, so every new stream is checked.
 Source: etcd 3.5's interceptors.
 """
 
+from collections import deque
 from collections.abc import Callable
 from typing import Any
 
@@ -33,9 +34,6 @@ ELECTIONS_WITHOUT_LEADER = 3
 _STATUS = "Status"
 _RANGE = "Range"
 _SNAPSHOT = "Snapshot"
-# The gate tracks the streams that require a leader in a set. It removes closed streams from the set
-# only when the set has at least this many entries.
-_STREAMS_MIN = 64
 
 
 class Gate:
@@ -49,8 +47,7 @@ class Gate:
         self._access = AccessGate(host)
         self._leaderless_timeout_s = ELECTIONS_WITHOUT_LEADER * election_timeout_s
         self._unary = [(m, m.handler) for m in router.methods() if m.kind == UNARY]
-        self._streams: set[Call] = set()
-        self._streams_max = _STREAMS_MIN
+        self._streams: deque[Call] = deque()  # the streams that require a leader
         self._is_restricted = self._checks_auth = False
         self._without_leader_s: float | None = None
         for method in router.methods():
@@ -72,6 +69,8 @@ class Gate:
             for method, handler in self._unary:
                 served = self._access.guard(method, handler) if checks_auth else handler
                 method.handler = self._unary_guard(method, served) if is_restricted else served
+        if self._streams:
+            self._forget_ended_streams()
         if is_leaderless:
             self._wait_for_leader()
         else:
@@ -82,7 +81,7 @@ class Gate:
         if self._without_leader_s is None:
             self._without_leader_s = now_s
         elif self._streams and now_s - self._without_leader_s >= self._leaderless_timeout_s:
-            streams, self._streams = self._streams, set()
+            streams, self._streams = self._streams, deque()
             for call in streams:
                 call.end(*status_of(NoLeader()))
 
@@ -107,7 +106,8 @@ class Gate:
                 call.finish(*rejection)
                 return
             if needs_leader(call):
-                self._track(call)
+                self._forget_ended_streams()
+                self._streams.append(call)
             handler(call)
 
         return guarded
@@ -132,12 +132,12 @@ class Gate:
             # Let the malformed request through, so that the Range handler reports the error.
             return True
 
-    def _track(self, call: Call) -> None:
-        """Track a stream that must be closed if the member loses its leader."""
-        if len(self._streams) >= self._streams_max:
-            self._streams = {known for known in self._streams if not known.has_ended}
-            self._streams_max = max(_STREAMS_MIN, 2 * len(self._streams))
-        self._streams.add(call)
+    def _forget_ended_streams(self) -> None:
+        """Check the next two streams in turn, which is faster than streams are added."""
+        for _ in range(min(2, len(self._streams))):
+            call = self._streams.popleft()
+            if not call.has_ended:
+                self._streams.append(call)
 
 
 def needs_leader(call: Call) -> bool:
