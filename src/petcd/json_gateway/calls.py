@@ -135,8 +135,10 @@ class GatewayCall:
         if method.meter is not None and method.kind != UNARY:
             method.meter.note(self, self._request_head, 0, 0, size_bytes, 0.0)
 
-    def count(self, code: int) -> None:
-        """Record the call's final status in the metrics. Only the first status is recorded."""
+    def conclude(self, code: int) -> None:
+        """Drop the handler's callbacks, which would form reference cycles, and record the call's
+        final status in the metrics. Only the first status is recorded."""
+        self.on_cancel = None
         if self._is_counted:
             return
         self._is_counted = True
@@ -156,9 +158,26 @@ class GatewayCall:
         if self.cancelled:
             return
         self.cancelled = True
-        self.count(CANCELLED)
-        if self.on_cancel is not None:
-            self.on_cancel()
+        callback = self.on_cancel
+        self.conclude(CANCELLED)
+        if callback is not None:
+            callback()
+
+    def finish(self, code: int = OK, message: str = "") -> None:
+        """Complete the call with a gRPC status code and message."""
+        raise NotImplementedError
+
+    def end(self, code: int, message: str) -> None:
+        """Abort the call with a gRPC error, on behalf of the server rather than the method's
+        handler.
+
+        The client receives the error, and the handler's `on_cancel` callback is called.
+        """
+        callback, self.on_cancel = self.on_cancel, None
+        self.finish(code, message)
+        self.cancel()
+        if callback is not None:
+            callback()
 
 
 class Responder(Protocol):
@@ -259,7 +278,7 @@ class JsonCall(UnaryGatewayCall):
         if self._respond.closed:
             return
         self.count_sent(1, len(body))
-        self.count(OK)
+        self.conclude(OK)
         self._respond.on_close = None  # breaks a reference cycle
         if len(body) > AT_ONCE_BYTES:
             slices = write_slices(self._route.response, body, 0, len(body))
@@ -279,7 +298,7 @@ class JsonCall(UnaryGatewayCall):
             self.reply(b"".join(parts))
         elif not respond.closed:
             self.count_sent(1, sum(map(len, parts)))
-            self.count(OK)
+            self.conclude(OK)
             respond.on_close = None
             body = self.streamed = StreamedBody(cast(HttpResponder, respond), parts)
             body.send(200, self._more + RESPONSE_HEADERS, json_portions(self._route.response, body))
@@ -288,7 +307,7 @@ class JsonCall(UnaryGatewayCall):
         """Send an error response with a gRPC status code and message."""
         if self._respond.closed:
             return
-        self.count(code)
+        self.conclude(code)
         self._respond.on_close = None
         body = error_body(code, message, self._route.has_short_errors())
         self._respond.send(http_status(code), [*self._more, JSON], body)
@@ -296,15 +315,6 @@ class JsonCall(UnaryGatewayCall):
     def finish(self, code: int = OK, message: str = "") -> None:
         """Complete the call with a status and no response message."""
         self.fail(code, message)
-
-    def end(self, code: int, message: str) -> None:
-        """Abort the call with a gRPC error, on behalf of the server rather than the method's
-        handler.
-
-        The client receives the error, and the handler's `on_cancel` callback is called.
-        """
-        self.fail(code, message)
-        self.cancel()
 
 
 def send_slices(

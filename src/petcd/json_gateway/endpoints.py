@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
-from typing import Final
 
 from petcd.json_gateway.call_limit import CallLimit
 from petcd.json_gateway.calls import JsonCall
@@ -26,10 +25,6 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.limits import UNLIMITED_STREAMS
 from petcd.transport.router import UNARY, Router
-
-# `JsonGateway.track` keeps the streaming calls in a set, and occasionally removes the finished
-# ones. It skips that cleanup while the set has fewer than this many streams.
-_STREAMS_MIN: Final = 64
 
 
 class JsonGateway:
@@ -56,7 +51,6 @@ class JsonGateway:
         self.loop = loop
         self._message_bytes_max = message_bytes_max
         self._streams: set[StreamCall] = set()
-        self._streams_max = _STREAMS_MIN
 
     def paths(self) -> list[str]:
         """Return all served paths."""
@@ -130,15 +124,13 @@ class JsonGateway:
 
     def track(self, stream: StreamCall) -> None:
         """Track a stream so that `close` can end it at shutdown."""
-        if len(self._streams) >= self._streams_max:
-            self._streams = {known for known in self._streams if not known.has_ended}
-            self._streams_max = max(_STREAMS_MIN, 2 * len(self._streams))
-        self._streams.add(stream)
+        if not stream.has_ended:
+            self._streams.add(stream)
+            stream.on_end = self._streams.discard
 
     def close(self, why: str) -> None:
         """End all open streams with UNAVAILABLE because the server is stopping."""
         if self._limit is not None:
             self._limit.close(why)
-        for stream in self._streams:
+        for stream in list(self._streams):
             stream.end(UNAVAILABLE, why)
-        self._streams.clear()

@@ -17,6 +17,7 @@ from collections.abc import Callable, Generator, Iterator
 from typing import Any, NamedTuple
 
 from petcd.json_gateway.calls import Slices, UnaryGatewayCall
+from petcd.tracebacks import without_frames
 from petcd.transport.grpc_status import OK, UNIMPLEMENTED
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.router import Method, Router
@@ -100,7 +101,7 @@ class _MethodCall(UnaryGatewayCall):
         """Pass the encoded response message to the callback."""
         if not self.cancelled:
             self.count_sent(1, len(body))
-            self.count(OK)
+            self.conclude(OK)
             self._done(body)
 
     def reply_parts(self, parts: list[bytes]) -> None:
@@ -109,24 +110,19 @@ class _MethodCall(UnaryGatewayCall):
             self.reply(b"".join(parts))
         elif not self.cancelled:
             self.count_sent(1, sum(map(len, parts)))
-            self.count(OK)
+            self.conclude(OK)
             self.streamed = StreamedBody(self._respond, parts)
             self._done(self.streamed)
 
     def fail(self, code: int, message: str) -> None:
         """Pass an error with this gRPC status code and message to the callback."""
         if not self.cancelled:
-            self.count(code)
+            self.conclude(code)
             self._done(MethodError(code, message))
 
     def finish(self, code: int = OK, message: str = "") -> None:
         """Complete the call with a status and no response message."""
         self.fail(code, message)
-
-    def end(self, code: int, message: str) -> None:
-        """Fail the call from outside its handler, and notify the handler through `on_cancel`."""
-        self.fail(code, message)
-        self.cancel()
 
 
 class CallSequence:
@@ -170,6 +166,8 @@ class CallSequence:
             self._done(end.value)
         else:
             self._call(path, message)
+        if isinstance(outcome, MethodError):
+            without_frames(outcome)
 
     def _call(self, path: bytes, message: Message) -> None:
         method = self._router.find(path)

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from petcd.json_gateway.calls import JsonCall, json_bytes_max
@@ -79,8 +80,11 @@ def open_socket(
         headers.append((b"sec-websocket-protocol", _BEARER))
         request.headers = [*request.headers, (b"authorization", token)]
     socket = _Socket(request, respond, route, loop=loop, message_bytes_max=message_bytes_max)
-    respond.switch(headers, socket.take)
-    return socket.stream
+    stream = None
+    if route.method.kind != UNARY:
+        stream = JsonStream(request, respond, route, lines=socket, loop=loop)
+    respond.switch(headers, partial(socket.take, stream))
+    return stream
 
 
 def _token(request: HttpRequest) -> bytes | None:
@@ -105,7 +109,6 @@ class _Socket:
         "_respond",
         "_route",
         "share",
-        "stream",
     )
 
     def __init__(
@@ -125,14 +128,11 @@ class _Socket:
         self._message_bytes_max = message_bytes_max
         self._reader = WebSocketReader(json_bytes_max(message_bytes_max))
         self._has_request = False
-        self.stream: JsonStream | None = None
-        if route.method.kind != UNARY:
-            self.stream = JsonStream(request, respond, route, lines=self, loop=loop)
 
     # -- from the client ---------------------------------------------------------------------------
 
-    def take(self, data: bytes) -> None:
-        """Process bytes received from the client."""
+    def take(self, stream: JsonStream | None, data: bytes) -> None:
+        """Process bytes received from the client. `stream` is None for a unary method."""
         try:
             messages = self._reader.feed(data)
         except WebSocketError as error:
@@ -146,10 +146,9 @@ class _Socket:
             elif opcode == PING:
                 self._respond.write(frame(PONG, payload))
             elif opcode != PONG:
-                self._handle_message(payload)
+                self._handle_message(stream, payload)
 
-    def _handle_message(self, payload: bytes) -> None:
-        stream = self.stream
+    def _handle_message(self, stream: JsonStream | None, payload: bytes) -> None:
         if stream is not None:
             stream.receive(payload, False)
             if not stream.takes_more:

@@ -25,6 +25,7 @@ class StreamCall(GatewayCall):
         "_left_bytes",
         "_message_bytes",
         "_respond",
+        "on_end",
         "on_half_close",
         "on_message",
         "read_paused",
@@ -41,6 +42,8 @@ class StreamCall(GatewayCall):
         """The size of the message that is being sent in parts, and the bytes still to come."""
         self.on_message: Callable[[bytes], Any] | None = None
         self.on_half_close: Callable[[], Any] | None = None
+        self.on_end: Callable[[StreamCall], None] | None = None
+        """Tells the gateway that the call has finished or was cancelled."""
         self.read_paused = False
         self.trailers: list[Field] | None = None
         respond.on_close = self.cancel
@@ -110,16 +113,19 @@ class StreamCall(GatewayCall):
         """Close the stream with a gRPC status code and message."""
         if not self.has_ended:
             self._is_over = True
-            self.count(code)
+            self.conclude(code)
             if self._left_bytes:
                 self._respond.cut()
             else:
                 self._close(code, message)
 
-    def end(self, code: int, message: str) -> None:
-        """Close the stream from the server's side, and cancel the call to notify the handler."""
-        self.finish(code, message)
-        self.cancel()
+    def conclude(self, code: int) -> None:
+        super().conclude(code)
+        self.on_message = None
+        self.on_half_close = None
+        if self.on_end is not None:
+            self.on_end(self)
+            self.on_end = None
 
     def _write(self, bodies: list[bytes]) -> None:
         """Write encoded response messages in the format of the subclass."""

@@ -236,7 +236,7 @@ class JsonStream(StreamCall):
 
     def _reject(self, code: int, text: str) -> None:
         self._is_over = True
-        self.count(code)
+        self.conclude(code)
         self._lines.reject(code, text)
 
     @property
