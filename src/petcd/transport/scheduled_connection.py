@@ -244,8 +244,9 @@ class ScheduledConnection(asyncio.Protocol):
             self.engine.connection_lost()
         # These objects refer back to the connection, and would keep it alive in a cycle.
         self.io.close()
-        self.tls = None
-        self.transport = None
+        if self.tls is not None:
+            self.tls = None
+            self.transport = None
 
     # -- output ------------------------------------------------------------------------------------
 
