@@ -1,6 +1,6 @@
 """Reference counting frees every connection and call, however it ends.
 
-The members run with the cycle collector off. The tables of connections are in `faults.leaks`.
+The members run with the cycle collector off. The tables of connections are in `tools.leaks`.
 """
 
 import json
@@ -12,9 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import uncollected_member
 
-from faults.leaks.calls import store_data
-from faults.leaks.cluster import enable_authentication, running_members
-from faults.leaks.connections import CONNECTIONS
+from tools.leaks.calls import store_data
+from tools.leaks.cluster import enable_authentication, running_members
+from tools.leaks.connections import CONNECTIONS, complete, reset, run_call
+from tools.leaks.protocols import HTTP1
 
 # Classes that have no instance while no client is connected.
 PER_CLIENT = {
@@ -78,6 +79,12 @@ def test_no_ended_call_stays_reachable(members):
 
 def test_lost_and_refused_peer_connections_leave_no_reference_cycle(members):
     *others, restarted = members
+    for member in others:  # opens a pooled connection to each peer
+        run_call("console members", HTTP1, complete, member)
+    restarted.process.send_signal(signal.SIGSTOP)
+    for member, pause_s in zip(others, (1.5, 0.2), strict=True):
+        run_call("console members", HTTP1, reset, member)
+        time.sleep(pause_s)  # The first member's request times out, and the second's is cut off.
     restarted.kill()
     restarted.spawn()
     restarted.wait_until_ready()

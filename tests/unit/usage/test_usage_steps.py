@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from petcd.transport.call_meter import SAMPLES_MAX, Sample
-from petcd.usage.row_scan import RowScan
+from petcd.usage.row_scan import RowScan, _read
 from petcd.usage.traffic import merge_steps, traffic_steps
 from petcd.wire.usage import TopRequest, UsageRequest
 from tests.unit import test_slices as slices
@@ -26,6 +26,7 @@ def test_no_step_of_a_scan_is_long(length, tmp_path):
     def steps():
         scan = RowScan(world.store, world.backend, UsageRequest(), recent_after=0, may_read=None)
         scan._segments = 1  # as if all rows belonged to one revision
+        scan._chunks = _read(world.backend, scan.revision, scan.compact_revision, 0)
         while scan.step():
             yield
         assert (yield from scan.response_steps(100)).total.keys == len(world.store)

@@ -15,8 +15,8 @@ from io import BufferedReader
 import hpack
 
 from bench import connection as h2
-from faults.leaks.calls import Call, Port, Response
-from faults.leaks.cluster import HOST
+from tools.leaks.calls import Call, Port, Response
+from tools.leaks.cluster import HOST
 
 Headers = dict[str, str]
 FRAME_BYTES_MAX = 16384

@@ -3,12 +3,12 @@
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from faults.leaks.cluster import PASSWORD, Member
 from petcd.json_gateway.routes import TABLE
 from petcd.json_gateway.shapes import shape_of
 from petcd.json_gateway.writing import write_message
 from petcd.wire import auth, cluster, election, kv, lease, lock, maintenance, watch
 from petcd.wire.codec import Message
+from tools.leaks.cluster import PASSWORD, Member
 
 HOLDER_LEASE, WAITER_LEASE, MISSING_LEASE = 1, 2, 3
 LARGE_VALUE_BYTES = 700_000

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.servers import ServerFailed, command_of
-from faults.leaks.calls import store_data
-from faults.leaks.cluster import Member, enable_authentication, running_members
-from faults.leaks.connections import CONNECTIONS, UnexpectedResponse
+from tools.leaks.calls import store_data
+from tools.leaks.cluster import Member, enable_authentication, running_members
+from tools.leaks.connections import CONNECTIONS, UnexpectedResponse
 
 CPU_CORES = 0.15  # for the members and the load together
 PAUSE_S_MAX = 0.5  # the load continues even if idle members use all of CPU_CORES

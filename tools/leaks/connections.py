@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from http.client import HTTPException
 
-from faults.leaks.calls import CALLS, Call, Port, Response
-from faults.leaks.cluster import HOST, PASSWORD, TIMEOUT_S, Member
-from faults.leaks.protocols import GRPC, Headers, Protocol, protocols_of
+from tools.leaks.calls import CALLS, Call, Port, Response
+from tools.leaks.cluster import HOST, PASSWORD, TIMEOUT_S, Member
+from tools.leaks.protocols import GRPC, Headers, Protocol, protocols_of
 
 PAUSE_S = 0.02  # lets the member start on a request that gets no response
 DEADLINE_PAUSE_S = 0.1  # includes the grace period that a member adds to a deadline
