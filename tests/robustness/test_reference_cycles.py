@@ -22,6 +22,9 @@ PER_CLIENT = {
     *("Call", "JsonCall", "JsonStream", "EventStream", "Http2Exchange", "Http2ServerEngine"),
     *("WatchStream", "V2Watch", "ExportReader"),
 }
+# uvloop creates this cycle if a peer resets an outgoing connection before its TLS handshake starts.
+# The socket is closed, and petcd never gets a reference to either object.
+INSIDE_UVLOOP = {"SSLProtocol -> _SSLProtocolTransport"}
 
 
 def reports(members) -> list[dict]:
@@ -39,7 +42,7 @@ def reports(members) -> list[dict]:
 def assert_no_cycles(members) -> set[str]:
     """Returns the names of the classes that have instances."""
     found = reports(members)
-    cycles = {cycle for report in found for cycle in report["cycles"]}
+    cycles = {cycle for report in found for cycle in report["cycles"]} - INSIDE_UVLOOP
     assert not cycles, "\n".join(sorted(cycles))
     return {name for report in found for name in report["live"]}
 

@@ -196,6 +196,7 @@ class HttpClient:
         finally:
             if connection is not None and not sink.done.done():
                 connection.close()
+            del sink  # A failure in `sink.done` refers to this frame, which would form a cycle.
         return Response(head, answer, perf_counter() - began)
 
     async def post(
@@ -240,6 +241,7 @@ class HttpClient:
             connection.close()
             if not sink.done.cancel():
                 sink.done.exception()  # mark the exception as retrieved
+            del sink  # A failure in `sink.done` refers to this frame, which would form a cycle.
         return Response(head, answer, perf_counter() - began)
 
     async def close(self) -> None:
