@@ -244,6 +244,11 @@ class ScheduledConnection(asyncio.Protocol):
         self._release_buffers()
         if self.engine is not None:
             self.engine.connection_lost()
+        # These objects refer back to the connection, and would keep it alive in a cycle.
+        self.io.close()
+        if self.tls is not None:
+            self.tls = None
+            self.transport = None
 
     # -- output ------------------------------------------------------------------------------------
 

@@ -198,15 +198,16 @@ def test_what_is_compacted_is_refused_and_what_is_left_is_told(watched):
     assert (seen.last.node.value, seen.last.prev.value) == (b"5", b"4")
 
 
-def test_a_watch_whose_history_is_compacted_on_the_way_ends(watched):
+def test_a_watch_whose_history_is_compacted_on_the_way_continues(watched):
     for value in range(1000):
         watched.put("/other", str(value))
     seen = watched.watch("/k", since=2)
     watched.watchers.catch_up_step()
     watched.member.store.compact(900)
+    assert watched.member.store.retained_revision() == seen.watch.next_revision - 1
     watched.catch_up()
-    assert seen == [None]
-    assert seen.watch.ended
+    assert seen == [] and not seen.watch.ended
+    assert watched.member.store.retained_revision() == 900
 
 
 def test_events_are_whole_though_a_compaction_came_in_the_same_batch(watched):
@@ -230,12 +231,14 @@ def test_events_are_whole_though_a_compaction_came_in_the_same_batch(watched):
     )
 
 
-def test_a_watch_that_reaches_the_compacted_index_on_the_way_ends(watched):
+def test_a_watch_ends_if_a_snapshot_is_compacted_at_its_index(watched):
     for value in range(1000):
         watched.put("/k", str(value))
     seen = watched.watch("/other", since=2)
     watched.watchers.catch_up_step()
     watched.member.store.compact(seen.watch.next_revision)
+    list(watched.member.store.load())
+    watched.watchers.skip_to(watched.member.store.revision)
     watched.catch_up()
     assert seen == [None]
 

@@ -143,9 +143,6 @@ class Watched:
                 watch.never_behind = False
 
     def do_retry(self, number, choices) -> None:
-        """Retry the postponed watchers without disconnecting the blocked clients."""
-        for client in self.clients:
-            client.sink.on_abort = lambda: None
         self.hub.retry_postponed()
 
     def do_snapshot(self, number, choices) -> None:
