@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
 from shutil import copyfile, rmtree
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
@@ -414,7 +415,7 @@ class Caller:
         self.lessor, self.access = world.lessor, AccessRules(users, world.lessor.keys_from)
         self.store, self.header_prefix = world.store, b""
         self.node = self.raft = self
-        self.term = 1
+        self.term, self.large_responses = 1, SimpleNamespace(hold=lambda call: None)
         self.callers = Callers(self, lambda call: Identity("ann", users.revision))
 
 

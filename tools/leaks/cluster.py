@@ -33,7 +33,7 @@ class Member(Server):
 
     def __init__(self, name: str, program: Sequence[str], ca: Authority, *flags: str) -> None:
         super().__init__("petcd", *flags, name=name)
-        self.program = program
+        self.program = list(program)
         self.metrics_port = free_port()
         self.peer_url = f"https://{HOST}:{self.peer_port}"
         self.url = f"{'http' if name == PLAIN else 'https'}://{HOST}:{self.port}"

@@ -88,6 +88,7 @@ class LargeResponses:
         account: Account,
         scheduler: Scheduler,
         loop: Clock,
+        *,
         read_bytes: Callable[[], int],
     ) -> None:
         """`read_bytes` returns the total number of bytes that all reads have collected so far."""

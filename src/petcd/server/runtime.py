@@ -61,7 +61,9 @@ class Runtime:
         self.scheduler = scheduler
         self.memory = memory
         self.large_responses, self.write_responses = [
-            LargeResponses(memory, account, scheduler, loop, lambda: member.store.counts.read_bytes)
+            LargeResponses(
+                memory, account, scheduler, loop, read_bytes=lambda: member.store.counts.read_bytes
+            )
             for account in (memory.responses, memory.write_responses)
         ]
         self.after_cycle = after_cycle

@@ -373,9 +373,7 @@ class Server:
         )
         self._listener.on_refused = self._log_refused_connections
         self._listener.on_rejected = rejections(self._log)
-        self._listener.on_evicted = lambda why, peer: self._log.warn(
-            "evicted a stalled client connection", remote_addr=peer, error=why
-        )
+        self._listener.on_evicted = self._log_eviction
         self._connect(self._listener, engine)
         grpc_only = Offer(router, None) if http_sockets else None
         http_only = Offer(Router(), self._endpoints.handle)
@@ -429,6 +427,9 @@ class Server:
         known = self.config.pages
         pages = OriginPolicy(origins=known.origins, hosts=known.hosts)
         return PlainMode(self._gateway, router, pages)
+
+    def _log_eviction(self, why: str, peer: str) -> None:
+        self._log.warn("evicted a stalled client connection", remote_addr=peer, error=why)
 
     def _log_refused_connections(self, count: int) -> None:
         self._log.warn(

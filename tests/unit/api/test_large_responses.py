@@ -23,7 +23,11 @@ class Member:
         self.budget = MemoryBudget(40 * MIB, lambda: free_bytes - self.held_bytes)
         self.scheduler = Scheduler(self, lambda: 0.0)
         self.large = LargeResponses(
-            self.budget, self.budget.responses, self.scheduler, self, lambda: self.read_bytes
+            self.budget,
+            self.budget.responses,
+            self.scheduler,
+            self,
+            read_bytes=lambda: self.read_bytes,
         )
 
     def time(self):

@@ -76,7 +76,7 @@ def test_the_monitor_follows_the_usage_and_a_resized_container():
     sizes["limit"] = 1000 * MIB
     for callback, *arguments in list(due):
         callback(*arguments)
-    assert monitor.budget.requests.limit_bytes == 40 * MIB
+    assert monitor.budget.requests.limit_bytes == 64 * MIB // 10 * 5
     assert (log.warn.call_count, log.info.call_count) == (1, 1)
 
 

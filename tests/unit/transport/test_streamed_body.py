@@ -67,6 +67,6 @@ def test_a_long_body_waits_for_its_client():
 def test_an_aborted_body_is_freed_and_not_completed():
     client = Client()
     body = send(client, [b"x" * 100_000] * 30)
-    body.abort()
+    client.cut()
     client.run()
     assert (body.untaken_bytes, client.ended) == (0, False)
