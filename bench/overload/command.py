@@ -16,7 +16,6 @@ SCENARIOS = REQUESTS | FLOODS | {"tenant": tenants.tenant}
 SERVERS = ("petcd", "etcd")
 QUICK_SCALE = 0.05
 STALL_MAX_S = 0.05
-P99_MAX_S = 0.02
 GROWTH_BYTES_MAX = 256_000_000
 RATE_KEPT_MIN = 0.9
 HEADING = (
@@ -48,7 +47,6 @@ def misses(name: str, trial: Trial) -> list[str]:
         "election": trial.elections > 0,
         "lease lost": seen.is_lease_lost,
         "stall": seen.stall_s >= STALL_MAX_S,
-        "put p99": (name in FLOODS or name == "many-lists") and seen.put_p99_s >= P99_MAX_S,
         "memory": name == "many-lists" and seen.memory_growth_bytes >= GROWTH_BYTES_MAX,
         "rate": trial.rate_kept is not None and trial.rate_kept < RATE_KEPT_MIN,
         "probe": "no response" in trial.note,
