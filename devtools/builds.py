@@ -109,7 +109,7 @@ def build_wheels(directory: Path, *, only_plain: bool) -> Path:
     if only_plain:
         return plain
     if has_compiled_petcd():
-        command = [str(PYTHON), "-m", "petcd.cli.compiling.wheel", str(plain), str(COMPILED)]
+        command = [str(PYTHON), "-m", "petcd.tools.compiling.wheel", str(plain), str(COMPILED)]
         subprocess.run(command, env=activated(), check=True)
         [compiled] = set(directory.glob("*.whl")) - {plain}
         return compiled

@@ -20,7 +20,7 @@ from packaging.requirements import Requirement
 from packaging.tags import sys_tags
 from packaging.utils import parse_wheel_filename
 
-from petcd.cli.compiling.platform_tag import foreign_libraries, needed_glibc
+from petcd.tools.compiling.platform_tag import foreign_libraries, needed_glibc
 
 HOME = Path("usr/lib/petcd")
 PYTHON = f"python{sys.version_info.major}.{sys.version_info.minor}"

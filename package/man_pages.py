@@ -20,11 +20,11 @@ from textwrap import dedent
 
 from petcd.cli import etcd, etcdctl, etcdutl
 from petcd.cli import petcd_runner as petcd
-from petcd.cli.commands import Entry, Group
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.table import ROOT as API_3
 from petcd.cli.ctl2.table import ROOT as API_2
 from petcd.cli.etcd_help import USAGE, flag_help
+from petcd.cli.framework.commands import Entry, Group
 from petcd.cli.petcd_commands import ROOT as PETCD
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.version import PETCD_VERSION

@@ -22,11 +22,11 @@ from packaging.utils import parse_wheel_filename
 
 from package.environment import HOME, PACKAGES, PYTHON, compile_bytecode, fill, system_libraries
 from package.man_pages import pages
-from petcd.cli.completion import SHELLS
 from petcd.cli.ctl.table import ROOT as ETCDCTL
+from petcd.cli.framework.completion import SHELLS
 from petcd.cli.utl.table import ROOT as ETCDUTL
-from petcd.cluster_files.addresses import MemberAddress
-from petcd.cluster_files.systemd_files import (
+from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.systemd_files import (
     CONFIG_FILE,
     CONFIG_MODE,
     STATE_DIR,

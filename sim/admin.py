@@ -21,8 +21,8 @@ from itertools import combinations
 from random import Random
 from typing import TYPE_CHECKING
 
-from petcd.cluster import MemberInfo, Membership
-from petcd.server.member_changes import HEALTH_INTERVAL_S
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.server.membership.member_changes import HEALTH_INTERVAL_S
 from petcd.wire.cluster import (
     MemberAddRequest,
     MemberPromoteRequest,

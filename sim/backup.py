@@ -16,14 +16,14 @@ from bisect import bisect_left
 from collections import deque
 from random import Random
 
-from petcd.mvcc.hashing import HashKV
-from petcd.mvcc.loading import SCHEDULED_COMPACT
-from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, parse_row_key
+from petcd.core.mvcc.hashing import HashKV
+from petcd.core.mvcc.loading import SCHEDULED_COMPACT
+from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, parse_row_key
 from petcd.server.backup.batches import Base, Batch
 from petcd.server.backup.capture import Capture
 from petcd.server.backup.timing import base_mark, next_mark
 from petcd.server.engine import Engine
-from petcd.server.loop_and_clocks import Environment
+from petcd.server.process.loop_and_clocks import Environment
 from petcd.storage.journal import STATE_BUCKETS
 from sim.check.history import History
 from sim.check.invariants import Broken

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from petcd.scheduling.scheduler import Share
+from petcd.base.scheduler import Share
 from petcd.transport.http import Header, HttpHandler, HttpRequest
 from petcd.transport.router import UNARY, Router
 from sim.loop import Process

@@ -18,31 +18,31 @@ from typing import Any, NoReturn
 
 import bcrypt
 
+from petcd.api.interceptors.leader_gate import Gate
 from petcd.api.service_host import ContextT, Done
 from petcd.api.v2.endpoints import V2Endpoints
 from petcd.api.v3.auth import AuthService
 from petcd.api.v3.cluster import ClusterService
 from petcd.api.v3.kv import KvService
-from petcd.api.v3.leader_gate import Gate
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.login import LoginService
 from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.watch import WatchService
-from petcd.cluster import MemberInfo
-from petcd.member.meta import load_applied
-from petcd.server.cluster_version import assume_same_version
+from petcd.core.cluster import MemberInfo
+from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
-from petcd.server.log import Logger
-from petcd.server.loop_and_clocks import Environment
-from petcd.server.passwords import PasswordHashing
+from petcd.server.login.passwords import PasswordHashing
+from petcd.server.membership.cluster_version import assume_same_version
+from petcd.server.observability.log import Logger
+from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.bootstrap import UNREADABLE
 from petcd.server.start.opening import DataUnusable, Opened, Opening, wal_start
 from petcd.storage.errors import BackendCorrupt, StorageError, StorageFailed, WalError
 from petcd.storage.memory import MemoryBackend
-from petcd.storage.snapshot_store import settle_memory
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import valid_snapshots
+from petcd.storage.snapshots.store import settle_memory
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import valid_snapshots
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.router import Router
 from petcd.wire.internal import Metadata

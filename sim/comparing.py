@@ -2,19 +2,19 @@
 
     own hash, and the peers' hashes at the same revision  ->  equal, different or not comparable
 
-The production code (`petcd.server.corruption_check`) makes the decision. Only the requests are
-simulated: they arrive instantly, over links that are not partitioned. Values have no checksum, so
-only this check detects a corrupt value. It cannot detect corruption if no peer has the same compact
-revision, or in a row at or below the compact revision, which a hash may omit. In those cases the
-simulator undoes the corruption and restarts the member.
+The production code (`petcd.server.integrity.corruption_check`) makes the decision. Only the
+requests are simulated: they arrive instantly, over links that are not partitioned. Values have no
+checksum, so only this check detects a corrupt value. It cannot detect corruption if no peer has the
+same compact revision, or in a row at or below the compact revision, which a hash may omit. In those
+cases the simulator undoes the corruption and restarts the member.
 """
 
 from __future__ import annotations
 
-from petcd.mvcc.revision import unpack_row
-from petcd.mvcc.store import Store
-from petcd.peer.remote_requests import PeerHash
-from petcd.server.corruption_check import compare, unreadable
+from petcd.core.mvcc.revision import unpack_row
+from petcd.core.mvcc.store import Store
+from petcd.server.integrity.corruption_check import compare, unreadable
+from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.start.opening import DataUnusable
 from petcd.wire.codec import DecodeError
 from sim.disk import RottenRow

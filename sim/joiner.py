@@ -15,7 +15,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from petcd.client.errors import Unavailable, error_of
-from petcd.cluster import MemberInfo
+from petcd.core.cluster import MemberInfo
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config
 from petcd.server.start.first_start import FirstStart

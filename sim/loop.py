@@ -21,7 +21,7 @@ from heapq import heappop, heappush
 from random import Random
 from typing import Any
 
-from petcd.scheduling.scheduler import Share
+from petcd.base.scheduler import Share
 
 Callback = Callable[..., object]
 

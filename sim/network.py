@@ -12,7 +12,7 @@ until the receiver reconnects. Corruption that decodes as a different valid mess
 simulated, because the protocol, like etcd's, has no checksum and relies on TCP's.
 
 A peer port can also refuse connections, because its process has exited or because of a firewall.
-The members that dial the port are told so repeatedly, as by `petcd.peer.peer`.
+The members that dial the port are told so repeatedly, as by `petcd.server.peers.rafthttp.peer`.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from petcd.cluster import MemberInfo
-from petcd.peer.errors import MalformedPeerData
-from petcd.peer.events import PeerEvents
-from petcd.peer.remote_requests import PeerHash
-from petcd.peer.stream_kind import APPEND, MESSAGE
-from petcd.peer.stream_reader import DIAL_EVERY_S
-from petcd.raft.types import Entry, Message, MessageType
+from petcd.core.cluster import MemberInfo
+from petcd.core.raft.types import Entry, Message, MessageType
+from petcd.server.peers.rafthttp.errors import MalformedPeerData
+from petcd.server.peers.rafthttp.events import PeerEvents
+from petcd.server.peers.rafthttp.remote_requests import PeerHash
+from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
+from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S
 from sim.loop import Process
 
 # One in so many messages travels in encoded form.
@@ -205,7 +205,7 @@ def copy_of(message: Message) -> Message:
 
 
 class Port:
-    """One run of one member on the network: `petcd.server.network.Network`."""
+    """One run of one member on the network: `petcd.server.peers.network.Network`."""
 
     def __init__(self, wires: Wires, member_id: int, process: Process) -> None:
         self.id = member_id
@@ -217,7 +217,7 @@ class Port:
         self.hash_kv: Callable[[int], PeerHash | None] = lambda revision: None
         self.version: Callable[[], str | None] = lambda: None
         self._remotes: set[int] = set()
-        """Who has introduced itself before this member knows of it; see `petcd.peer.network`."""
+        """Who has introduced itself before this member knows of it; see `rafthttp.network`."""
         self._wires = wires
         wires.ports[member_id] = self
 
@@ -227,7 +227,7 @@ class Port:
             del self._wires.ports[self.id]
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See `petcd.server.network.Network`."""
+        """See `petcd.server.peers.network.Network`."""
         for message in messages:
             self._wires.look(self.id, message)
             known = message.to in self.peers or message.to in self._remotes
@@ -263,7 +263,7 @@ class Port:
             self._remotes.add(member_id)
 
     def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
-        """See `petcd.server.network.Network`."""
+        """See `petcd.server.peers.network.Network`."""
         wires = self._wires
         due_s = self.process.now_s() + wires.weather.delay_s + size_bytes / SNAPSHOT_BYTES_PER_S
         due_s += STRAGGLE_S * wires.random.random()
@@ -287,20 +287,20 @@ class Port:
             self.events.snapshot_received(copy_of(message), snapshot)
 
     def add(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """See `petcd.server.network.Network`."""
+        """See `petcd.server.peers.network.Network`."""
         self._remotes.discard(member_id)
         self.peers[member_id] = tuple(peer_urls)
 
     def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """See `petcd.server.network.Network`."""
+        """See `petcd.server.peers.network.Network`."""
         self.peers[member_id] = tuple(peer_urls)
 
     def remove(self, member_id: int) -> None:
-        """See `petcd.server.network.Network`."""
+        """See `petcd.server.peers.network.Network`."""
         self.peers.pop(member_id, None)
 
     def active_since_s(self, member_id: int) -> float | None:
-        """See `petcd.server.network.Network`."""
+        """See `petcd.server.peers.network.Network`."""
         since_s = self._wires.connected_since_s(self.id, member_id)
         return None if since_s is None else self.process.local_s(since_s)
 
@@ -314,7 +314,7 @@ class Port:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """See `petcd.server.network.PeerCalls`."""
+        """See `petcd.server.peers.network.PeerCalls`."""
         is_over = False
 
         def end(status: int, answer: bytes) -> None:

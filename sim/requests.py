@@ -13,8 +13,8 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from petcd.wire import kv, lease, maintenance
+from petcd.wire.fast.hot import decode_kv
 from petcd.wire.header import ResponseHeader
-from petcd.wire.hot import decode_kv
 from petcd.wire.varint import read_varint
 from petcd.wire.watch import WatchCreateRequest, WatchProgressRequest, WatchRequest
 from sim import user_requests

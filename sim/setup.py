@@ -16,7 +16,7 @@ from pathlib import Path
 from mypyc.build import mypycify
 from setuptools import setup
 
-HOT: dict[str, tuple[str, ...]] = runpy.run_path("petcd/cli/compiling/hot_modules.py")["HOT"]
+HOT: dict[str, tuple[str, ...]] = runpy.run_path("petcd/tools/compiling/hot_modules.py")["HOT"]
 BESIDES = {
     "server": (
         "committer", "engine", "mailbox", "maintenance", "peers", "slow_requests", "timers",

@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator
 from functools import partial
 from random import Random
 
-from petcd.member.apply import Applier, Outcome
+from petcd.core.member.apply import Applier, Outcome
 from sim.cluster import Slot
 from sim.loop import Process
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING
 
-from petcd.cluster.versions import OLDEST, load_storage_version
+from petcd.core.cluster.versions import OLDEST, load_storage_version
 from petcd.wire.maintenance import DowngradeAction, DowngradeRequest
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""The simulated WAL thread. Implements `petcd.server.loop_and_clocks.WalWorker`."""
+"""The simulated WAL thread. Implements `petcd.server.process.loop_and_clocks.WalWorker`."""
 
 from __future__ import annotations
 

@@ -12,8 +12,8 @@ change and a valid order for all requests.
 
 from __future__ import annotations
 
-from petcd.mvcc.revision import PUT, Change
-from petcd.mvcc.store import Store
+from petcd.core.mvcc.revision import PUT, Change
+from petcd.core.mvcc.store import Store
 from sim.check import history as h
 from sim.requests import key_value
 

@@ -13,11 +13,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from petcd.cluster import MemberInfo, cluster_id, member_id
-from petcd.member import Member
-from petcd.peer.messages import decode_message, encode_message
+from petcd.core.cluster import MemberInfo, cluster_id, member_id
+from petcd.core.member import Member
 from petcd.server.config.auth_token import AuthConfig
 from petcd.server.config.settings import default_config
+from petcd.server.peers.rafthttp.messages import decode_message, encode_message
 from sim.admin import NUMBER as ADMIN
 from sim.admin import Admin
 from sim.backup import BackupRecord

@@ -114,7 +114,9 @@ def stand_between(misfortune: Misfortune) -> None:
 
 def die_while_applying(path: Path) -> None:
     """Make entries of several steps obey `die_at_step` in the file `path`."""
-    from petcd.member.unfinished import Unfinished  # after `stand_between` has patched the clock
+    from petcd.core.member.unfinished import (
+        Unfinished,  # after `stand_between` has patched the clock
+    )
 
     initialize = Unfinished.__init__
 

@@ -1,4 +1,4 @@
-"""Generates the console's table of Kubernetes field names, `console/web/kubernetes_fields.js`.
+"""Generates the console's table of Kubernetes field names, `api/console/web/kubernetes_fields.js`.
 
     ./dev exec python -m tools.generate_kubernetes_fields
 
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 VERSION = "v0.34.1"
-TARGET = Path(__file__).resolve().parents[1] / "src/petcd/console/web/kubernetes_fields.js"
+TARGET = Path(__file__).resolve().parents[1] / "src/petcd/api/console/web/kubernetes_fields.js"
 KINDS = {
     "v1": (
         "core/v1",

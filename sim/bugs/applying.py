@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from itertools import accumulate
 
-from petcd.lease import LeaseNotFound, Lessor
-from petcd.member.apply import LEASE_REVOKE, Applier, Outcome
-from petcd.member.errors import TooManyRequests
-from petcd.member.member import Member
-from petcd.raft.types import Entry, EntryType, Message
-from petcd.server.mailbox import Mailbox
-from petcd.server.pending_requests import PendingRequests
+from petcd.core.lease import LeaseNotFound, Lessor
+from petcd.core.member.apply import LEASE_REVOKE, Applier, Outcome
+from petcd.core.member.errors import TooManyRequests
+from petcd.core.member.member import Member
+from petcd.core.raft.types import Entry, EntryType, Message
+from petcd.server.cycle.mailbox import Mailbox
+from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.timers import Timers
-from petcd.wire.hot import parse_put
+from petcd.wire.fast.hot import parse_put
 from petcd.wire.lease import LeaseRevokeRequest
 from sim import workload
 from sim.bugs.exhibit import DIVERGED, Exhibit

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from petcd.peer.remote_requests import PeerHash
-from petcd.server import corruption_check
+from petcd.server.integrity import corruption_check
+from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.start.opening import Opened
-from petcd.storage import wal_reader, wal_segment, wal_tail
 from petcd.storage.errors import WalError
-from petcd.storage.wal_record import RECORD_BYTES_MAX
+from petcd.storage.wal import reader as wal_reader
+from petcd.storage.wal import segment as wal_segment
+from petcd.storage.wal import tail as wal_tail
+from petcd.storage.wal.record import RECORD_BYTES_MAX
 from sim import comparing
 from sim.bugs.exhibit import DIVERGED, Exhibit
 from sim.bugs.switch import Patch, everywhere

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.mvcc.keyspace import KeySpace
-from petcd.mvcc.revision import SUB_END
-from petcd.server.committer import Committer
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.revision import SUB_END
+from petcd.server.durability.committer import Committer
 from petcd.storage.pending_writes import PendingWrites
 from sim import small_steps
 from sim.bugs.exhibit import DIVERGED, Exhibit

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from petcd.buckets import Buckets
-from petcd.cluster import MemberInfo
-from petcd.member import member
-from petcd.member.meta import load_conf_state
-from petcd.raft import changer, leader, membership
-from petcd.raft.changer import Changer
-from petcd.raft.core import Raft
-from petcd.raft.progress import Progress
-from petcd.raft.tracker import GroupConfig, Tracker
-from petcd.raft.types import ConfChangeSingle, ConfChangeType, ConfState, Entry
+from petcd.base.buckets import Buckets
+from petcd.core.cluster import MemberInfo
+from petcd.core.member import member
+from petcd.core.member.meta import load_conf_state
+from petcd.core.raft import changer, leader, membership
+from petcd.core.raft.changer import Changer
+from petcd.core.raft.core import Raft
+from petcd.core.raft.progress import Progress
+from petcd.core.raft.tracker import GroupConfig, Tracker
+from petcd.core.raft.types import ConfChangeSingle, ConfChangeType, ConfState, Entry
 from petcd.server.snapshots import sender
 from petcd.server.start import joining
 from sim import admin, network

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.member.alarms import AlarmStore
-from petcd.member.apply import Applier, Outcome, Steps
-from petcd.member.errors import NoSpace
+from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.apply import Applier, Outcome, Steps
+from petcd.core.member.errors import NoSpace
 from petcd.server.runtime import Runtime
 from petcd.wire.kv import TxnRequest
 from petcd.wire.maintenance import AlarmAction, AlarmMember, AlarmRequest

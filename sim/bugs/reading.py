@@ -5,11 +5,11 @@ from __future__ import annotations
 from itertools import accumulate
 from typing import Any
 
-from petcd.raft import reads
-from petcd.raft.core import Raft
-from petcd.raft.read_only import ReadRequest
+from petcd.core.raft import reads
+from petcd.core.raft.core import Raft
+from petcd.core.raft.read_only import ReadRequest
+from petcd.server.cycle.linear_reads import LinearReads, _Round
 from petcd.server.lease_renewal import CONFIRMED_FOR
-from petcd.server.linear_reads import LinearReads, _Round
 from sim import workload
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from petcd.api.interceptors.access_gate import AccessGate, Handler
 from petcd.api.v3 import watch
-from petcd.api.v3.access_gate import AccessGate, Handler
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.watch_permissions import WatchPermissions
-from petcd.auth import AccessRules, AuthStore, Identity
-from petcd.member.apply import Applier, Outcome
-from petcd.member.unfinished import Unfinished
-from petcd.member.user_requests import AUTHENTICATE, CHANGES, ROLE_DELETE
+from petcd.core.auth import AccessRules, AuthStore, Identity
+from petcd.core.member.apply import Applier, Outcome
+from petcd.core.member.unfinished import Unfinished
+from petcd.core.member.user_requests import AUTHENTICATE, CHANGES, ROLE_DELETE
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Method
-from petcd.wire.hot import parse_signed
+from petcd.wire.fast.hot import parse_signed
 from petcd.wire.kv import RequestOp, TxnRequest
 from petcd.wire.watch import WatchCreateRequest
 from sim import users

@@ -6,14 +6,14 @@ from collections.abc import Callable, Generator
 from itertools import accumulate
 from typing import Any
 
-from petcd.mvcc import loading
-from petcd.mvcc.index import RECORD_BYTES, KeyIndex
-from petcd.mvcc.keyspace import KeySpace
-from petcd.mvcc.loading import load_steps
-from petcd.mvcc.revision import KEY_BUCKET, unpack_row
-from petcd.mvcc.watch_groups import WatcherGroup
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.raft.types import HardState, Snapshot, SnapshotMetadata
+from petcd.core.mvcc import loading
+from petcd.core.mvcc.index import RECORD_BYTES, KeyIndex
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.loading import load_steps
+from petcd.core.mvcc.revision import KEY_BUCKET, unpack_row
+from petcd.core.mvcc.watch_groups import WatcherGroup
+from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.raft.types import HardState, Snapshot, SnapshotMetadata
 from petcd.server.snapshots import sender
 from petcd.server.snapshots.receiver import SnapshotReceiver
 from petcd.server.snapshots.sender import snapshot_of

@@ -7,20 +7,21 @@ from typing import Any
 
 from google_crc32c import extend
 
-from petcd.raft.ready import Ready
-from petcd.server.effects import Effects
-from petcd.server.wal_truncation import WalTruncation
-from petcd.storage import wal, wal_reader
+from petcd.core.raft.ready import Ready
+from petcd.server.cycle.effects import Effects
+from petcd.server.durability.wal_truncation import WalTruncation
 from petcd.storage.backend import Batch
 from petcd.storage.errors import StorageFailed
 from petcd.storage.files import File, Files
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.pending_writes import PendingWrites
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import WalReader
-from petcd.storage.wal_record import FRAME_BYTES
-from petcd.storage.wal_segment import Segment, SegmentWalk, frame_at
-from petcd.wire.hot import DecodeError, parse_wal_record
+from petcd.storage.wal import log as wal
+from petcd.storage.wal import reader as wal_reader
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import WalReader
+from petcd.storage.wal.record import FRAME_BYTES
+from petcd.storage.wal.segment import Segment, SegmentWalk, frame_at
+from petcd.wire.fast.hot import DecodeError, parse_wal_record
 from sim.bugs.exhibit import DIVERGED, Exhibit
 from sim.bugs.switch import Patch
 

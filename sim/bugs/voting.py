@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from petcd.raft import candidate
-from petcd.raft.core import Raft
-from petcd.raft.log import RaftLog
-from petcd.raft.rawnode import RawNode
-from petcd.raft.ready import Ready
-from petcd.raft.types import Entry, HardState, Message, MessageType
+from petcd.core.raft import candidate
+from petcd.core.raft.core import Raft
+from petcd.core.raft.log import RaftLog
+from petcd.core.raft.rawnode import RawNode
+from petcd.core.raft.ready import Ready
+from petcd.core.raft.types import Entry, HardState, Message, MessageType
 from petcd.server.start import opening
-from petcd.storage import wal, wal_record
+from petcd.storage.wal import log as wal
+from petcd.storage.wal import record as wal_record
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from petcd.mvcc.revision import Change
-from petcd.mvcc.watch_groups import Watcher, WatcherGroup
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.mvcc.watch_stream import WatchStream
-from petcd.server.change_listeners import ChangeListeners
+from petcd.core.mvcc.revision import Change
+from petcd.core.mvcc.watch_groups import Watcher, WatcherGroup
+from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch_stream import WatchStream
 from petcd.server.config.settings import ServerConfig, default_config
-from petcd.wire.hot import watch_response
+from petcd.server.cycle.change_listeners import ChangeListeners
+from petcd.wire.fast.hot import watch_response
 from sim import world
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from itertools import takewhile
 
-from petcd.raft.types import ConfState, Entry, HardState
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import Replay
+from petcd.core.raft.types import ConfState, Entry, HardState
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import Replay
 
 
 class Durable:

@@ -26,11 +26,11 @@ from __future__ import annotations
 from bisect import insort
 from typing import Final
 
-from petcd.cluster import Membership
-from petcd.raft.core import Raft
-from petcd.raft.kinds import NO_LIMIT, EntryType, MessageType, StateType
-from petcd.raft.tracker import GroupConfig
-from petcd.raft.types import Message
+from petcd.core.cluster import Membership
+from petcd.core.raft.core import Raft
+from petcd.core.raft.kinds import NO_LIMIT, EntryType, MessageType, StateType
+from petcd.core.raft.tracker import GroupConfig
+from petcd.core.raft.types import Message
 from sim.check.durable import Durable
 from sim.check.history import Violation
 from sim.check.lease_ends import LeaseEnds

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from petcd.member.apply import LEASE_REVOKE
-from petcd.raft.types import Entry, EntryType
-from petcd.wire.hot import parse_internal
+from petcd.core.member.apply import LEASE_REVOKE
+from petcd.core.raft.types import Entry, EntryType
+from petcd.wire.fast.hot import parse_internal
 from petcd.wire.lease import LeaseRevokeRequest
 
 

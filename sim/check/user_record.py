@@ -14,7 +14,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from typing import NamedTuple
 
-from petcd.auth import AuthStore
+from petcd.core.auth import AuthStore
 from petcd.wire.auth import PermissionType
 from sim.check.invariants import Broken
 from sim.check.user_model import NO_USERS, Users

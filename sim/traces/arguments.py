@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from petcd.raft import ConfChangeSingle, ConfChangeType
+from petcd.core.raft import ConfChangeSingle, ConfChangeType
 from sim.traces.script import Directive, ScriptError
 
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")

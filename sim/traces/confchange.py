@@ -14,10 +14,10 @@ Each command adds one entry to the log, which is visible in the `next` index of 
 
 from __future__ import annotations
 
-from petcd.raft import ConfChangeRejected, ConfChangeSingle
-from petcd.raft.changer import Changer, Configuration
-from petcd.raft.progress import describe_progress
-from petcd.raft.tracker import Tracker
+from petcd.core.raft import ConfChangeRejected, ConfChangeSingle
+from petcd.core.raft.changer import Changer, Configuration
+from petcd.core.raft.progress import describe_progress
+from petcd.core.raft.tracker import Tracker
 from sim.traces.arguments import CommandError, parse_bool, parse_changes, value_of
 from sim.traces.script import Directive
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from petcd.raft import (
+from petcd.core.raft import (
     LOCAL_APPEND_THREAD,
     LOCAL_APPLY_THREAD,
     Config,
@@ -27,7 +27,7 @@ from petcd.raft import (
     describe_message,
     describe_ready,
 )
-from petcd.raft.kinds import NO_LIMIT
+from petcd.core.raft.kinds import NO_LIMIT
 from sim.traces.arguments import CommandError
 from sim.traces.output import Output
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from petcd.raft import (
+from petcd.core.raft import (
     MESSAGE_TYPE_NAMES,
     STATE_NAMES,
     ConfChange,
@@ -19,8 +19,8 @@ from petcd.raft import (
     ReadOnlyOption,
     describe_entries,
 )
-from petcd.raft.kinds import NO_LIMIT
-from petcd.raft.progress import describe_progress
+from petcd.core.raft.kinds import NO_LIMIT
+from petcd.core.raft.progress import describe_progress
 from sim.traces.arguments import (
     CommandError,
     bare_numbers,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from petcd.raft import InvariantBroken
+from petcd.core.raft import InvariantBroken
 from sim.traces import confchange, interaction, quorum
 from sim.traces.arguments import CommandError
 from sim.traces.script import Directive, Script, ScriptError, format_output, parse_script

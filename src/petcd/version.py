@@ -1,7 +1,8 @@
 """The version numbers that petcd reports.
 
 `PETCD_VERSION` is petcd's own version. `ETCD_VERSION` is the etcd version that a new cluster acts
-as. In a cluster of a later version, a member reports that version (see `petcd.cluster.versions`).
+as. In a cluster of a later version, a member reports that version (see
+`petcd.core.cluster.versions`).
 """
 
 PETCD_VERSION = "0.3.0"

@@ -35,8 +35,8 @@ from v2_calls import Call, Player
 
 from bench.clusters import Cluster
 from bench.servers import Server, command_of
-from petcd.cluster_files.addresses import MemberAddress
-from petcd.cluster_files.systemd_files import environment_file
+from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.systemd_files import environment_file
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
 

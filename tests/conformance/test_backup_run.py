@@ -18,10 +18,10 @@ from secure_servers import SecureServer
 
 import petcd
 from bench.servers import Server, binaries_of
-from petcd.backup.planning import Target
-from petcd.backup.replay import open_state
 from petcd.cli import petcd_runner as program
-from petcd.wire.hot import decode_kv
+from petcd.storage.backup.planning import Target
+from petcd.storage.backup.replay import open_state
+from petcd.wire.fast.hot import decode_kv
 from petcd.wire.internal import StoredLease
 
 KINDS = ["petcd", pytest.param("etcd", marks=pytest.mark.real_etcd)]

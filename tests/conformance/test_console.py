@@ -7,7 +7,7 @@ import pytest
 from browser import Browser
 
 import petcd
-from petcd.cli.keys import lines
+from petcd.tools.keys import lines
 
 VALUE, PASSWORD = "textarea.value", "input[type=password]"
 # Markup, quotes, a value that turns text around, bytes that are no text, and a long name.

@@ -8,7 +8,7 @@ import pytest
 from browser import Browser
 
 import petcd
-from petcd.cli.keys import lines
+from petcd.tools.keys import lines
 
 VALUE = "textarea.value"
 BIG_LEASE = (1 << 62) + 1  # a JavaScript number would round this ID

@@ -29,14 +29,14 @@ from bench.requests import PUT
 from bench.servers import Server, command_of
 from faults.member import Member
 from faults.stand import Stand
+from petcd.api.console.standalone import Standalone
+from petcd.api.doctor.checks import CHECKS
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from petcd.client import methods
 from petcd.client.endpoint import parse_endpoint
-from petcd.console.standalone import Standalone
-from petcd.doctor.checks import CHECKS
-from petcd.server.log import Logger
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.server.observability.log import Logger
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from testkit.proxy import PASSING

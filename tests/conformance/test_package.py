@@ -16,11 +16,11 @@ import pytest
 from package import deb, man_pages, rpm, tree
 from package.environment import HOME, PACKAGES, PYTHON, compile_bytecode
 from package.tree import Contents
-from petcd.cli.compiling.wheel import description, pack
 from petcd.cli.container import etcd_arguments
 from petcd.cli.petcd_commands import ROOT as PETCD
-from petcd.cluster_files.systemd_files import STATE_DIR
 from petcd.server.config.settings import load_config
+from petcd.tools.cluster_files.systemd_files import STATE_DIR
+from petcd.tools.compiling.wheel import description, pack
 from petcd.version import PETCD_VERSION
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -20,11 +20,14 @@ from peer_endpoints import Endpoint
 
 from bench.ports import free_ports
 from bench.servers import Server
-from petcd.cluster import cluster_id, format_id, member_id
-from petcd.peer.remote_requests import ClusterMembers, get_cluster_from_remote_peers
-from petcd.peer.stream_kind import APPEND, MESSAGE, StreamKind
-from petcd.peer.streams import MessageWriter
-from petcd.raft.types import Entry, Message, MessageType
+from petcd.core.cluster import cluster_id, format_id, member_id
+from petcd.core.raft.types import Entry, Message, MessageType
+from petcd.server.peers.rafthttp.remote_requests import (
+    ClusterMembers,
+    get_cluster_from_remote_peers,
+)
+from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE, StreamKind
+from petcd.server.peers.rafthttp.streams import MessageWriter
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.version import ETCD_VERSION
 

@@ -12,9 +12,9 @@ import pytest
 from http_calls import HttpCalls
 from peers import start
 
+from petcd.api.console.standalone import Standalone
 from petcd.client.endpoint import parse_endpoint
-from petcd.console.standalone import Standalone
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 
 pytestmark = pytest.mark.real_etcd
 CHOSEN = re.compile(rb'"(cluster_id|member_id|raft_term|lease|ID)":"\d+"')

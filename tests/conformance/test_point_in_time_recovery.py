@@ -14,10 +14,10 @@ import pytest
 
 from bench.ports import free_port
 from bench.servers import Server, real_etcd
-from petcd.backup.planning import Target
-from petcd.backup.replay import open_state
 from petcd.cli import etcdctl, petcd_runner
 from petcd.client import methods
+from petcd.storage.backup.planning import Target
+from petcd.storage.backup.replay import open_state
 from petcd.wire.kv import PutRequest, PutResponse
 from tests.support.commands import run
 from tests.support.doc_examples import DOCS, Shell

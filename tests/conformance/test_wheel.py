@@ -30,7 +30,7 @@ def wheel_without_compiler(folder: Path) -> Path:
     shutil.copytree(ROOT / "src" / "petcd", copy / "src" / "petcd", ignore=left_out)
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, copy)
-    script = "from petcd.cli.compiling.backend import build_sdist; build_sdist('..')"
+    script = "from petcd.tools.compiling.backend import build_sdist; build_sdist('..')"
     subprocess.run([sys.executable, "-c", script], cwd=copy, check=True, capture_output=True)
     [sdist] = folder.glob("petcd-*.tar.gz")
     build = ["wheel", "--no-deps", "--no-build-isolation", "--no-cache-dir", "-w", str(folder)]
@@ -68,7 +68,7 @@ def test_a_wheel_serves_outside_the_checkout(made: Path | None, tmp_path: Path) 
     )
     assert (REASON in own.stderr and "petcd compile" in own.stderr) == (not made)
     for name in ("index.html", "vendor/js-yaml.mjs", "vendor/js-yaml.LICENSE"):
-        assert list(programs.parent.glob(f"lib/*/site-packages/petcd/console/web/{name}"))
+        assert list(programs.parent.glob(f"lib/*/site-packages/petcd/api/console/web/{name}"))
     client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     urls = [f"--{side}-client-urls={client}" for side in ("listen", "advertise")]
     urls += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]

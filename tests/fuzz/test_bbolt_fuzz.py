@@ -9,10 +9,10 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.storage.bbolt_page import PAGE_BYTES, BoltCorrupt
-from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.bbolt_writer import write_bolt
-from petcd.storage.snapshot_file import read_buckets, read_status
+from petcd.storage.bbolt.page import PAGE_BYTES, BoltCorrupt
+from petcd.storage.bbolt.reader import BoltFile
+from petcd.storage.bbolt.writer import write_bolt
+from petcd.storage.snapshots.file import read_buckets, read_status
 
 
 def sound_file() -> bytes:

@@ -6,18 +6,18 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.cli.commands import UnknownCommand, find
+from petcd.base.go_text.numbers import NumberFault, parse_int
+from petcd.base.go_text.quoting import SyntaxFault, quote, unquote
+from petcd.base.go_text.units import DurationFault, format_duration, parse_duration
 from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.table import GLOBAL_FLAGS, ROOT
 from petcd.cli.ctl.txn_input import parse_compare, parse_request
 from petcd.cli.ctl.watch_input import FLAGS, InvalidWatch, watch_line
-from petcd.cli.flags import FlagError, FlagSet
-from petcd.cli.text_table import WRAP_COLUMNS, wrap
-from petcd.cluster_files.members import configuration, member_of, members_from, settings
-from petcd.go_text.numbers import NumberFault, parse_int
-from petcd.go_text.quoting import SyntaxFault, quote, unquote
-from petcd.go_text.units import DurationFault, format_duration, parse_duration
-from petcd.server.self_signed import alternative_names
+from petcd.cli.framework.commands import UnknownCommand, find
+from petcd.cli.framework.flags import FlagError, FlagSet
+from petcd.cli.framework.text_table import WRAP_COLUMNS, wrap
+from petcd.server.process.self_signed import alternative_names
+from petcd.tools.cluster_files.members import configuration, member_of, members_from, settings
 
 WORDS = st.one_of(
     st.text(max_size=8),

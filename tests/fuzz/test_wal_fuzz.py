@@ -9,13 +9,13 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.raft.types import ConfState, Entry, HardState
+from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.storage.errors import WalError
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import read_wal, valid_snapshots
-from petcd.storage.wal_record import encode_entries, encode_record
-from petcd.storage.wal_segment import content_end
-from petcd.storage.wal_tail import corruption_at
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import read_wal, valid_snapshots
+from petcd.storage.wal.record import encode_entries, encode_record
+from petcd.storage.wal.segment import content_end
+from petcd.storage.wal.tail import corruption_at
 
 FIRST = "0" * 16 + "-" + "0" * 16 + ".wal"
 

@@ -1,7 +1,7 @@
 """Wire messages on hostile bytes.
 
 Two laws.  Any bytes decode to a message or raise ``DecodeError``, and what decoded survives another
-round trip.  And each reader of ``petcd.wire.hot`` gives what the general codec gives, be it a value
+round trip.  And each reader of ``wire.fast.hot`` gives what the general codec gives, be it a value
 or the error.
 
 The bytes are messages built field by field with everything that can be wrong or unusual about
@@ -19,8 +19,9 @@ from typing import Any
 import pytest
 
 import petcd.wire
-from petcd.wire import codec, hot
+from petcd.wire import codec
 from petcd.wire.codec import DecodeError, Field, Message
+from petcd.wire.fast import hot
 from petcd.wire.internal import InternalRaftRequest
 from petcd.wire.kv import KeyValue, PutRequest, RangeRequest
 from petcd.wire.raftpb import Entry

@@ -12,14 +12,14 @@ import pytest
 
 from bench.clusters import UNREACHABLE, Cluster, call, fresh_members
 from bench.requests import COMPACT, DELETE_RANGE, HASH_KV, PUT, RANGE, compact, one_range
-from petcd.backup.catalog import read_catalog
-from petcd.backup.housekeeping import merge_segments
-from petcd.backup.planning import Target
-from petcd.backup.replay import open_state
-from petcd.backup.verification import verify
-from petcd.backup.writing import TimelineWriter
-from petcd.lease import Lessor
-from petcd.mvcc.store import Store
+from petcd.core.lease import Lessor
+from petcd.core.mvcc.store import Store
+from petcd.storage.backup.catalog import read_catalog
+from petcd.storage.backup.housekeeping import merge_segments
+from petcd.storage.backup.planning import Target
+from petcd.storage.backup.replay import open_state
+from petcd.storage.backup.verification import verify
+from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import (
     DeleteRangeRequest,

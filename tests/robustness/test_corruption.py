@@ -10,7 +10,7 @@ import pytest
 from bench.clusters import Cluster, running_cluster
 from bench.requests import PUT
 from bench.servers import Server
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import AlarmMember, AlarmRequest, AlarmResponse, AlarmType
 

@@ -14,7 +14,7 @@ from bench.clusters import call
 from bench.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
 from bench.servers import Server
 from faults.stand import serves
-from petcd.backup.catalog import read_catalog
+from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
 from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
 from petcd.wire.kv import RangeResponse

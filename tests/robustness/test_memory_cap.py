@@ -14,7 +14,7 @@ from bench.ports import free_ports
 from bench.requests import PUT
 from bench.servers import Server
 from faults.stand import Stand
-from petcd.server.memory_limits import LIMITS_INTERVAL_S
+from petcd.server.process.memory_limits import LIMITS_INTERVAL_S
 from petcd.wire.kv import PutRequest
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is set from outside")

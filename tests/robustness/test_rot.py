@@ -12,7 +12,7 @@ import pytest
 from bench.clusters import Cluster, call, member_id, running_cluster, status
 from bench.requests import COMPACT, HASH_KV, PUT, compact
 from bench.servers import Server
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import PutRequest, PutResponse
 from petcd.wire.maintenance import (
     AlarmMember,

@@ -13,8 +13,8 @@ import urllib.request
 import pytest
 
 from bench.ports import free_ports
-from petcd.cluster_files.addresses import MemberAddress
-from petcd.cluster_files.systemd_files import environment_file
+from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.systemd_files import environment_file
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
 WAIT_S = 30.0

@@ -7,12 +7,12 @@ must have every acknowledged write, whatever its commit index says.
 
 import pytest
 
-from petcd.cli.recover.survivor import Survivor, apply_whole_log
-from petcd.member.meta import load_applied
+from petcd.core.member.meta import load_applied
 from petcd.server.start.opening import wal_start
 from petcd.storage.memory import MemoryBackend
-from petcd.storage.snapshot_store import settle_memory
-from petcd.storage.wal_reader import read_wal, valid_snapshots
+from petcd.storage.snapshots.store import settle_memory
+from petcd.storage.wal.reader import read_wal, valid_snapshots
+from petcd.tools.recover.survivor import Survivor, apply_whole_log
 from sim.check import history as h
 from sim.cluster import WAL_DIR, Slot, leader_of
 from sim.faults import Nemesis

@@ -22,8 +22,8 @@ import petcd
 from bench.ports import free_ports
 from bench.servers import Server
 from petcd.cli import etcdctl, etcdutl
-from petcd.cli.commands import Group
 from petcd.cli.ctl.table import ROOT as ETCDCTL
+from petcd.cli.framework.commands import Group
 from petcd.cli.utl.table import ROOT as ETCDUTL
 
 

@@ -12,8 +12,8 @@ In API 2 the same users have the same rights to `/a` and `/w/*`.
 
 from typing import NamedTuple
 
-from petcd.json_gateway.routes import PREFIX
-from petcd.json_gateway.routes import TABLE as GATEWAY_TABLE
+from petcd.api.json_gateway.routes import PREFIX
+from petcd.api.json_gateway.routes import TABLE as GATEWAY_TABLE
 from petcd.wire import auth as a
 from petcd.wire import cluster as c
 from petcd.wire import election as e

@@ -4,15 +4,15 @@ import random
 from pathlib import Path
 from typing import NamedTuple
 
-from petcd.backup.encryption import Keys
-from petcd.backup.records import Change, Hash, Mark
-from petcd.backup.writing import TimelineWriter
-from petcd.buckets import Row
-from petcd.lease import Lessor
-from petcd.mvcc.revision import main_bound
-from petcd.mvcc.step_budget import StepBudget
-from petcd.mvcc.store import Store
+from petcd.base.buckets import Row
+from petcd.core.lease import Lessor
+from petcd.core.mvcc.revision import main_bound
+from petcd.core.mvcc.step_budget import StepBudget
+from petcd.core.mvcc.store import Store
 from petcd.storage.backend import BUCKETS
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.records import Change, Hash, Mark
+from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest
 from petcd.wire.stepwise import finish

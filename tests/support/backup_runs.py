@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from petcd.backup.catalog import read_catalog
+from petcd.storage.backup.catalog import read_catalog
 
 TIMEOUT_S = 90.0
 

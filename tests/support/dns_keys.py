@@ -5,10 +5,10 @@ from functools import partial
 
 from petcd.client.codecs import BYTES
 from petcd.client.results import KeyValue
-from petcd.dns_server.answers import Answers
-from petcd.dns_server.directory import Directory
-from petcd.dns_server.mirror import ChangeTracker, Source
-from petcd.dns_server.records import name_of, of_service, of_skydns
+from petcd.tools.dns_server.answers import Answers
+from petcd.tools.dns_server.directory import Directory
+from petcd.tools.dns_server.mirror import ChangeTracker, Source
+from petcd.tools.dns_server.records import name_of, of_service, of_skydns
 
 DOMAIN = name_of("services.petcd.local")
 SERVICES = Source("services/", partial(of_service, "services/", DOMAIN, 5))

@@ -9,17 +9,17 @@ import itertools
 import random
 from concurrent.futures import Future
 
-from petcd.cluster import MemberInfo, cluster_id, member_id
-from petcd.member.meta import load_applied
+from petcd.core.cluster import MemberInfo, cluster_id, member_id
+from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import default_config
 from petcd.server.engine import Engine
-from petcd.server.log import Logger
-from petcd.server.loop_and_clocks import Environment
+from petcd.server.observability.log import Logger
+from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend, MemoryStore
-from petcd.storage.memory_wal import MemoryWal
-from petcd.storage.snapshot_store import settle_memory
-from petcd.wire.hot import internal_request
+from petcd.storage.snapshots.store import settle_memory
+from petcd.storage.wal.memory import MemoryWal
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest
 

@@ -2,19 +2,19 @@
 
 from collections.abc import Callable, Iterator
 
-from petcd.auth import AuthStore
-from petcd.cluster import Membership
-from petcd.lease import Lessor
-from petcd.member import apply, user_requests
-from petcd.member.alarms import AlarmStore
-from petcd.member.apply import Applier
-from petcd.member.quota import Quota
-from petcd.mvcc.store import Store
-from petcd.mvcc.txn_response import TxnResult
+from petcd.core.auth import AuthStore
+from petcd.core.cluster import Membership
+from petcd.core.lease import Lessor
+from petcd.core.member import apply, user_requests
+from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.apply import Applier
+from petcd.core.member.quota import Quota
+from petcd.core.mvcc.store import Store
+from petcd.core.mvcc.txn_response import TxnResult
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import AuthRoleDeleteRequest, AuthUserAddRequest
 from petcd.wire.codec import Message
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import (
     Compare,
     DeleteRangeRequest,

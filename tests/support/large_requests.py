@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from random import Random
 from typing import Any
 
-from petcd.json_gateway.shapes import shape_of
-from petcd.json_gateway.writing import write_message
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.writing import write_message
 from petcd.wire.codec import BYTES, MESSAGE, Field, Message
 from petcd.wire.kv import Compare, RequestOp, TxnRequest
 from petcd.wire.varint import uvarint

@@ -8,12 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from petcd.cluster.membership import MemberInfo
-from petcd.peer.identity import Identity
-from petcd.peer.network import PeerNetwork
-from petcd.peer.port_handler import PortHandler, members_handler, peer_limits
-from petcd.raft.types import Message
-from petcd.server.peer_port import version_handler
+from petcd.core.cluster.membership import MemberInfo
+from petcd.core.raft.types import Message
+from petcd.server.peers.peer_port import version_handler
+from petcd.server.peers.rafthttp.identity import Identity
+from petcd.server.peers.rafthttp.network import PeerNetwork
+from petcd.server.peers.rafthttp.port_handler import PortHandler, members_handler, peer_limits
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 

@@ -8,9 +8,9 @@ from typing import Any, cast
 
 from peer_endpoints import CLUSTER_ID, Lines, News
 
-from petcd.peer.context import Context
-from petcd.peer.counters import NetworkCounters
-from petcd.peer.identity import Identity
+from petcd.server.peers.rafthttp.context import Context
+from petcd.server.peers.rafthttp.counters import NetworkCounters
+from petcd.server.peers.rafthttp.identity import Identity
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Response
 from petcd.transport.http1.response import ResponseHeaders

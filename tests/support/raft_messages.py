@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import random
 
-from petcd.peer.messages import NETWORK_TYPES
-from petcd.raft.types import (
+from petcd.core.raft.types import (
     ConfState,
     Entry,
     Message,
@@ -13,6 +12,7 @@ from petcd.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
+from petcd.server.peers.rafthttp.messages import NETWORK_TYPES
 from petcd.wire import raftpb
 
 KINDS = sorted(NETWORK_TYPES)

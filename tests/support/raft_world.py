@@ -14,7 +14,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from petcd.raft import (
+from petcd.core.raft import (
     LOCAL_APPEND_THREAD,
     LOCAL_APPLY_THREAD,
     ConfChangeSingle,

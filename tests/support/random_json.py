@@ -15,8 +15,8 @@ from base64 import b64encode
 from random import Random
 from typing import Any
 
-from petcd.json_gateway.routes import PREFIX, TABLE
-from petcd.json_gateway.shapes import Row, Shape, shape_of
+from petcd.api.json_gateway.routes import PREFIX, TABLE
+from petcd.api.json_gateway.shapes import Row, Shape, shape_of
 from petcd.wire.walking import BOOL, BYTES, ENUM, MESSAGE, STRING
 
 KEYS = (b"a", b"b", b"c", b"d/1", b"d/2", b"\0", b"")

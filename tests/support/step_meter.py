@@ -14,7 +14,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, NamedTuple
 
-from petcd.scheduling.scheduler import Scheduler
+from petcd.base.scheduler import Scheduler
 
 BEGIN_STEP = Scheduler.begin_step.__code__
 LINE_S = 1e-7

@@ -7,9 +7,9 @@ import json
 from datetime import UTC, datetime
 
 from petcd.api.v2.listings import Listings
-from petcd.member.v2 import V2View, paths
-from petcd.member.v2.nodes import Node
-from petcd.mvcc.revision import LargeRevision, split_at_large
+from petcd.core.member.v2 import V2View, paths
+from petcd.core.member.v2.nodes import Node
+from petcd.core.mvcc.revision import LargeRevision, split_at_large
 
 Members = list[tuple[str, object]]
 

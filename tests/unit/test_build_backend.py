@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from petcd.cli.compiling import backend, build, fallback
-from petcd.cli.compiling.build import TOOLS, CannotCompile
-from petcd.cli.compiling.wheel import write_wheel
+from petcd.tools.compiling import backend, build, fallback
+from petcd.tools.compiling.build import TOOLS, CannotCompile
+from petcd.tools.compiling.wheel import write_wheel
 
 PLAIN = "petcd-1.0-py3-none-any.whl"
 RECORD = "petcd-1.0.dist-info/RECORD"

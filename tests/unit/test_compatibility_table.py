@@ -16,9 +16,9 @@ from unittest.mock import Mock
 import pytest
 
 import petcd.api.v3
-from petcd.cli.commands import Entry, Group
 from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.ctl2.table import ROOT as SET_2
+from petcd.cli.framework.commands import Entry, Group
 from petcd.cli.petcd_commands import ROOT as PETCD
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.server.config.flag import Flag, Support

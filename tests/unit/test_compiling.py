@@ -5,7 +5,7 @@ import pkgutil
 from typing import Protocol
 
 import petcd
-from petcd.cli.compiling.hot_modules import HOT
+from petcd.tools.compiling.hot_modules import HOT
 
 
 def test_no_plain_class_derives_from_a_compiled_one() -> None:

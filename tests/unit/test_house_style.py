@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from petcd.cli.compiling.hot_modules import hot_paths
+from petcd.tools.compiling.hot_modules import hot_paths
 
 ROOT = Path(__file__).resolve().parents[2]
 FUNCTION_LINES_MAX = 70
@@ -27,32 +27,32 @@ POSITIONAL_RECORDS = {
     "client/endpoint.py": "Endpoint",
     "client/v2/exchange.py": "Request",
     "client/watch_session.py": "WatchUpdate",
-    "lease/lessor.py": "_Lease",
-    "member/v2/nodes.py": "Node",
-    "member/v2/notes.py": "Note",
-    "member/v2/watch.py": "V2Watch",
-    "mvcc/hashing.py": "HashJob HashKV",
-    "mvcc/range.py": "RangeResult _Reader",
-    "mvcc/revision.py": "Change",
-    "mvcc/store.py": "DeleteOutcome",
-    "mvcc/watch_groups.py": "Watcher",
-    "mvcc/watch_ranges.py": "_Node",
-    "peer/messages.py": "Route",
-    "peer/streams.py": "AppendReader MessageReader",
+    "core/lease/lessor.py": "_Lease",
+    "core/member/v2/nodes.py": "Node",
+    "core/member/v2/notes.py": "Note",
+    "core/member/v2/watch.py": "V2Watch",
+    "core/mvcc/hashing.py": "HashJob HashKV",
+    "core/mvcc/range.py": "RangeResult _Reader",
+    "core/mvcc/revision.py": "Change",
+    "core/mvcc/store.py": "DeleteOutcome",
+    "core/mvcc/watch_groups.py": "Watcher",
+    "core/mvcc/watch_ranges.py": "_Node",
+    "server/peers/rafthttp/messages.py": "Route",
+    "server/peers/rafthttp/streams.py": "AppendReader MessageReader",
     "proxy/remotes.py": "Remote",
-    "raft/inflights.py": "Inflights",
-    "raft/progress.py": "Progress",
-    "raft/quorum.py": "JointVoters",
-    "raft/ready.py": "Ready",
-    "raft/status.py": "Status",
-    "raft/tracker.py": "GroupConfig Tracker",
-    "raft/types.py": "ConfChange ConfChangeSingle ConfState Entry HardState Message "
+    "core/raft/inflights.py": "Inflights",
+    "core/raft/progress.py": "Progress",
+    "core/raft/quorum.py": "JointVoters",
+    "core/raft/ready.py": "Ready",
+    "core/raft/status.py": "Status",
+    "core/raft/tracker.py": "GroupConfig Tracker",
+    "core/raft/types.py": "ConfChange ConfChangeSingle ConfState Entry HardState Message "
     "SnapshotMetadata SoftState",
-    "scheduling/scheduler.py": "Task",
+    "base/scheduler.py": "Task",
     "server/start/etcd_v2_tree.py": "Node",
-    "storage/snapshot_store.py": "Export",
-    "storage/wal_record.py": "SnapshotRecord",
-    "storage/wal_segment.py": "Segment",
+    "storage/snapshots/store.py": "Export",
+    "storage/wal/record.py": "SnapshotRecord",
+    "storage/wal/segment.py": "Segment",
     "transport/http2/call.py": "Call",
     "transport/http.py": "HttpRequest",
     "transport/http1/body.py": "BodyReader",
@@ -61,12 +61,12 @@ POSITIONAL_RECORDS = {
 }
 # Rows of tables and the like, which read better without a word before each column.
 POSITIONAL_ROWS = {
-    "cli/commands.py": "Command Entry Group",
+    "cli/framework/commands.py": "Command Entry Group",
     "cli/ctl/check.py": "RandomPut",
     "cli/ctl/console.py": "Console",
     "cli/ctl/printers.py": "Health",
-    "cli/flags.py": "Flag",
-    "cli/help_text.py": "Versions",
+    "cli/framework/flags.py": "Flag",
+    "cli/framework/help_text.py": "Versions",
 }
 
 

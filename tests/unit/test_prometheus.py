@@ -5,7 +5,7 @@ from math import inf
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from petcd.prometheus import Family, Histogram, number, text_of
+from petcd.base.prometheus import Family, Histogram, number, text_of
 
 
 @pytest.mark.parametrize(

@@ -22,35 +22,35 @@ from unittest.mock import Mock
 import pytest
 
 import petcd
+from petcd.api.console.lookups import Lookups
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.writing import write_slices
 from petcd.api.v2.listings import Listings
 from petcd.api.v2.watching import Watching
 from petcd.api.v3.callers import Callers
 from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.api.v3.watch_permissions import WatchPermissions
-from petcd.auth import AccessRules, AuthStore, Identity
-from petcd.buckets import Row
-from petcd.console.lookups import Lookups
-from petcd.json_gateway.shapes import shape_of
-from petcd.json_gateway.writing import write_slices
-from petcd.lease import Lessor
-from petcd.member.v2.access import V2Access
-from petcd.member.v2.nodes import Node
-from petcd.member.v2.view import V2View
-from petcd.member.v2.watch import V2Watchers
-from petcd.mvcc.index import SLICE_KEYS, _fill_steps
-from petcd.mvcc.sorted_keys import SortedKeys
-from petcd.mvcc.store import Store
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.server.maintenance import _hash_view
+from petcd.base.buckets import Row
+from petcd.core.auth import AccessRules, AuthStore, Identity
+from petcd.core.lease import Lessor
+from petcd.core.member.v2.access import V2Access
+from petcd.core.member.v2.nodes import Node
+from petcd.core.member.v2.view import V2View
+from petcd.core.member.v2.watch import V2Watchers
+from petcd.core.mvcc.index import SLICE_KEYS, _fill_steps
+from petcd.core.mvcc.sorted_keys import SortedKeys
+from petcd.core.mvcc.store import Store
+from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.server.durability.maintenance import _hash_view
 from petcd.storage.files import OsFiles
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.memory import MemoryBackend
-from petcd.storage.snapshot_store import SnapshotFiles
-from petcd.storage.wal_preallocation import SpareSegment
+from petcd.storage.snapshots.store import SnapshotFiles
+from petcd.storage.wal.preallocation import SpareSegment
 from petcd.wire.auth import AuthRoleGrantPermissionRequest, AuthUserAddRequest, Permission
 from petcd.wire.console import ChildrenRequest, SearchRequest
-from petcd.wire.hot import range_response
+from petcd.wire.fast.hot import range_response
 from petcd.wire.kv import (
     DeleteRangeRequest,
     PutRequest,

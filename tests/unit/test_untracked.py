@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 import pytest
 
-from petcd.untracked import untracked
+from petcd.base.untracked import untracked
 
 
 @pytest.mark.parametrize("container", [[b"a"], {b"a"}, deque([b"a"]), {b"a": 1}])

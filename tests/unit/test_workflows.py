@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from petcd.cli.compiling.platform_tag import platform_tag
+from petcd.tools.compiling.platform_tag import platform_tag
 
 ROOT = Path(__file__).resolve().parents[2]
 RELEASE, TEST = (

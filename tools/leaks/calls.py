@@ -3,9 +3,9 @@
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from petcd.json_gateway.routes import TABLE
-from petcd.json_gateway.shapes import shape_of
-from petcd.json_gateway.writing import write_message
+from petcd.api.json_gateway.routes import TABLE
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.writing import write_message
 from petcd.wire import auth, cluster, election, kv, lease, lock, maintenance, watch
 from petcd.wire.codec import Message
 from tools.leaks.cluster import PASSWORD, Member

@@ -19,7 +19,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from bench.clusters import Cluster
 from bench.ports import free_port
 from bench.servers import START_TIMEOUT_S, Server, ServerFailed
-from petcd.pki.authority import Authority
+from petcd.tools.cluster_files.authority import Authority
 
 HOST = "127.0.0.1"
 TIMEOUT_S = 30.0

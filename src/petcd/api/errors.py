@@ -8,9 +8,10 @@ Source: the error table of etcd's client API as of 3.5.
 
 from typing import Final
 
-from petcd.auth import errors as auth
 from petcd.base.errors import Overloaded
-from petcd.cluster import (
+from petcd.base.go_text.quoting import shorten
+from petcd.core.auth import errors as auth
+from petcd.core.cluster import (
     ChangeRejected,
     LastVoter,
     MemberExists,
@@ -19,10 +20,9 @@ from petcd.cluster import (
     PeerUrlExists,
     TooManyLearners,
 )
-from petcd.go_text.quoting import shorten
-from petcd.lease import LeaseExists, LeaseNotFound, TtlTooLarge
-from petcd.member import errors as member
-from petcd.mvcc import errors as mvcc
+from petcd.core.lease import LeaseExists, LeaseNotFound, TtlTooLarge
+from petcd.core.member import errors as member
+from petcd.core.mvcc import errors as mvcc
 from petcd.wire.codec import DecodeError
 
 OK: Final = 0

@@ -24,7 +24,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v2.endpoints import PREFIX as V2_PREFIX
 from petcd.api.v2.endpoints import ROUTES as V2_ROUTES
-from petcd.go_text.quoting import shorten
+from petcd.base.go_text.quoting import shorten
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.version import PETCD_VERSION
 from petcd.wire.maintenance import AlarmType

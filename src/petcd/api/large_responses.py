@@ -29,7 +29,7 @@ from typing import Any, Final, Protocol
 
 from petcd.base.errors import Overloaded
 from petcd.base.memory_budget import BUDGET_BYTES_MIN, MIB, Account, MemoryBudget, holder_of
-from petcd.scheduling.scheduler import Done, Scheduler, Steps, Wakeup
+from petcd.base.scheduler import Done, Scheduler, Steps, Wakeup
 
 SMALL_BYTES: Final = 64 << 10
 # The responses that are built without the turn share one part in this many of the account. Little

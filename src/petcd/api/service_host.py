@@ -10,14 +10,14 @@ from collections.abc import Callable, Sequence
 from typing import Any, Protocol, TypeVar
 
 from petcd.api.large_responses import LargeResponses
-from petcd.auth import Identity
-from petcd.auth.store import Login
 from petcd.base.memory_budget import MemoryBudget
-from petcd.cluster import MemberInfo
-from petcd.lease import TimeToLive
-from petcd.member import Member
-from petcd.member.apply import Outcome
-from petcd.scheduling.scheduler import Scheduler
+from petcd.base.scheduler import Scheduler
+from petcd.core.auth import Identity
+from petcd.core.auth.store import Login
+from petcd.core.cluster import MemberInfo
+from petcd.core.lease import TimeToLive
+from petcd.core.member import Member
+from petcd.core.member.apply import Outcome
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.joining import JoinRequest
 from petcd.wire.kv import RangeRequest

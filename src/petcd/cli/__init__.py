@@ -10,7 +10,7 @@ petcd                                   aliases for the three programs above, pl
   init  init_actions  init_output       TLS certificates and member configuration
   render  config_render                 systemd files; confd templates
   console  dns  compile                 web console, DNS server, mypyc build
-commands  flags  help_text  completion  command lookup, flag parsing, help, shell completion
+framework/                              command lookup, flag parsing, help, shell completion
 ```
 """
 

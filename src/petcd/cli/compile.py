@@ -11,13 +11,13 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from petcd.cli.commands import Command, UsageError
-from petcd.cli.compiling.build import CannotCompile, check_compiler, compile_copy
-from petcd.cli.compiling.hot_modules import are_compiled
-from petcd.cli.compiling.wheel import description, install, installed, pack
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import STRING, Flag
+from petcd.tools.compiling.build import CannotCompile, check_compiler, compile_copy
+from petcd.tools.compiling.hot_modules import are_compiled
+from petcd.tools.compiling.wheel import description, install, installed, pack
 
 PACKAGE = Path(__file__).parents[1]
 

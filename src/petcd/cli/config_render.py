@@ -1,4 +1,4 @@
-"""`petcd config render`: the command-line interface of the `petcd.config_render` package."""
+"""`petcd config render`: the command-line interface of the `petcd.tools.config_render` package."""
 
 from __future__ import annotations
 
@@ -7,15 +7,17 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import SECOND
+from petcd.base.saved_text import from_os, to_os
 from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, DURATION, STRING, UINT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, DURATION, STRING, UINT, Flag
 from petcd.cli.keys.cluster import LATER_TIMEOUT_S
 from petcd.cli.keys.nodes import open_keys
 from petcd.client.errors import ClientError
-from petcd.config_render.readers import (
+from petcd.tools.config_render.readers import (
     Outage,
     OutageTooLong,
     Reader,
@@ -25,11 +27,9 @@ from petcd.config_render.readers import (
     V3Reader,
     WatchCanceled,
 )
-from petcd.config_render.renderer import Renderer, keep_updated
-from petcd.config_render.resources import BadResource, Resource, resources
-from petcd.config_render.settings import flag_values
-from petcd.go_text.units import SECOND
-from petcd.saved_text import from_os, to_os
+from petcd.tools.config_render.renderer import Renderer, keep_updated
+from petcd.tools.config_render.resources import BadResource, Resource, resources
+from petcd.tools.config_render.settings import flag_values
 
 CONFDIR = "/etc/confd"
 CONFIG_FILE = "confd.toml"

@@ -1,15 +1,15 @@
 """`petcd console`: serves a local web console for any petcd or etcd cluster."""
 
-from petcd.cli.commands import Command, UsageError
+from petcd.api.console.standalone import DIAL_TIMEOUT_S, Standalone
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.serving import serve
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.errors import InvalidArgument
 from petcd.client.settings import DEFAULT_ENDPOINT, Tls, client_tls, endpoints_of
-from petcd.console.standalone import DIAL_TIMEOUT_S, Standalone
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 
 
 def run(session: Session) -> None:

@@ -19,7 +19,7 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 
-from petcd.saved_text import variables
+from petcd.base.saved_text import variables
 
 DEFAULTS = "--defaults"
 _ETCD = ("etcd", "/usr/local/bin/etcd")

@@ -1,22 +1,22 @@
-"""`petcd dns`: the flags and messages of the DNS server in `petcd.dns_server`."""
+"""`petcd dns`: the flags and messages of the DNS server in `petcd.tools.dns_server`."""
 
 from __future__ import annotations
 
 import os
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import SECOND
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import DURATION, STRING, STRINGS, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
 from petcd.cli.recipes.cluster import open_client, seconds
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.errors import ClientError, PermissionDenied
-from petcd.go_text.units import SECOND
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from petcd.dns_server.service import NameServer
+    from petcd.tools.dns_server.service import NameServer
 
 SKYDNS_NEGATIVE_TTL_S = 30
 """How long resolvers may cache a "no such record" response for a SkyDNS zone. CoreDNS uses this TTL
@@ -29,10 +29,10 @@ def run(session: Session) -> None:
 
     import dns.name
 
-    from petcd.dns_server.mirror import Source
-    from petcd.dns_server.records import BadRecord, of_service, of_skydns
-    from petcd.dns_server.service import NameServer
-    from petcd.dns_server.zones import domain_of, zones_of
+    from petcd.tools.dns_server.mirror import Source
+    from petcd.tools.dns_server.records import BadRecord, of_service, of_skydns
+    from petcd.tools.dns_server.service import NameServer
+    from petcd.tools.dns_server.zones import domain_of, zones_of
 
     flags = session.flags
     if session.args:

@@ -1,6 +1,6 @@
 """`petcd doctor`: checks a cluster, and prints what is wrong and what to do.
 
-The checks themselves are in `petcd.doctor`.
+The checks themselves are in `petcd.api.doctor`.
 """
 
 import asyncio
@@ -10,16 +10,16 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import aclosing
 
-from petcd.cli.commands import Command, UsageError
+from petcd.api.doctor.checks import BACKUP_AGE_MAX_S, CHECKS, CRITICAL, WARNING, Options
+from petcd.api.doctor.client_source import ClientSource, Timeouts
+from petcd.api.doctor.examination import examine
+from petcd.api.doctor.survey import HEALTHY
+from petcd.base.go_text.units import SECOND, format_size
 from petcd.cli.ctl.exits import CommandError, Ended
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import DURATION, STRING, STRINGS, Flag
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
 from petcd.client.errors import STALE_TOKEN, ClientError
-from petcd.doctor.checks import BACKUP_AGE_MAX_S, CHECKS, CRITICAL, WARNING, Options
-from petcd.doctor.client_source import ClientSource, Timeouts
-from petcd.doctor.examination import examine
-from petcd.doctor.survey import HEALTHY
-from petcd.go_text.units import SECOND, format_size
 from petcd.wire.doctor import DoctorResponse, MemberHealth
 
 EXIT_CODES = {HEALTHY: 0, WARNING: 1, CRITICAL: 2}

@@ -17,21 +17,21 @@ from dataclasses import replace
 import google_crc32c
 
 from petcd.cli import COMMAND_PREFIX_VARIABLE, etcd_gateway, etcd_grpc_proxy
-from petcd.cli.compiling import fallback
-from petcd.cli.compiling.hot_modules import are_compiled
 from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
 from petcd.server.config.environment import environment
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
-from petcd.server.data_on_disk import DataOnDisk
-from petcd.server.log import Logger, reason
-from petcd.server.proxy_mode import ProxyServer, is_proxy
+from petcd.server.observability.log import Logger, reason
+from petcd.server.process.proxy_mode import ProxyServer, is_proxy
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
+from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.discovery_registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.storage.errors import BackendCorrupt, StorageError, WalCorrupt, WalNotFound
+from petcd.tools.compiling import fallback
+from petcd.tools.compiling.hot_modules import are_compiled
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
 

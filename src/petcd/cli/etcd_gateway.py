@@ -3,18 +3,27 @@
 import sys
 from collections.abc import Sequence
 
-from petcd.cli.flags import BOOL, DURATION, HELP, STRING, STRINGS, Flag, FlagError, FlagSet
-from petcd.cli.go_usage import group_help, usage_of
+from petcd.base.go_text.redaction import redact_urls
+from petcd.base.go_text.units import SECOND
+from petcd.cli.framework.flags import (
+    BOOL,
+    DURATION,
+    HELP,
+    STRING,
+    STRINGS,
+    Flag,
+    FlagError,
+    FlagSet,
+)
+from petcd.cli.framework.go_usage import group_help, usage_of
 from petcd.cli.serving import serve
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.srv import LookupFailed, resolver
-from petcd.go_text.redaction import redact_urls
-from petcd.go_text.units import SECOND
 from petcd.proxy.gateway import Gateway
 from petcd.proxy.loop_detection import addresses_of, own_address
 from petcd.proxy.remotes import Remote
 from petcd.proxy.srv_endpoints import discover_remotes, remote_of
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 
 FLAGS = (
     Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address"),

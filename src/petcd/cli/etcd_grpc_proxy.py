@@ -1,6 +1,6 @@
 """`etcd grpc-proxy start`: parses etcd's flags and runs the gRPC proxy.
 
-`petcd.proxy.grpc_services` describes how the proxy handles each call.
+`petcd.proxy.grpc.services` describes how the proxy handles each call.
 """
 
 import os
@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from petcd.base.go_text.units import SECOND
 from petcd.cli.etcd_gateway import (
     StartupError,
     find_remotes,
@@ -16,23 +17,22 @@ from petcd.cli.etcd_gateway import (
     listen_address,
     reject_loops,
 )
-from petcd.cli.flags import BOOL, DURATION, INT, STRING, STRINGS, UINT, Flag, FlagSet
-from petcd.cli.go_usage import group_help, usage_of
+from petcd.cli.framework.flags import BOOL, DURATION, INT, STRING, STRINGS, UINT, Flag, FlagSet
+from petcd.cli.framework.go_usage import group_help, usage_of
 from petcd.cli.serving import serve
 from petcd.client.aio.connection import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S
 from petcd.client.settings import Tls
 from petcd.client.srv import LookupFailed
 from petcd.client.tls import ClientTls
-from petcd.go_text.units import SECOND
-from petcd.proxy.grpc_proxy import GrpcProxy
-from petcd.proxy.grpc_services import DIAL_TIMEOUT_S, GrpcProxySettings
+from petcd.proxy.grpc.server import GrpcProxy
+from petcd.proxy.grpc.services import DIAL_TIMEOUT_S, GrpcProxySettings
 from petcd.proxy.member_connections import DialSettings
 from petcd.proxy.remotes import Remote
 from petcd.proxy.srv_endpoints import remote_of
 from petcd.proxy.tls import ProxyTls
 from petcd.server.config.tls_checks import YEARS_MAX
-from petcd.server.log import Logger
-from petcd.server.self_signed import self_signed
+from petcd.server.observability.log import Logger
+from petcd.server.process.self_signed import self_signed
 from petcd.transport.options import TransportLimits
 from petcd.transport.tls import contexts as tls_contexts
 from petcd.transport.tls.cipher_suites import warnings_about

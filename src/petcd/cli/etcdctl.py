@@ -18,11 +18,11 @@ from _signal import SIG_DFL, SIGINT, signal  # type: ignore[import-not-found]
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
 
-from petcd.cli.commands import Command, Entry, Found, Group, UnknownCommand, find
+from petcd.base.saved_text import variables
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, IO_ERROR, SUCCESS, CommandError, Ended
-from petcd.cli.flags import HELP, FlagError, FlagSet
-from petcd.saved_text import variables
+from petcd.cli.framework.commands import Command, Entry, Found, Group, UnknownCommand, find
+from petcd.cli.framework.flags import HELP, FlagError, FlagSet
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -189,7 +189,7 @@ def _help(root: Group, topic: Sequence[str], console: Console) -> int:
 
 
 def _show_help(found: Found, command: Command | None, console: Console) -> None:
-    from petcd.cli.help_text import Versions, help_of
+    from petcd.cli.framework.help_text import Versions, help_of
     from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
     versions = Versions(

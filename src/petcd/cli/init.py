@@ -6,10 +6,10 @@ is imported only when needed.
 
 import datetime
 
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, INT, STRING, STRINGS, Flag, FlagSet
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import BOOL, INT, STRING, STRINGS, Flag, FlagSet
 
 DAYS_MAX = 3650
 

@@ -5,7 +5,7 @@ import datetime
 import os
 import shlex
 
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.cli.init_output import (
     console_lines,
     copy_lines,
@@ -14,8 +14,8 @@ from petcd.cli.init_output import (
     start_lines,
     table,
 )
-from petcd.cluster_files.folder import Folder, FolderError, Hosts
-from petcd.cluster_files.members import checked_name, member_of, members_from
+from petcd.tools.cluster_files.folder import Folder, FolderError, Hosts
+from petcd.tools.cluster_files.members import checked_name, member_of, members_from
 
 FOLDER = "petcd-tls"
 MEMBER = "m1=127.0.0.1"

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from petcd.cli import COMMAND_PREFIX_VARIABLE
-from petcd.cluster_files.folder import CONFIGURATION, Entry, Folder
-from petcd.cluster_files.members import member_of
+from petcd.tools.cluster_files.folder import CONFIGURATION, Entry, Folder
+from petcd.tools.cluster_files.members import member_of
 
 Settings = Mapping[str, Any]
 

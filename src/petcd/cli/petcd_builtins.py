@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import sys
 
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command, UsageError
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 
 def version(session: Session) -> None:
     """Print the versions of petcd, etcd and Python, and whether petcd is compiled."""
-    from petcd.cli.compiling import fallback
-    from petcd.cli.compiling.hot_modules import are_compiled
+    from petcd.tools.compiling import fallback
+    from petcd.tools.compiling.hot_modules import are_compiled
 
     if session.args:
         raise UsageError(f"unexpected argument {session.args[0]!r}")

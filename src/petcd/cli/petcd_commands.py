@@ -5,8 +5,8 @@ To add a subcommand, add an `Entry` here and a `Command` in the module that the 
 
 from __future__ import annotations
 
-from petcd.cli.commands import Entry, Group
 from petcd.cli.ctl.table import GLOBAL_FLAGS
+from petcd.cli.framework.commands import Entry, Group
 
 _BACKUP = "petcd.cli.backup."
 _KEYS = "petcd.cli.keys."

@@ -16,14 +16,21 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Final, NoReturn
 
-from petcd.cli.commands import Entry, Found, Group, UnknownCommand, UsageError, find_strictly
 from petcd.cli.ctl import environment
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import ERROR, SUCCESS, CommandError, Ended
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.etcdctl import execute, program
-from petcd.cli.flags import HELP, FlagError, FlagSet
+from petcd.cli.framework.commands import (
+    Entry,
+    Found,
+    Group,
+    UnknownCommand,
+    UsageError,
+    find_strictly,
+)
+from petcd.cli.framework.flags import HELP, FlagError, FlagSet
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.log import Log, silent
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
@@ -103,7 +110,7 @@ def _with_hint(code: int, error: Exception, command_line: str) -> CommandError:
 
 
 def _show_help(found: Found, console: Console) -> None:
-    from petcd.cli.help_text import Versions, help_of
+    from petcd.cli.framework.help_text import Versions, help_of
 
     command = None if isinstance(found.target, Group) else found.target.load()
     versions = Versions(

@@ -5,12 +5,12 @@ import shutil
 import sys
 from collections.abc import Sequence
 
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
-from petcd.cluster_files.addresses import MemberAddress
-from petcd.cluster_files.systemd_files import STATE_DIR, render
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import STRING, Flag
+from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.systemd_files import STATE_DIR, render
 
 
 def parse_members(words: Sequence[str]) -> list[MemberAddress]:

@@ -22,7 +22,7 @@ from petcd.cli.serving import serve
 from petcd.embedded.child_process import POLL_INTERVAL_S, READY
 from petcd.embedded.exits import REMOVED, START_ERRORS, STOP_S, Exit, failed_start
 from petcd.server.config.settings import load_config
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 from petcd.storage.errors import BackendCorrupt, WalCorrupt, WalNotFound
 
 

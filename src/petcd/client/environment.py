@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from petcd.base.go_text.numbers import NumberFault, parse_bool
+from petcd.base.go_text.units import DurationFault, parse_duration
 from petcd.client.errors import invalid
 from petcd.client.settings import DEFAULT_ENDPOINT, SRV, Tls
-from petcd.go_text.numbers import NumberFault, parse_bool
-from petcd.go_text.units import DurationFault, parse_duration
 
 
 def client_arguments(environment: Mapping[str, str]) -> dict[str, Any]:

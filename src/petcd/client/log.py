@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from petcd.go_text.json_strings import json_string
+from petcd.base.go_text.json_strings import json_string
 
 Log = Callable[[str, str, str, dict[str, str | int]], None]
 """Called as `log(level, caller, message, fields)`."""

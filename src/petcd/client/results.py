@@ -10,7 +10,7 @@ from typing import Any, Final, Generic, Literal, TypeVar, overload
 
 from petcd.client.codecs import Codec, to_text
 from petcd.client.errors import BadValue
-from petcd.wire.hot_client import Pair
+from petcd.wire.fast.hot_client import Pair
 
 V = TypeVar("V")
 _UNREAD: Final[Any] = object()

@@ -21,8 +21,8 @@ from petcd.embedded.options import Options
 from petcd.embedded.site import Site
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.engine import Engine
-from petcd.server.log import reason
-from petcd.server.passwords import hash_at
+from petcd.server.login.passwords import hash_at
+from petcd.server.observability.log import reason
 from petcd.server.server import MemberRemoved
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError

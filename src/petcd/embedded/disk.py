@@ -11,17 +11,17 @@ from concurrent.futures import Future
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from petcd.cluster import MemberInfo
-from petcd.member.meta import load_applied
-from petcd.server.certificates import PeerTls
+from petcd.core.cluster import MemberInfo
+from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
-from petcd.server.host_process import Data
-from petcd.server.loop_and_clocks import WalWorker
+from petcd.server.process.certificates import PeerTls
+from petcd.server.process.host_process import Data
+from petcd.server.process.loop_and_clocks import WalWorker
 from petcd.server.start.initial_cluster import bootstrap_members, bootstrap_members_of, identity_of
 from petcd.server.start.opening import Opened, Opening, WriteAheadLog
 from petcd.storage.memory import MemoryBackend, MemoryStore
-from petcd.storage.memory_wal import MemoryWal
-from petcd.storage.snapshot_store import settle_memory
+from petcd.storage.snapshots.store import settle_memory
+from petcd.storage.wal.memory import MemoryWal
 
 ResultT = TypeVar("ResultT")
 

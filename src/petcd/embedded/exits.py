@@ -5,7 +5,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.log import reason
+from petcd.server.observability.log import reason
 from petcd.server.server import MemberRemoved
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError

@@ -10,15 +10,15 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
+from petcd.base.go_text.redaction import redact_urls
 from petcd.embedded.clock import WallClock
 from petcd.embedded.disk import DelayedData, InlineUnlessDelayed, SameThread
 from petcd.embedded.links import Link, Links
-from petcd.go_text.redaction import redact_urls
 from petcd.server.config.settings import ServerConfig
-from petcd.server.log import Logger
-from petcd.server.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
-from petcd.server.network import Network, PeerCalls
-from petcd.server.peer_port import PeerPort
+from petcd.server.observability.log import Logger
+from petcd.server.peers.network import Network, PeerCalls
+from petcd.server.peers.peer_port import PeerPort
+from petcd.server.process.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.transport.options import TransportLimits
 
 _LEVELS = {

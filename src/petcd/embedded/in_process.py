@@ -8,9 +8,9 @@ from petcd.embedded.exits import REMOVED, STOPPED, Exit, Kind
 from petcd.embedded.host_process import log_of
 from petcd.embedded.member import LAST_MESSAGES_S
 from petcd.server.config.settings import ServerConfig
-from petcd.server.host_process import OwnProcess
-from petcd.server.log import Logger, reason
-from petcd.server.loop_and_clocks import EndingLoop, Loop
+from petcd.server.observability.log import Logger, reason
+from petcd.server.process.host_process import OwnProcess
+from petcd.server.process.loop_and_clocks import EndingLoop, Loop
 from petcd.server.server import Server
 from petcd.transport.options import TransportLimits
 

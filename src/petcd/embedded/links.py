@@ -11,10 +11,10 @@ in-memory member has no snapshot file to send, so its snapshot is passed directl
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from petcd.peer.events import PeerEvents
-from petcd.raft.types import Message
-from petcd.server.loop_and_clocks import Loop
-from petcd.server.peer_port import PeerPort
+from petcd.core.raft.types import Message
+from petcd.server.peers.peer_port import PeerPort
+from petcd.server.peers.rafthttp.events import PeerEvents
+from petcd.server.process.loop_and_clocks import Loop
 
 
 class Links:

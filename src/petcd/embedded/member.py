@@ -12,10 +12,10 @@ from petcd.embedded.disk import DataInMemory, DelayedData, MemoryDisk, SyncDelay
 from petcd.embedded.host_process import EmbeddedHost, log_of
 from petcd.embedded.links import Links
 from petcd.server.config.settings import ServerConfig
-from petcd.server.data_on_disk import DataOnDisk
 from petcd.server.engine import Engine
-from petcd.server.log import Logger, reason
+from petcd.server.observability.log import Logger, reason
 from petcd.server.server import Server
+from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 
 # How long a member keeps running after its removal from the cluster, so that it can send its last

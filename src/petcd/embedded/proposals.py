@@ -12,9 +12,8 @@ import asyncio
 import base64
 from collections.abc import Mapping, Sequence
 
-from petcd.embedded.errors import ServerError
-from petcd.member.apply import ALARM, COMPACTION, DELETE_RANGE, LEASE_REVOKE
-from petcd.member.user_requests import (
+from petcd.core.member.apply import ALARM, COMPACTION, DELETE_RANGE, LEASE_REVOKE
+from petcd.core.member.user_requests import (
     AUTH_DISABLE,
     AUTH_ENABLE,
     ROLE_ADD,
@@ -23,6 +22,7 @@ from petcd.member.user_requests import (
     USER_DELETE,
     USER_GRANT_ROLE,
 )
+from petcd.embedded.errors import ServerError
 from petcd.server.engine import Engine
 from petcd.wire.auth import (
     AuthDisableRequest,
@@ -34,7 +34,7 @@ from petcd.wire.auth import (
     AuthUserGrantRoleRequest,
 )
 from petcd.wire.codec import Message
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest, DeleteRangeRequest
 from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest

@@ -13,7 +13,7 @@ from petcd.embedded.errors import ServerError
 from petcd.embedded.options import Options
 from petcd.embedded.ports import HOST, Port
 from petcd.server.config.settings import ServerConfig
-from petcd.server.self_signed import self_signed
+from petcd.server.process.self_signed import self_signed
 from petcd.storage.datadir import make_directory
 from petcd.storage.files import replace_file
 

@@ -6,5 +6,5 @@
 
 All three skip an endpoint that has failed and retry it later. None resends a write that a member
 may already have processed. The gateway and proxy mode parse only as much of a request as forwarding
-requires. `grpc_services` lists the calls that the gRPC proxy handles itself.
+requires. `grpc.services` lists the calls that the gRPC proxy handles itself.
 """

@@ -26,10 +26,10 @@ from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from petcd.proxy import metrics as m
+from petcd.proxy.grpc.rewriting import Rewriter, unchanged
 from petcd.proxy.log import Log
 from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.request_lines import InvalidRequest, end_to_end, request_bytes
-from petcd.proxy.rewriting import Rewriter, unchanged
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.client import HttpClient

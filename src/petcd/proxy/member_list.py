@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import socket
 
-from petcd.proxy.registry import Registry
+from petcd.proxy.grpc.registry import Registry
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.cluster import Member, MemberListResponse
 

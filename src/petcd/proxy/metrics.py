@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from petcd.prometheus import Family, Histogram, text_of
+from petcd.base.prometheus import Family, Histogram, text_of
 
 _BOUNDS_S = [0.0005 * 2**power for power in range(13)]
 _METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH"))

@@ -22,7 +22,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from petcd.proxy.grpc_forwarding import GrpcForwarding
+from petcd.proxy.grpc.forwarding import GrpcForwarding
 from petcd.proxy.http_forwarding import HttpForwarding, Timeouts
 from petcd.proxy.log import Log, rejections
 from petcd.proxy.loop_detection import Address, own_address

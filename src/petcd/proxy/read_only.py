@@ -1,6 +1,6 @@
 """The gRPC methods that `--proxy readonly` forwards. Every transaction counts as a write."""
 
-from petcd.proxy.rewriting import Rejected, Rewriting, unchanged, unchanged_methods
+from petcd.proxy.grpc.rewriting import Rejected, Rewriting, unchanged, unchanged_methods
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
 
 READ_ONLY_REJECTION = "httpproxy: this proxy is read-only"

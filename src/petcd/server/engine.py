@@ -19,60 +19,60 @@ from collections.abc import Callable, Sequence
 
 from petcd.api.v3.maintenance import status_message
 from petcd.base.memory_budget import MemoryBudget
-from petcd.cluster import MemberInfo
-from petcd.member import Member
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.scheduling.scheduler import Scheduler
-from petcd.server.applying import Applying
-from petcd.server.auto_compaction import auto_compaction
+from petcd.base.scheduler import Scheduler
+from petcd.core.cluster import MemberInfo
+from petcd.core.member import Member
+from petcd.core.mvcc.watch_hub import WatchHub
 from petcd.server.autopilot.actions import Actions
+from petcd.server.autopilot.fast_failover import FastFailover
 from petcd.server.autopilot.gate import Gate
 from petcd.server.autopilot.joins import Joins
 from petcd.server.autopilot.leadership import Leadership
 from petcd.server.autopilot.promotion import Promotion
-from petcd.server.change_listeners import ChangeListeners
-from petcd.server.cluster_events import ClusterEvents
-from petcd.server.cluster_version import AskVersions, ClusterVersion, assume_same_version
-from petcd.server.committer import Committer
 from petcd.server.config.settings import ServerConfig
-from petcd.server.cycle_trigger import CycleTrigger
-from petcd.server.effects import Effects
-from petcd.server.fast_failover import FastFailover
+from petcd.server.cycle.applying import Applying
+from petcd.server.cycle.change_listeners import ChangeListeners
+from petcd.server.cycle.cycle_trigger import CycleTrigger
+from petcd.server.cycle.effects import Effects
+from petcd.server.cycle.linear_reads import LinearReads
+from petcd.server.cycle.mailbox import Mailbox
+from petcd.server.cycle.pending_requests import PendingRequests
+from petcd.server.cycle.proposals import Proposals
+from petcd.server.cycle.raft_cycles import RaftCycles
+from petcd.server.cycle.read_serving import ReadServing
+from petcd.server.cycle.request_ids import RequestIds
+from petcd.server.cycle.watch_catch_up import WatchCatchUp
+from petcd.server.durability.auto_compaction import auto_compaction
+from petcd.server.durability.committer import Committer
+from petcd.server.durability.long_jobs import LongJobs
+from petcd.server.durability.maintenance import Maintenance
+from petcd.server.durability.wal_truncation import WalTruncation
+from petcd.server.durability.wal_writer import WalWriter
 from petcd.server.lease_renewal import Leases
-from petcd.server.linear_reads import LinearReads
-from petcd.server.log import LogLines
 from petcd.server.login.empty_passwords import EmptyPasswordCheck
 from petcd.server.login.logins import Logins
+from petcd.server.login.passwords import PasswordHashing
 from petcd.server.login.tokens import Tokens
-from petcd.server.long_jobs import LongJobs
-from petcd.server.loop_and_clocks import Environment
-from petcd.server.mailbox import Mailbox
-from petcd.server.maintenance import Maintenance
-from petcd.server.member_changes import MemberChanges
-from petcd.server.network import Network, NoCalls, PeerCalls
-from petcd.server.old_members import OldMembers
-from petcd.server.passwords import PasswordHashing
-from petcd.server.peer_connectivity import Connections
-from petcd.server.peer_requests import PeerRequests
-from petcd.server.peers import Peers
-from petcd.server.pending_requests import PendingRequests
-from petcd.server.proposals import Proposals
-from petcd.server.publication import Publication
-from petcd.server.raft_cycles import RaftCycles
-from petcd.server.read_serving import ReadServing
-from petcd.server.request_ids import RequestIds
+from petcd.server.membership.cluster_version import AskVersions, ClusterVersion, assume_same_version
+from petcd.server.membership.member_changes import MemberChanges
+from petcd.server.membership.old_members import OldMembers
+from petcd.server.membership.publication import Publication
+from petcd.server.membership.v2_entries import Withholding
+from petcd.server.observability.cluster_events import ClusterEvents
+from petcd.server.observability.log import LogLines
+from petcd.server.observability.slow_requests import SlowRequests
+from petcd.server.peers.network import Network, NoCalls, PeerCalls
+from petcd.server.peers.peer_connectivity import Connections
+from petcd.server.peers.peer_list import Peers
+from petcd.server.peers.peer_requests import PeerRequests
+from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.runtime import Runtime
-from petcd.server.slow_requests import SlowRequests
 from petcd.server.snapshots.receiver import SnapshotReceiver
 from petcd.server.snapshots.sender import SnapshotSender
 from petcd.server.start.opening import Opened
 from petcd.server.timers import Timers, progress_interval_s
-from petcd.server.v2_entries import Withholding
-from petcd.server.wal_truncation import WalTruncation
-from petcd.server.wal_writer import WalWriter
-from petcd.server.watch_catch_up import WatchCatchUp
-from petcd.storage.snapshot_store import snapshots_of
-from petcd.wire.hot import header_bytes, header_prefix
+from petcd.storage.snapshots.store import snapshots_of
+from petcd.wire.fast.hot import header_bytes, header_prefix
 
 # As in etcd, the gRPC receive limit is the request size limit plus this overhead.
 GRPC_OVERHEAD_BYTES = 512 * 1024

@@ -27,19 +27,19 @@ from collections.abc import Callable, Generator
 from typing import Any, Generic, NamedTuple, TypeAlias
 
 from petcd.api.service_host import Applied, ContextT, Done, LeaseStatus, ResultT
-from petcd.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
-from petcd.member import Member
-from petcd.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, Outcome
-from petcd.member.errors import NoLeader, Stopped, TimedOut, TimedOutByLeaderFailure
-from petcd.raft.kinds import NONE
-from petcd.scheduling.scheduler import URGENT, Scheduler
-from petcd.server.linear_reads import LinearReads
-from petcd.server.loop_and_clocks import Loop
-from petcd.server.network import PeerCalls
-from petcd.server.proposals import Proposals
+from petcd.base.scheduler import URGENT, Scheduler
+from petcd.core.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
+from petcd.core.member import Member
+from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, Outcome
+from petcd.core.member.errors import NoLeader, Stopped, TimedOut, TimedOutByLeaderFailure
+from petcd.core.raft.kinds import NONE
+from petcd.server.cycle.linear_reads import LinearReads
+from petcd.server.cycle.proposals import Proposals
+from petcd.server.peers.network import PeerCalls
+from petcd.server.process.loop_and_clocks import Loop
 from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.header import ResponseHeader
-from petcd.wire.hot import internal_request
 from petcd.wire.internal import LeaseInternalRequest, LeaseInternalResponse
 from petcd.wire.lease import (
     LeaseCheckpoint,

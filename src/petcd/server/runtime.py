@@ -11,19 +11,19 @@ from petcd.api.large_responses import LargeResponses
 from petcd.api.service_host import Applied, ContextT, Done
 from petcd.api.v3.callers import Callers
 from petcd.api.v3.credentials import Credentials
+from petcd.base.buckets import Buckets
 from petcd.base.memory_budget import MemoryBudget
-from petcd.buckets import Buckets
-from petcd.member import Member
-from petcd.member.apply import ALARM, Outcome
-from petcd.scheduling.scheduler import Scheduler
+from petcd.base.scheduler import Scheduler
+from petcd.core.member import Member
+from petcd.core.member.apply import ALARM, Outcome
 from petcd.server.config.settings import ServerConfig
-from petcd.server.linear_reads import LinearReads
-from petcd.server.loop_and_clocks import Loop
-from petcd.server.mailbox import Mailbox
-from petcd.server.passwords import PasswordHashing
-from petcd.server.proposals import Proposals
-from petcd.server.slow_requests import SlowRequests
-from petcd.wire.hot import header_prefix, internal_request
+from petcd.server.cycle.linear_reads import LinearReads
+from petcd.server.cycle.mailbox import Mailbox
+from petcd.server.cycle.proposals import Proposals
+from petcd.server.login.passwords import PasswordHashing
+from petcd.server.observability.slow_requests import SlowRequests
+from petcd.server.process.loop_and_clocks import Loop
+from petcd.wire.fast.hot import header_prefix, internal_request
 from petcd.wire.kv import RangeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 

@@ -21,8 +21,15 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from petcd.api.console.routes import ConsoleRoutes
 from petcd.api.errors import status_of
 from petcd.api.http import HttpEndpoints, PrefixHandler
+from petcd.api.interceptors.leader_gate import Gate
+from petcd.api.interceptors.request_gate import gated
+from petcd.api.json_gateway.calls import json_bytes_max
+from petcd.api.json_gateway.endpoints import JsonGateway
+from petcd.api.json_gateway.origin_policy import OriginPolicy
+from petcd.api.json_gateway.plain_mode import PlainMode
 from petcd.api.tenants.gate import TenantGate
 from petcd.api.tenants.limits import TenantLimits, TenantSettings
 from petcd.api.v2.endpoints import V2Endpoints
@@ -31,7 +38,6 @@ from petcd.api.v3.cluster import ClusterService
 from petcd.api.v3.election import ElectionService
 from petcd.api.v3.health import HealthService
 from petcd.api.v3.kv import KvService
-from petcd.api.v3.leader_gate import Gate
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.lock import LockService
 from petcd.api.v3.lock_queue import Queues
@@ -39,48 +45,42 @@ from petcd.api.v3.login import LoginService
 from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.observation import Observations
 from petcd.api.v3.watch import WatchService
-from petcd.cluster import format_id
-from petcd.console.routes import ConsoleRoutes
-from petcd.json_gateway.calls import json_bytes_max
-from petcd.json_gateway.endpoints import JsonGateway
-from petcd.json_gateway.origin_policy import OriginPolicy
-from petcd.json_gateway.plain_mode import PlainMode
-from petcd.member.errors import Stopped
-from petcd.scheduling.scheduler import URGENT
+from petcd.base.scheduler import URGENT
+from petcd.core.cluster import format_id
+from petcd.core.member.errors import Stopped
 from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
 from petcd.server.audit.http_requests import AuditedHandler
 from petcd.server.audit.log import AuditFile
-from petcd.server.certificates import check_own_certificates, peer_tls_for, tls_for
-from petcd.server.compaction_check import CompactionCheck
+from petcd.server.autopilot.joined_member import become_voter
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
-from petcd.server.console_methods import console_methods
-from petcd.server.corrupt_alarm import CorruptAlarmHandler
-from petcd.server.corruption_check import CorruptionCheck
-from petcd.server.doctor import Doctor
+from petcd.server.durability.wal_thread import WalThread
 from petcd.server.engine import GRPC_OVERHEAD_BYTES, Engine
-from petcd.server.guest_notice import GuestNotice
-from petcd.server.host_process import HostProcess, OwnProcess
-from petcd.server.joined_member import become_voter
-from petcd.server.listen_sockets import ClientPort, Sockets, address_of
-from petcd.server.log import Logger, rejections
+from petcd.server.integrity.compaction_check import CompactionCheck
+from petcd.server.integrity.corrupt_alarm import CorruptAlarmHandler
+from petcd.server.integrity.corruption_check import CorruptionCheck
 from petcd.server.login.logins import signed_tokens
-from petcd.server.long_steps import LongSteps, TimedLoop
-from petcd.server.loop_and_clocks import EndingLoop, Environment
-from petcd.server.member_facts import OwnFacts
-from petcd.server.memory_limits import MemoryMonitor
 from petcd.server.metrics.collection import observe_clients, observe_member
 from petcd.server.metrics.overload_samples import memory_families, tenant_families
-from petcd.server.peer_port import PeerPort
-from petcd.server.request_gate import gated
+from petcd.server.observability.console_methods import console_methods
+from petcd.server.observability.doctor import Doctor
+from petcd.server.observability.guest_notice import GuestNotice
+from petcd.server.observability.log import Logger, rejections
+from petcd.server.observability.long_steps import LongSteps, TimedLoop
+from petcd.server.observability.member_facts import OwnFacts
+from petcd.server.observability.usage_service import UsageService
+from petcd.server.peers.peer_port import PeerPort
+from petcd.server.process.certificates import check_own_certificates, peer_tls_for, tls_for
+from petcd.server.process.host_process import HostProcess, OwnProcess
+from petcd.server.process.listen_sockets import ClientPort, Sockets, address_of
+from petcd.server.process.loop_and_clocks import EndingLoop, Environment
+from petcd.server.process.memory_limits import MemoryMonitor
 from petcd.server.start.bootstrap import describe
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
 from petcd.server.tracing import Tracing, start_tracing
 from petcd.server.tracing.calls import traced
-from petcd.server.usage_service import UsageService
-from petcd.server.wal_thread import WalThread
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router

@@ -13,17 +13,17 @@ every interval      leader: automatic compaction
 from collections.abc import Callable
 from itertools import islice
 
-from petcd.cluster import format_id
-from petcd.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
-from petcd.member.quota import Quota
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.server.auto_compaction import AutoCompaction
-from petcd.server.cluster_version import ClusterVersion
-from petcd.server.log import LogLines
-from petcd.server.loop_and_clocks import Environment, Handle
+from petcd.core.cluster import format_id
+from petcd.core.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
+from petcd.core.member.quota import Quota
+from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.server.durability.auto_compaction import AutoCompaction
+from petcd.server.membership.cluster_version import ClusterVersion
+from petcd.server.observability.log import LogLines
+from petcd.server.process.loop_and_clocks import Environment, Handle
 from petcd.server.runtime import Runtime
 from petcd.wire.codec import Message
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest, TxnRequest
 from petcd.wire.lease import LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
-from petcd.buckets import Buckets, Rows
+from petcd.base.buckets import Buckets, Rows
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import Overlay
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.buckets import RowRun
+from petcd.base.buckets import RowRun
 
 _KEY: Final = b"key"
 _META: Final = b"meta"

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 from sortedcontainers import SortedDict
 
-from petcd.buckets import CHUNK_ROWS, Row
-from petcd.slices import take_slice
+from petcd.base.buckets import CHUNK_ROWS, Row
+from petcd.base.slices import take_slice
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.errors import BackendBusy
 from petcd.storage.overlay import ROW_BYTES, RowSlice, written_rows

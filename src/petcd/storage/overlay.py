@@ -19,8 +19,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from petcd.buckets import RowRun
-from petcd.slices import SLICE_BYTES, take_slice
+from petcd.base.buckets import RowRun
+from petcd.base.slices import SLICE_BYTES, take_slice
 
 Row = tuple[bytes, bytes]
 # One step of a range scan: (rows read, key at which the next step starts). The key is None if the

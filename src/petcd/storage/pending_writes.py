@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from petcd.buckets import CHUNK_ROWS, Row, RowRun
+from petcd.base.buckets import CHUNK_ROWS, Row, RowRun
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, merge

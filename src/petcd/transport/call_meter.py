@@ -7,7 +7,8 @@ sums of weights estimate the real figures, and a rare large request is never mis
 
 The interval starts at 1 in each second, and doubles after every `SAMPLES_PER_INTERVAL` samples. A
 quiet member therefore records every request, and a busy member a few hundred per second. Memory
-does not depend on the number of clients, users or keys. `petcd.usage.traffic` groups the samples.
+does not depend on the number of clients, users or keys. `petcd.api.usage.traffic` groups the
+samples.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
-from petcd.scheduling.scheduler import Share
+from petcd.base.scheduler import Share
 from petcd.transport.limits import HTTP_OUTPUT_PER_ITERATION, HTTP_REQUESTS_PER_ITERATION
 
 Header = tuple[bytes, bytes]

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from typing import Any, cast
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.scheduling.scheduler import CLIENT, Job, Scheduler
+from petcd.base.scheduler import CLIENT, Job, Scheduler
 from petcd.transport.http import HttpHandler
 from petcd.transport.limits import STREAMS_PER_STEP
 from petcd.transport.options import TransportLimits

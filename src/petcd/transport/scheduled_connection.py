@@ -25,7 +25,7 @@ import struct
 from collections import deque
 from typing import Final, Protocol
 
-from petcd.scheduling.scheduler import RAFT, URGENT, Job, Scheduler
+from petcd.base.scheduler import RAFT, URGENT, Job, Scheduler
 from petcd.transport.buffer_budget import BufferBudget
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.http2.server import Http2ServerEngine

@@ -23,7 +23,7 @@ from email.utils import formatdate
 from typing import NamedTuple, cast
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.scheduling.scheduler import CLIENT, STEP_S, Scheduler
+from petcd.base.scheduler import CLIENT, STEP_S, Scheduler
 from petcd.transport.buffer_budget import BufferBudget, Progress
 from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder, SinkOpener
 from petcd.transport.http1.head import HttpError

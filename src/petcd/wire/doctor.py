@@ -1,4 +1,4 @@
-"""Messages of the cluster checks that `petcd doctor` and the console share (see `petcd.doctor`).
+"""Messages of the cluster checks that `petcd doctor` and the console share (see `api.doctor`).
 
 A member sends its `MemberFacts` to another member on the peer port. `DoctorResponse` is the report
 that the console receives as JSON.

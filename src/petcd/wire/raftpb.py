@@ -3,8 +3,8 @@
 Numeric fields are always written, even if zero. Message fields that etcd declares as non-nullable
 are also always written; if such a field is None, it is written as a message with default values.
 ``bytes | None`` preserves Go's distinction between nil (None, not written) and empty (written with
-length 0). The types in ``petcd.raft`` use empty bytes instead of None, so code that converts them
-to these messages passes ``data or None``. Lists of numbers are not packed.
+length 0). The types in ``petcd.core.raft`` use empty bytes instead of None, so code that converts
+them to these messages passes ``data or None``. Lists of numbers are not packed.
 
 Source: raft.proto of etcd 3.5. ``Message.vote`` and ``Message.responses`` come from raft 3.6 and
 are never sent to another member.

@@ -8,7 +8,7 @@ import pytest
 from petcd.api.errors import FAILED_PRECONDITION, INVALID_ARGUMENT, UNAVAILABLE
 from petcd.api.v3.auth import AuthService
 from petcd.api.v3.login import LoginService
-from petcd.member.errors import Stopped
+from petcd.core.member.errors import Stopped
 from petcd.transport.router import Router
 from petcd.wire.auth import AuthenticateRequest, AuthRoleAddRequest, AuthStatusResponse
 

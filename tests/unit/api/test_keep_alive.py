@@ -4,7 +4,7 @@ import pytest
 
 from petcd.api.v3 import keep_alive
 from petcd.api.v3.keep_alive import PENDING_MAX, Renewals
-from petcd.member.errors import TimedOut
+from petcd.core.member.errors import TimedOut
 from petcd.wire.header import ResponseHeader
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 

@@ -9,10 +9,10 @@ from petcd.api.errors import DATA_LOSS
 from petcd.api.v3.kv import KvService
 from petcd.base.errors import Overloaded
 from petcd.client.errors import RESPONSE_LOST_PREFIX
-from petcd.mvcc.errors import Compacted, StoreReplaced
-from petcd.mvcc.store import DeleteOutcome
-from petcd.mvcc.txn_response import Message, TxnResult
-from petcd.wire.hot import parse_internal
+from petcd.core.mvcc.errors import Compacted, StoreReplaced
+from petcd.core.mvcc.store import DeleteOutcome
+from petcd.core.mvcc.txn_response import Message, TxnResult
+from petcd.wire.fast.hot import parse_internal
 from petcd.wire.kv import (
     CompactionRequest,
     Compare,

@@ -9,7 +9,7 @@ import pytest
 from petcd.api.large_responses import LargeResponses
 from petcd.base.errors import Overloaded
 from petcd.base.memory_budget import MIB, MemoryBudget
-from petcd.scheduling.scheduler import CallerGone, Scheduler
+from petcd.base.scheduler import CallerGone, Scheduler
 
 STEP = 512 << 10
 

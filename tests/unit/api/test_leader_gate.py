@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.api.v3.leader_gate import ELECTIONS_WITHOUT_LEADER, Gate
+from petcd.api.interceptors.leader_gate import ELECTIONS_WITHOUT_LEADER, Gate
 from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.wire.kv import RangeRequest
 

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from petcd.api.v2.callers import V2Callers, basic_credentials
-from petcd.auth import Identity
-from petcd.auth.errors import LoginFailed, NotEnabled, PermissionDenied
-from petcd.auth.identity import NOBODY
-from petcd.member.errors import TooManyRequests
+from petcd.core.auth import Identity
+from petcd.core.auth.errors import LoginFailed, NotEnabled, PermissionDenied
+from petcd.core.auth.identity import NOBODY
+from petcd.core.member.errors import TooManyRequests
 from petcd.transport.http import HttpRequest
 
 ANN = (b"authorization", b"Basic YW5uOnB3")  # ann:pw

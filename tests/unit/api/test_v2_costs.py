@@ -8,7 +8,7 @@ from urllib.parse import quote_from_bytes
 import pytest
 
 from petcd.api.v2.form import PAIRS_MAX, Form, media_type_fault, unescape
-from petcd.go_text.json_strings import quote_json
+from petcd.base.go_text.json_strings import quote_json
 
 DOCUMENT = b'{"name": "\xc3\xa4 <b>", "list": [1, 2], "text": "a\\nb\x01\xff?"}\n'
 

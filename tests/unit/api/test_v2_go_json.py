@@ -2,9 +2,9 @@
 
 from petcd.api.v2.errors import KeysError, keys_error
 from petcd.api.v2.go_json import event_json, node_json, time_text
-from petcd.member.errors import NoSpace, TimedOut
-from petcd.member.v2 import errors
-from petcd.member.v2.nodes import Event, Node
+from petcd.core.member.errors import NoSpace, TimedOut
+from petcd.core.member.v2 import errors
+from petcd.core.member.v2.nodes import Event, Node
 
 SECOND = 1_000_000_000
 

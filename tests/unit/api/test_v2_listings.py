@@ -7,10 +7,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from petcd.api.v2 import listing, listing_chunks, listings
-from petcd.lease import Lessor
-from petcd.member.v2 import V2View
-from petcd.member.v2.errors import V2Rejected
-from petcd.mvcc.store import Store
+from petcd.core.lease import Lessor
+from petcd.core.member.v2 import V2View
+from petcd.core.member.v2.errors import V2Rejected
+from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.v2request import Request

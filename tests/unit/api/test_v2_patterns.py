@@ -14,8 +14,8 @@ from petcd.api.v2.patterns import (
     keys_of,
     pattern_of,
 )
-from petcd.auth import AuthStore
-from petcd.member.user_requests import CHANGES
+from petcd.core.auth import AuthStore
+from petcd.core.member.user_requests import CHANGES
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import Permission
 

@@ -7,8 +7,8 @@ import pytest
 
 from petcd.api.v2.keys_request import KeysRequest
 from petcd.api.v2.watching import Watching
-from petcd.auth.identity import NOBODY
-from petcd.member.v2.nodes import Event, Node
+from petcd.core.auth.identity import NOBODY
+from petcd.core.member.v2.nodes import Event, Node
 from petcd.transport.http import HttpRequest
 
 SECOND = 1_000_000_000

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from petcd.auth import AccessRules, AuthStore, Identity
-from petcd.auth import errors as e
-from petcd.auth.identity import NOBODY
+from petcd.core.auth import AccessRules, AuthStore, Identity
+from petcd.core.auth import errors as e
+from petcd.core.auth.identity import NOBODY
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import (
     AuthRoleGrantPermissionRequest,

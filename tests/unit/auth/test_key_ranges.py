@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.auth import permissions
-from petcd.auth.inverted_ranges import GrantedTree
-from petcd.auth.key_ranges import KeyRanges, range_of
+from petcd.core.auth import permissions
+from petcd.core.auth.inverted_ranges import GrantedTree
+from petcd.core.auth.key_ranges import KeyRanges, range_of
 
 LETTERS = b"\0ab"
 ENDS = [bytes(letters) for size in range(3) for letters in product(LETTERS, repeat=size)]

@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.auth import simple_tokens
-from petcd.auth.simple_tokens import SimpleTokens
+from petcd.core.auth import simple_tokens
+from petcd.core.auth.simple_tokens import SimpleTokens
 
 
 def test_a_token_ends_a_while_after_its_last_use() -> None:

@@ -5,8 +5,8 @@ Random changes are compared with the real etcd in `tests/conformance/test_auth_r
 
 import pytest
 
-from petcd.auth import AuthStore
-from petcd.auth import errors as e
+from petcd.core.auth import AuthStore
+from petcd.core.auth import errors as e
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import (
     AuthRoleGrantPermissionRequest,

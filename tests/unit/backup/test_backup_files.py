@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from petcd.backup import framing, writing
-from petcd.backup.catalog import read_timeline
-from petcd.backup.encryption import Keys, create_key_file, load_keys
-from petcd.backup.errors import BackupError, CorruptFile, KeyRejected
-from petcd.backup.reading import read_records
-from petcd.backup.records import Change, Changes, End, Hash, Mark, Position, Rows
-from petcd.backup.writing import TimelineWriter
-from petcd.mvcc.revision import row_key
+from petcd.core.mvcc.revision import row_key
+from petcd.storage.backup import framing, writing
+from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.encryption import Keys, create_key_file, load_keys
+from petcd.storage.backup.errors import BackupError, CorruptFile, KeyRejected
+from petcd.storage.backup.reading import read_records
+from petcd.storage.backup.records import Change, Changes, End, Hash, Mark, Position, Rows
+from petcd.storage.backup.writing import TimelineWriter
 
 KEYS = Keys("a.key", (b"a" * 32,))
 OTHER_KEYS = Keys("b.key", (b"b" * 32,))

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from petcd.backup import hook
-from petcd.backup.hook import Hook, parse_command
+from petcd.storage.backup import hook
+from petcd.storage.backup.hook import Hook, parse_command
 
 APPEND = "import os, sys; print(sys.argv[2], os.environ['PETCD_BACKUP_NAME'], file=open(sys.argv[1], 'a'))"  # noqa: E501
 

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from petcd.backup.catalog import read_timeline
-from petcd.backup.directory import BackupDirectory
-from petcd.backup.errors import CorruptFile
-from petcd.backup.housekeeping import merge_segments
-from petcd.backup.reading import read_records
-from petcd.backup.records import End, Hash, Mark, Record
-from petcd.backup.rotation import SegmentRotation
-from petcd.backup.timeline_names import newest_name, next_name
-from petcd.backup.writing import TimelineWriter
-from petcd.mvcc.revision import row_key
+from petcd.core.mvcc.revision import row_key
+from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.directory import BackupDirectory
+from petcd.storage.backup.errors import CorruptFile
+from petcd.storage.backup.housekeeping import merge_segments
+from petcd.storage.backup.reading import read_records
+from petcd.storage.backup.records import End, Hash, Mark, Record
+from petcd.storage.backup.rotation import SegmentRotation
+from petcd.storage.backup.timeline_names import newest_name, next_name
+from petcd.storage.backup.writing import TimelineWriter
 
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS

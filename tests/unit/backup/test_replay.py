@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from petcd.backup.catalog import read_timeline
-from petcd.backup.errors import BackupError, NotRestorable
-from petcd.backup.planning import Target
-from petcd.backup.records import Change, Mark, Position, clear
-from petcd.backup.replay import UNKNOWN_LEASE_TTL_S, State, open_state
-from petcd.backup.writing import TimelineWriter
-from petcd.mvcc.revision import row_key
+from petcd.core.mvcc.revision import row_key
+from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.errors import BackupError, NotRestorable
+from petcd.storage.backup.planning import Target
+from petcd.storage.backup.records import Change, Mark, Position, clear
+from petcd.storage.backup.replay import UNKNOWN_LEASE_TTL_S, State, open_state
+from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.memory import MemoryBackend
-from petcd.wire.hot import encode_kv
+from petcd.wire.fast.hot import encode_kv
 from petcd.wire.internal import StoredLease
 from tests.support.backup_histories import (
     ENTRY_MS,

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from petcd.backup.catalog import read_timeline
-from petcd.backup.encryption import Keys
-from petcd.backup.planning import Target
-from petcd.backup.replay import open_state
-from petcd.backup.retention import expire
-from petcd.backup.verification import Check, verify
+from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.planning import Target
+from petcd.storage.backup.replay import open_state
+from petcd.storage.backup.retention import expire
+from petcd.storage.backup.verification import Check, verify
 from tests.support.backup_histories import ENTRY_MS, START_MS, Backup, random_history
 
 HISTORY = random_history(3, 100)

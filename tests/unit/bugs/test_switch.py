@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from petcd.raft import candidate, election
-from petcd.raft.log import RaftLog
+from petcd.core.raft import candidate, election
+from petcd.core.raft.log import RaftLog
 from sim.bugs import EXHIBITS, expected, names, switched
 from sim.bugs.switch import Patch, Rotten, applied, everywhere
 

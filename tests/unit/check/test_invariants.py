@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from raft_world import Violation, World
 
-from petcd.cluster import MemberInfo
-from petcd.raft import Config, ConfState, MemoryStorage, RawNode, Snapshot, SnapshotMetadata
-from petcd.raft.log import RaftLog
-from petcd.raft.types import Entry, HardState, Message, MessageType
-from petcd.storage.wal_reader import Replay
+from petcd.core.cluster import MemberInfo
+from petcd.core.raft import Config, ConfState, MemoryStorage, RawNode, Snapshot, SnapshotMetadata
+from petcd.core.raft.log import RaftLog
+from petcd.core.raft.types import Entry, HardState, Message, MessageType
+from petcd.storage.wal.reader import Replay
 from sim.bugs import EXHIBITS, switched
 from sim.check.durable import Durable
 from sim.check.invariants import Broken, Invariants

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from petcd.raft.types import Entry
+from petcd.core.raft.types import Entry
 from petcd.wire.internal import InternalRaftRequest
 from petcd.wire.lease import LeaseRevokeRequest
 from sim.check import hashes, leases, linear

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from petcd.backup.encryption import load_keys
-from petcd.backup.replay import State
 from petcd.cli import petcd_runner
 from petcd.cli.backup.times import parse_time
-from petcd.cli.commands import UsageError
+from petcd.cli.framework.commands import UsageError
 from petcd.server.start.offline_checks import hash_snapshot, verify
-from petcd.storage.snapshot_file import check_digest
+from petcd.storage.backup.encryption import load_keys
+from petcd.storage.backup.replay import State
+from petcd.storage.snapshots.file import check_digest
 from tests.support.backup_histories import Backup, random_history
 from tests.support.commands import Ran, run
 

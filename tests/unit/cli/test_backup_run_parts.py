@@ -3,15 +3,15 @@
 import pytest
 from commands import run
 
-from petcd.backup.records import Mark
-from petcd.backup.writing import TimelineWriter
 from petcd.cli import petcd_runner as program
-from petcd.cli.backup.run_clock import Interval, RevisionClock
-from petcd.cli.backup.run_events import RevisionAssembler
-from petcd.cli.backup.run_history import History, divergence
-from petcd.cli.backup.run_segments import Recorder
 from petcd.client.errors import COMPACTED, Compacted
-from petcd.mvcc.revision import parse_row_key, row_key, tombstone_value
+from petcd.core.mvcc.revision import parse_row_key, row_key, tombstone_value
+from petcd.storage.backup.records import Mark
+from petcd.storage.backup.writing import TimelineWriter
+from petcd.tools.backup_agent.clock import Interval, RevisionClock
+from petcd.tools.backup_agent.events import RevisionAssembler
+from petcd.tools.backup_agent.history import History, divergence
+from petcd.tools.backup_agent.segments import Recorder
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, EventType, KeyValue
 from petcd.wire.watch import WatchResponse

@@ -8,10 +8,10 @@ from etcdctl_auth_script import AUTH_SCRIPT
 from etcdctl_runs import HELP
 from etcdctl_script import SCRIPT
 
-from petcd.cli.commands import Command, Entry, Group, UnknownCommand, find
 from petcd.cli.ctl.table import ROOT
-from petcd.cli.flags import BOOL, STRING, Flag, FlagSet
-from petcd.cli.help_text import Versions, help_of
+from petcd.cli.framework.commands import Command, Entry, Group, UnknownCommand, find
+from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
+from petcd.cli.framework.help_text import Versions, help_of
 
 TREE = Group(
     "prog",

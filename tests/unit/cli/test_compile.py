@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from petcd_commands import run_petcd
 
-from petcd.cli.compiling.build import TOOLS, error_message, share_done
-from petcd.cli.compiling.hot_modules import HOT, HOTTEST, hot_paths
-from petcd.cli.compiling.platform_tag import platform_tag
-from petcd.cli.compiling.wheel import pack
+from petcd.tools.compiling.build import TOOLS, error_message, share_done
+from petcd.tools.compiling.hot_modules import HOT, HOTTEST, hot_paths
+from petcd.tools.compiling.platform_tag import platform_tag
+from petcd.tools.compiling.wheel import pack
 
 ROOT = Path(__file__).parents[3]
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from petcd.cli.commands import Group
-from petcd.cli.completion import SHELLS, places
 from petcd.cli.ctl.table import ROOT
+from petcd.cli.framework.commands import Group
+from petcd.cli.framework.completion import SHELLS, places
 from petcd.cli.utl.table import ROOT as ETCDUTL
 
 CASES = {

@@ -13,7 +13,7 @@ from petcd.cli.ctl2 import go_flags
 from petcd.cli.ctl2.imports import Node
 from petcd.cli.ctl2.table import ROOT as SET_2
 from petcd.cli.etcdctl import ONLY_IN_SET_2
-from petcd.cli.flags import BOOL, INT, STRING, Flag, FlagError, FlagSet
+from petcd.cli.framework.flags import BOOL, INT, STRING, Flag, FlagError, FlagSet
 from petcd.client import srv
 
 http = pytest.fixture(answering, name="http")

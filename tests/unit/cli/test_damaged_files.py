@@ -8,8 +8,8 @@ from stored_data import unpack
 
 from petcd.cli.ctl.console import Console
 from petcd.cli.etcdutl import run
-from petcd.storage.bbolt_writer import write_bolt
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.bbolt.writer import write_bolt
+from petcd.storage.lmdb.backend import LmdbBackend
 
 ROW = bytes(7) + b"\2_" + bytes(8)
 

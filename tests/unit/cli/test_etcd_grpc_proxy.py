@@ -6,9 +6,9 @@ from certificates import Authority
 from petcd.cli import etcd_grpc_proxy
 from petcd.cli.etcd import run
 from petcd.cli.etcd_gateway import StartupError
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.proxy.srv_endpoints import remote_of
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 
 
 def test_without_start_it_explains_itself(capsys):

@@ -10,7 +10,7 @@ from petcd.cli import etcdutl
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.table import ROOT
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 

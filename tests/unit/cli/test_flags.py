@@ -2,7 +2,17 @@
 
 import pytest
 
-from petcd.cli.flags import BOOL, DURATION, HELP, INT, STRING, STRINGS, Flag, FlagError, FlagSet
+from petcd.cli.framework.flags import (
+    BOOL,
+    DURATION,
+    HELP,
+    INT,
+    STRING,
+    STRINGS,
+    Flag,
+    FlagError,
+    FlagSet,
+)
 
 FLAGS = [
     Flag("write-out", STRING, "simple", "", "w"),

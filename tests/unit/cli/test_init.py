@@ -14,9 +14,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from petcd_commands import run_init as run
 
 from petcd.cli.etcd import banner
-from petcd.cluster_files import folder as folder_module
-from petcd.cluster_files.members import members_from
 from petcd.server.config.settings import load_config
+from petcd.tools.cluster_files import folder as folder_module
+from petcd.tools.cluster_files.members import members_from
 from petcd.transport.tls.contexts import TlsSettings
 from petcd.transport.tls.self_check import handshake_failure
 

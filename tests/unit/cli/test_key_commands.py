@@ -14,7 +14,7 @@ import petcd
 from petcd.cli import petcd_runner as program
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.cli.keys import load, nodes
 from petcd.cli.keys.cluster import Cluster
 from petcd.cli.petcd_commands import ROOT

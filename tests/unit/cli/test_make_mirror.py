@@ -8,7 +8,7 @@ import pytest
 
 from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.make_mirror import MAKE_MIRROR, Mirror, Names, _follow
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import NO_LEADER

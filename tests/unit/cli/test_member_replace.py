@@ -9,7 +9,7 @@ from petcd.cli.ctl import member_replace
 from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.printers import Health
 from petcd.storage.datadir import DataDir
-from petcd.storage.wal import Wal
+from petcd.storage.wal.log import Wal
 from petcd.wire.cluster import Member
 from petcd.wire.internal import Metadata
 

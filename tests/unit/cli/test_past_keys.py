@@ -12,8 +12,8 @@ import petcd
 from petcd.cli import etcdutl
 from petcd.cli import petcd_runner as program
 from petcd.cli.keys import nodes
-from petcd.cli.keys.lines import Node
 from petcd.client.v2.keys import Node as Found
+from petcd.tools.keys.lines import Node
 
 Run = Callable[..., Ran]
 

@@ -16,8 +16,8 @@ from commands import run
 
 import petcd
 from petcd.cli import petcd_runner as program
-from petcd.cli.commands import Entry, Group, find
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.commands import Entry, Group, find
+from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ALIASES, ROOT
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 

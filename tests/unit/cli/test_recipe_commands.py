@@ -9,7 +9,7 @@ import pytest
 import petcd
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_runner import run
 from petcd.cli.recipes.worker import FLAGS, work
 

@@ -7,10 +7,10 @@ import pytest
 from petcd_commands import run_petcd
 
 from petcd.cli.render import parse_members
-from petcd.cluster_files.addresses import MemberAddress
-from petcd.cluster_files.systemd_files import environment_file, unit
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.settings import load_config
+from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.systemd_files import environment_file, unit
 
 
 def variables(text):

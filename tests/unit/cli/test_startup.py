@@ -54,7 +54,7 @@ def test_a_command_of_api_2_imports_json_and_nothing_else_that_is_heavy(words: l
 def test_locks_do_not_import_the_python_client(command: str) -> None:
     loaded = imported_by([command, "--help"])
     assert "petcd.wire.queue_position" in loaded
-    assert not loaded & {"petcd.client.requests", "petcd.wire.hot", "typing"}
+    assert not loaded & {"petcd.client.requests", "petcd.wire.fast.hot", "typing"}
 
 
 def imported_by(words: list[str]) -> set[str]:

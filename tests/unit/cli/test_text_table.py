@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.cli.text_table import render, wrap
+from petcd.cli.framework.text_table import render, wrap
 
 
 def test_a_table_is_a_box_with_a_centred_header_and_right_aligned_cells() -> None:

@@ -5,12 +5,12 @@ import shlex
 
 import pytest
 
+from petcd.base.saved_text import lines
 from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.txn import TXN, read_block
 from petcd.cli.ctl.txn_input import parse_compare, parse_request, split_words
-from petcd.lease import Lessor
-from petcd.mvcc.store import Store
-from petcd.saved_text import lines
+from petcd.core.lease import Lessor
+from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import (
     Compare,

@@ -10,16 +10,16 @@ from backup_runs import wait_until
 from commands import Ran, run
 
 import petcd
-from petcd.backup.catalog import read_catalog
-from petcd.backup.writing import TimelineWriter
 from petcd.cli import petcd_runner as program
-from petcd.cli.backup.run_snapshots import download, store
-from petcd.cli.backup.run_source import Source
 from petcd.cli.ctl.console import Console
 from petcd.cli.keys.cluster import Cluster
 from petcd.client.blocking.channel import Channel
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import Unavailable
+from petcd.storage.backup.catalog import read_catalog
+from petcd.storage.backup.writing import TimelineWriter
+from petcd.tools.backup_agent.snapshots import download, store
+from petcd.tools.backup_agent.source import Source
 
 
 class Terminal(io.BytesIO):

@@ -4,7 +4,7 @@ import pytest
 
 from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.watch_input import FLAGS, InvalidWatch, WatchLine, keys_from, watch_line
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 
 
 def line(*words: str, env: list[str] | None = None) -> WatchLine:

@@ -105,7 +105,7 @@ def test_a_client_needs_neither_grpcio_nor_protobuf_nor_a_server() -> None:
     code = (
         "import petcd, sys; petcd.Client, petcd.AsyncClient, petcd.Client().members;"
         "print([name for name in sys.modules if name.split('.')[0] in ('grpc', 'google', 'lmdb')"
-        "or name.startswith(('petcd.server', 'petcd.mvcc'))])"
+        "or name.startswith(('petcd.server', 'petcd.core.mvcc'))])"
     )
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert ended.stdout.strip() == "[]"

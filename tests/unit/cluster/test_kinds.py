@@ -2,8 +2,16 @@
 
 import pytest
 
-from petcd.cluster import MemberInfo
-from petcd.cluster.kinds import LEVEL, OPEN, REFUSED, WAITING, kind_of_petcd, level_of, v2_writes
+from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.kinds import (
+    LEVEL,
+    OPEN,
+    REFUSED,
+    WAITING,
+    kind_of_petcd,
+    level_of,
+    v2_writes,
+)
 
 NOW, EARLIER, ETCD, UNHEARD = kind_of_petcd("0.1.0"), "0.1.0", "", None
 

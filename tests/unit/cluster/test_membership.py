@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.cluster import (
+from petcd.core.cluster import (
     MemberExists,
     MemberInfo,
     MemberNotFound,

@@ -4,8 +4,8 @@ from itertools import product
 
 import pytest
 
-from petcd.cluster import MemberInfo, is_promotion, promotion
-from petcd.cluster.quorum_check import (
+from petcd.core.cluster import MemberInfo, is_promotion, promotion
+from petcd.core.cluster.quorum_check import (
     checked_with,
     is_outdated,
     may_add_voter,

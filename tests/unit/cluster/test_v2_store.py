@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.cluster import MemberInfo, Membership
-from petcd.cluster.v2_store import MemberRecords
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.cluster.v2_store import MemberRecords
 from petcd.storage.memory import MemoryBackend
 
 RECORDS = MemberRecords(

@@ -9,8 +9,8 @@ from confd_site import WANTED, Site
 from petcd.cli import config_render
 from petcd.cli import petcd_runner as program
 from petcd.client.srv import Target
-from petcd.config_render import settings
-from petcd.config_render.resources import BadResource
+from petcd.tools.config_render import settings
+from petcd.tools.config_render.resources import BadResource
 
 
 def flags_of(folder: Path, text: str, *given: str) -> tuple[dict[str, str], list[str]]:

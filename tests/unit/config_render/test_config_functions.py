@@ -6,10 +6,10 @@ import dns.resolver
 import pytest
 from fake_dns import name_server
 
-from petcd.config_render.dates import go_time
-from petcd.config_render.functions import FUNCTIONS, Keys
-from petcd.go_template.execution import Template
-from petcd.go_template.values import Source, TemplateError
+from petcd.tools.config_render.dates import go_time
+from petcd.tools.config_render.functions import FUNCTIONS, Keys
+from petcd.tools.go_template.execution import Template
+from petcd.tools.go_template.values import Source, TemplateError
 
 VALUES = {
     "/app/upstream/app1": "10.0.1.100:80",

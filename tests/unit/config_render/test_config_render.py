@@ -14,20 +14,20 @@ import pytest
 from confd_site import KEYS, TEMPLATE, WANTED, Site
 
 import petcd
-from petcd import config_render
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.blocking.watcher import Watcher
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.transactions import Get
 from petcd.client.v2.errors import ClusterUnavailable, EndpointFailure, KeysError
-from petcd.config_render import readers
-from petcd.config_render import renderer as renderer_module
-from petcd.config_render.readers import Outage, Unreachable, V2Reader, V3Reader
-from petcd.config_render.resources import resources
+from petcd.tools import config_render
+from petcd.tools.config_render import readers
+from petcd.tools.config_render import renderer as renderer_module
+from petcd.tools.config_render.readers import Outage, Unreachable, V2Reader, V3Reader
+from petcd.tools.config_render.resources import resources
 
 
 def test_a_file_is_written_once_and_then_left_alone(site: Site) -> None:
@@ -185,7 +185,7 @@ def test_jinja_templates_name_the_package_that_is_missing(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "jinja2", None)
-    monkeypatch.delitem(sys.modules, "petcd.config_render.jinja", raising=False)
+    monkeypatch.delitem(sys.modules, "petcd.tools.config_render.jinja", raising=False)
     monkeypatch.delattr(config_render, "jinja", raising=False)
     _, _, err = jinja(site, JINJA)
     assert "nginx.j2 requires Jinja2; install it with: pip --python" in err

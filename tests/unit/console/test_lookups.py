@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
+from petcd.api.console import lookups
+from petcd.api.console.forwarding import _read_all
+from petcd.api.console.lookups import Lookups
+from petcd.api.console.walks import search
 from petcd.api.v3.inner_calls import handler_of
-from petcd.console import lookups
-from petcd.console.forwarding import _read_all
-from petcd.console.lookups import Lookups
-from petcd.console.walks import search
-from petcd.lease import Lessor
-from petcd.mvcc.store import Store
+from petcd.core.lease import Lessor
+from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.transport.grpc_status import CANCELLED
 from petcd.wire.console import SearchRequest

@@ -2,8 +2,8 @@
 
 from types import SimpleNamespace
 
-from petcd.console.read_only import READ_ONLY_MESSAGE, reading_only
-from petcd.json_gateway.routes import TABLE
+from petcd.api.console.read_only import READ_ONLY_MESSAGE, reading_only
+from petcd.api.json_gateway.routes import TABLE
 from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.maintenance import AlarmAction, AlarmRequest

@@ -10,9 +10,9 @@ from http.client import HTTPConnection, HTTPResponse
 import pytest
 
 import petcd
-from petcd.console import samples
-from petcd.console.files import FOLDER, files
-from petcd.server import chart_samples
+from petcd.api.console import samples
+from petcd.api.console.files import FOLDER, files
+from petcd.server.observability import chart_samples
 
 BROWSER = {"accept": "text/html,*/*;q=0.8", "user-agent": "Mozilla/5.0 (X11; Linux x86_64)"}
 WHOLE = {"range_end": "AA=="}

@@ -11,12 +11,12 @@ import pytest
 from petcd_commands import run_petcd
 
 import petcd
+from petcd.api.console import forwarding
 from petcd.cli import console
 from petcd.cli.ctl.console import Console
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ROOT
 from petcd.cli.petcd_runner import PetcdSession
-from petcd.console import forwarding
 
 MEMBER_LIST = "/v3/cluster/member/list"
 WHOLE = {"range_end": "AA==", "separator": "Lw==", "text": "YQ=="}

@@ -4,8 +4,8 @@ from bisect import bisect_left
 
 import pytest
 
-from petcd.console import walks
-from petcd.console.walks import Read, Walk, children, search
+from petcd.api.console import walks
+from petcd.api.console.walks import Read, Walk, children, search
 from petcd.wire.console import ChildrenRequest, SearchRequest
 from petcd.wire.kv import KeyValue
 

@@ -4,8 +4,8 @@ import json
 import re
 from collections.abc import Iterable
 
-from petcd.console.files import files
-from petcd.doctor.texts import FINDINGS, REASONS
+from petcd.api.console.files import files
+from petcd.api.doctor.texts import FINDINGS, REASONS
 
 _TEXT = r'"(?:[^"\\]|\\.)*"'
 

@@ -7,11 +7,11 @@ import pytest
 from dns_keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
 
 from petcd.client.results import KeyValue
-from petcd.dns_server.answers import Answer, Answers
-from petcd.dns_server.directory import Directory
-from petcd.dns_server.mirror import ChangeTracker
-from petcd.dns_server.records import BadRecord, name_of
-from petcd.dns_server.zones import zones_of
+from petcd.tools.dns_server.answers import Answer, Answers
+from petcd.tools.dns_server.directory import Directory
+from petcd.tools.dns_server.mirror import ChangeTracker
+from petcd.tools.dns_server.records import BadRecord, name_of
+from petcd.tools.dns_server.zones import zones_of
 
 
 def ask(pairs: list[KeyValue], name: str, kind: str, rotation: int = 0) -> Answer:

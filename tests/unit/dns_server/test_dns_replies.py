@@ -16,9 +16,9 @@ from dns_keys import SERVICES, answers_of, registered
 
 from petcd.cli import petcd_runner as program
 from petcd.client.errors import ClientClosed
-from petcd.dns_server.listeners import Listeners
-from petcd.dns_server.mirror import Mirror, OutageTracker
-from petcd.dns_server.replies import ORDERS, UDP_BYTES_MAX, Replies
+from petcd.tools.dns_server.listeners import Listeners
+from petcd.tools.dns_server.mirror import Mirror, OutageTracker
+from petcd.tools.dns_server.replies import ORDERS, UDP_BYTES_MAX, Replies
 from petcd.transport.event_loop import new_event_loop
 
 FEW = [registered("few", f"10.0.0.{each}:80") for each in range(3)]

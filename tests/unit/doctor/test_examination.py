@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from petcd_commands import run_petcd
 
+from petcd.api.doctor import examination, pages
+from petcd.api.doctor.checks import CHECKS, Options
+from petcd.api.doctor.survey import KeyHash, Survey, Surveyed
+from petcd.api.doctor.texts import FINDINGS
 from petcd.cli import doctor as command
-from petcd.doctor import examination, pages
-from petcd.doctor.checks import CHECKS, Options
-from petcd.doctor.survey import KeyHash, Survey, Surveyed
-from petcd.doctor.texts import FINDINGS
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import DoctorResponse, MemberFacts
 from petcd.wire.header import ResponseHeader

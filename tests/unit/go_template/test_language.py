@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from petcd.go_template.execution import Template
-from petcd.go_template.values import Function, Record, Source, TemplateError
+from petcd.tools.go_template.execution import Template
+from petcd.tools.go_template.values import Function, Record, Source, TemplateError
 
 FOLDER = Path(__file__).resolve().parents[2] / "golden" / "go_template"
 CASES = FOLDER / "cases.json"

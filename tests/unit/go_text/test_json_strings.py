@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.go_text.json_strings import json_string, quote_json
+from petcd.base.go_text.json_strings import json_string, quote_json
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.go_text.json_syntax import json_fault, whole_json_fault
+from petcd.base.go_text.json_syntax import json_fault, whole_json_fault
 
 VALUE = "looking for beginning of value"
 KEY = "looking for beginning of object key string"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
-from petcd.go_text.quoting import quote
+from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
+from petcd.base.go_text.quoting import quote
 
 
 @pytest.mark.parametrize(

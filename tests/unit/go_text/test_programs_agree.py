@@ -6,7 +6,7 @@ What they say of a text that they cannot read differs: `etcd` has the words of G
 
 import pytest
 
-from petcd.cli.flags import BOOL, DURATION, INT, Flag, FlagError, FlagSet
+from petcd.cli.framework.flags import BOOL, DURATION, INT, Flag, FlagError, FlagSet
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.flag_texts import ConfigError
 

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.go_text.quoting import SyntaxFault, quote, unquote
-from petcd.raft.quoting import quote_bytes
+from petcd.base.go_text.quoting import SyntaxFault, quote, unquote
+from petcd.core.raft.quoting import quote_bytes
 
 
 @pytest.mark.parametrize(

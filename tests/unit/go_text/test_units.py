@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.go_text.units import DurationFault, format_duration, format_size, parse_duration
+from petcd.base.go_text.units import DurationFault, format_duration, format_size, parse_duration
 
 S = 1_000_000_000
 

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.json_gateway import base64
-from petcd.json_gateway.base64 import NotBase64, decode_base64
+from petcd.api.json_gateway import base64
+from petcd.api.json_gateway.base64 import NotBase64, decode_base64
 from petcd.wire.stepwise import finish
 
 

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from petcd.json_gateway.call_limit import WAITING_MAX
-from petcd.json_gateway.endpoints import JsonGateway
+from petcd.api.json_gateway.call_limit import WAITING_MAX
+from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method, Router

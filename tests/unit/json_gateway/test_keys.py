@@ -2,10 +2,10 @@
 
 import pytest
 
-from petcd.json_gateway.key_errors import describe_error
-from petcd.json_gateway.key_requests import KeyRequest
-from petcd.json_gateway.keys import GRANT, PUT, RANGE, REVOKE, serve_key
-from petcd.json_gateway.method_calls import HttpResponse, MethodError
+from petcd.api.json_gateway.key_errors import describe_error
+from petcd.api.json_gateway.key_requests import KeyRequest
+from petcd.api.json_gateway.keys import GRANT, PUT, RANGE, REVOKE, serve_key
+from petcd.api.json_gateway.method_calls import HttpResponse, MethodError
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED, NOT_FOUND, UNAVAILABLE, UNKNOWN
 from petcd.transport.http import HttpRequest
 from petcd.wire.header import ResponseHeader

@@ -8,11 +8,11 @@ from google.protobuf import json_format
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.json_gateway import writing
-from petcd.json_gateway.reading import InvalidMessage, read_message
-from petcd.json_gateway.routes import TABLE
-from petcd.json_gateway.shapes import Shape, lower_camel, shape_of
-from petcd.json_gateway.writing import write_message
+from petcd.api.json_gateway import writing
+from petcd.api.json_gateway.reading import InvalidMessage, read_message
+from petcd.api.json_gateway.routes import TABLE
+from petcd.api.json_gateway.shapes import Shape, lower_camel, shape_of
+from petcd.api.json_gateway.writing import write_message
 from petcd.wire.auth import AuthUserAddRequest
 from petcd.wire.cluster import MemberAddRequest
 from petcd.wire.codec import Message

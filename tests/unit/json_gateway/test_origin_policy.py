@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.json_gateway.origin_policy import OriginError, OriginPolicy
+from petcd.api.json_gateway.origin_policy import OriginError, OriginPolicy
 from petcd.transport.http import HttpRequest
 
 CORS = [(b"access-control-allow-origin", b"?")]

@@ -5,10 +5,10 @@ import random
 
 import pytest
 
-from petcd.json_gateway.plain_text import NotPlain, read_plain, write_plain
-from petcd.json_gateway.reading import InvalidMessage, read_message
-from petcd.json_gateway.shapes import shape_of
-from petcd.json_gateway.writing import write_message
+from petcd.api.json_gateway.plain_text import NotPlain, read_plain, write_plain
+from petcd.api.json_gateway.reading import InvalidMessage, read_message
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.writing import write_message
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, EventType, KeyValue, PutRequest, RangeResponse
 from petcd.wire.watch import WatchResponse

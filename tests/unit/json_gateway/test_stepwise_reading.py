@@ -6,11 +6,11 @@ from random import Random
 
 import pytest
 
-from petcd.go_text import json_documents, json_syntax
-from petcd.json_gateway.reading import InvalidMessage, read_message
-from petcd.json_gateway.shapes import Shape, shape_of
-from petcd.json_gateway.stepwise_reading import read_steps
-from petcd.json_gateway.writing import write_message, write_slices
+from petcd.api.json_gateway.reading import InvalidMessage, read_message
+from petcd.api.json_gateway.shapes import Shape, shape_of
+from petcd.api.json_gateway.stepwise_reading import read_steps
+from petcd.api.json_gateway.writing import write_message, write_slices
+from petcd.base.go_text import json_documents, json_syntax
 from petcd.wire.auth import AuthUserAddRequest, AuthUserGetResponse
 from petcd.wire.codec import Message
 from petcd.wire.kv import KeyValue, PutRequest, RangeResponse, TxnRequest

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.json_gateway.shapes import shape_of
-from petcd.json_gateway.streamed_json import json_portions
-from petcd.json_gateway.writing import write_message
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.streamed_json import json_portions
+from petcd.api.json_gateway.writing import write_message
 from petcd.transport.streamed_body import StreamedBody
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import KeyValue, RangeResponse, TxnResponse

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.lease.deadlines import Deadlines
+from petcd.core.lease.deadlines import Deadlines
 
 
 def pop_due(deadlines, now_s):

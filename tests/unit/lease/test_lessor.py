@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.lease import (
+from petcd.core.lease import (
     TTL_S_MAX,
     LeaseExists,
     LeaseNotFound,

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.lease import LeaseExists, LeaseNotFound, Lessor, NotPrimary
-from petcd.lease.lessor import RETRY_INTERVAL_S
+from petcd.core.lease import LeaseExists, LeaseNotFound, Lessor, NotPrimary
+from petcd.core.lease.lessor import RETRY_INTERVAL_S
 
 EXTENSION_S = 1.5
 

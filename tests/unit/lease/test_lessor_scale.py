@@ -2,9 +2,9 @@
 
 import pytest
 
-from petcd.lease import Lessor
-from petcd.lease.lessor import EXAMINED_MAX
-from petcd.lease.spread import ExpirySpread
+from petcd.core.lease import Lessor
+from petcd.core.lease.lessor import EXAMINED_MAX
+from petcd.core.lease.spread import ExpirySpread
 from petcd.storage.memory import MemoryBackend
 
 LEASES = 100_000

@@ -4,23 +4,23 @@ from collections.abc import Callable
 
 import pytest
 
-from petcd.auth import AuthStore
-from petcd.auth.identity import NOBODY
-from petcd.cluster import MemberInfo, Membership
-from petcd.lease import Lessor
-from petcd.member import Applier, Member
-from petcd.member.alarms import AlarmStore
-from petcd.member.meta import load_applied, load_conf_state
-from petcd.member.quota import Quota
-from petcd.mvcc.store import Store
-from petcd.raft.config import Config
-from petcd.raft.rawnode import RawNode
-from petcd.raft.start import Peer
-from petcd.raft.storage import MemoryStorage
-from petcd.raft.types import Entry, HardState, Snapshot, SnapshotMetadata
+from petcd.core.auth import AuthStore
+from petcd.core.auth.identity import NOBODY
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.lease import Lessor
+from petcd.core.member import Applier, Member
+from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.meta import load_applied, load_conf_state
+from petcd.core.member.quota import Quota
+from petcd.core.mvcc.store import Store
+from petcd.core.raft.config import Config
+from petcd.core.raft.rawnode import RawNode
+from petcd.core.raft.start import Peer
+from petcd.core.raft.storage import MemoryStorage
+from petcd.core.raft.types import Entry, HardState, Snapshot, SnapshotMetadata
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.codec import Message
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 
 LOCAL = MemberInfo(7, ("http://localhost:2380",), "one")
 

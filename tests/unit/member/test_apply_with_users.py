@@ -2,9 +2,9 @@
 
 import pytest
 
-from petcd.auth import errors as e
-from petcd.lease import LeaseNotFound
-from petcd.member.apply import (
+from petcd.core.auth import errors as e
+from petcd.core.lease import LeaseNotFound
+from petcd.core.member.apply import (
     ALARM,
     COMPACTION,
     DELETE_RANGE,
@@ -15,7 +15,7 @@ from petcd.member.apply import (
     TXN,
     V2,
 )
-from petcd.member.user_requests import (
+from petcd.core.member.user_requests import (
     AUTH_DISABLE,
     AUTH_ENABLE,
     CHANGES,
@@ -26,7 +26,7 @@ from petcd.member.user_requests import (
     USER_GRANT_ROLE,
 )
 from petcd.wire import auth as a
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import (
     CompactionRequest,
     DeleteRangeRequest,

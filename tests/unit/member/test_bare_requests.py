@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.member.errors import NotSupported
+from petcd.core.member.errors import NotSupported
 from petcd.wire.codec import DecodeError
 from petcd.wire.v2request import Request
 

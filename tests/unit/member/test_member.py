@@ -2,9 +2,9 @@
 
 import pytest
 
-from petcd.cluster import MemberNotFound
-from petcd.lease import LeaseExists, LeaseNotFound
-from petcd.member.apply import (
+from petcd.core.cluster import MemberNotFound
+from petcd.core.lease import LeaseExists, LeaseNotFound
+from petcd.core.member.apply import (
     ALARM,
     CLUSTER_MEMBER_ATTR_SET,
     CLUSTER_VERSION_SET,
@@ -17,11 +17,11 @@ from petcd.member.apply import (
     TXN,
     UnreadableEntry,
 )
-from petcd.member.errors import ClusterCorrupt, NoLeader, NoSpace, NotSupported
-from petcd.member.meta import load_applied, load_conf_state
-from petcd.mvcc import errors as mvcc
-from petcd.raft.types import ConfChange, ConfChangeType
-from petcd.wire.hot import decode_kv_meta, internal_request, kv_value
+from petcd.core.member.errors import ClusterCorrupt, NoLeader, NoSpace, NotSupported
+from petcd.core.member.meta import load_applied, load_conf_state
+from petcd.core.mvcc import errors as mvcc
+from petcd.core.raft.types import ConfChange, ConfChangeType
+from petcd.wire.fast.hot import decode_kv_meta, internal_request, kv_value
 from petcd.wire.kv import (
     CompactionRequest,
     Compare,

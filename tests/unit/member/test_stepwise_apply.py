@@ -5,17 +5,17 @@ from random import Random
 
 import pytest
 
-from petcd.member import apply
-from petcd.member.apply import Applier
-from petcd.member.unfinished import Unfinished
-from petcd.member.v2.nodes import Event, Node
-from petcd.member.v2.watch import V2Watchers
-from petcd.mvcc import txn
-from petcd.mvcc.revision import LargeRevision, split_at_large
-from petcd.mvcc.store import DeleteOutcome, PutOutcome
-from petcd.mvcc.txn_response import TxnResult
+from petcd.core.member import apply
+from petcd.core.member.apply import Applier
+from petcd.core.member.unfinished import Unfinished
+from petcd.core.member.v2.nodes import Event, Node
+from petcd.core.member.v2.watch import V2Watchers
+from petcd.core.mvcc import txn
+from petcd.core.mvcc.revision import LargeRevision, split_at_large
+from petcd.core.mvcc.store import DeleteOutcome, PutOutcome
+from petcd.core.mvcc.txn_response import TxnResult
 from petcd.storage.backend import BUCKETS
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import (
     CompactionRequest,
     Compare,

@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from petcd.member.apply import ALARM, LEASE_GRANT, TXN
-from petcd.member.errors import NoSpace
-from petcd.mvcc.errors import LeaseNotFound, MvccError
-from petcd.mvcc.txn_response import TxnResult
-from petcd.mvcc.validation import are_valid_puts, check_txn
-from petcd.wire.hot_txn import parse_puts
+from petcd.core.member.apply import ALARM, LEASE_GRANT, TXN
+from petcd.core.member.errors import NoSpace
+from petcd.core.mvcc.errors import LeaseNotFound, MvccError
+from petcd.core.mvcc.txn_response import TxnResult
+from petcd.core.mvcc.validation import are_valid_puts, check_txn
+from petcd.wire.fast.hot_txn import parse_puts
 from petcd.wire.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType

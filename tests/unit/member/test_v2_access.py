@@ -2,10 +2,10 @@
 
 import pytest
 
-from petcd.auth import Identity
-from petcd.auth import errors as e
-from petcd.member.apply import V2
-from petcd.member.user_requests import (
+from petcd.core.auth import Identity
+from petcd.core.auth import errors as e
+from petcd.core.member.apply import V2
+from petcd.core.member.user_requests import (
     AUTH_ENABLE,
     ROLE_ADD,
     ROLE_DELETE,
@@ -13,9 +13,9 @@ from petcd.member.user_requests import (
     USER_ADD,
     USER_GRANT_ROLE,
 )
-from petcd.member.v2.nodes import Event
+from petcd.core.member.v2.nodes import Event
 from petcd.wire import auth as a
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
 
 READ, WRITE, BOTH = a.PermissionType.READ, a.PermissionType.WRITE, a.PermissionType.READWRITE

@@ -2,10 +2,10 @@
 
 import pytest
 
-from petcd.member.apply import ALARM, DELETE_RANGE, LEASE_REVOKE, PUT, TXN, V2
-from petcd.member.errors import NoSpace
-from petcd.member.v2 import errors
-from petcd.mvcc.errors import LeaseNotFound as MvccLeaseNotFound
+from petcd.core.member.apply import ALARM, DELETE_RANGE, LEASE_REVOKE, PUT, TXN, V2
+from petcd.core.member.errors import NoSpace
+from petcd.core.member.v2 import errors
+from petcd.core.mvcc.errors import LeaseNotFound as MvccLeaseNotFound
 from petcd.wire.kv import (
     Compare,
     DeleteRangeRequest,

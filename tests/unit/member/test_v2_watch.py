@@ -2,10 +2,10 @@
 
 import pytest
 
-from petcd.member.apply import DELETE_RANGE, PUT, TXN, V2
-from petcd.member.v2.errors import HistoryCleared
-from petcd.member.v2.nodes import Node
-from petcd.member.v2.watch import V2Watchers
+from petcd.core.member.apply import DELETE_RANGE, PUT, TXN, V2
+from petcd.core.member.v2.errors import HistoryCleared
+from petcd.core.member.v2.nodes import Node
+from petcd.core.member.v2.watch import V2Watchers
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.v2request import Request
 

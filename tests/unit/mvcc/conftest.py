@@ -10,8 +10,8 @@ from typing import Any
 import google_crc32c
 import pytest
 
-from petcd.mvcc.step_budget import StepBudget
-from petcd.mvcc.store import Store
+from petcd.core.mvcc.step_budget import StepBudget
+from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (

@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.mvcc import compaction
-from petcd.mvcc.errors import Compacted, FutureRevision
+from petcd.core.mvcc import compaction
+from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 
 

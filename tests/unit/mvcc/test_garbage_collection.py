@@ -4,9 +4,9 @@ import gc
 from pathlib import Path
 from types import FunctionType, ModuleType
 
-from petcd.lease import Lessor
-from petcd.mvcc.store import Store
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.core.lease import Lessor
+from petcd.core.mvcc.store import Store
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import DeleteRangeRequest
 
 KEYS = 8000

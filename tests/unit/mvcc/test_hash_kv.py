@@ -2,9 +2,9 @@
 
 import pytest
 
-from petcd.mvcc import hashing
-from petcd.mvcc.errors import Compacted, FutureRevision
-from petcd.mvcc.hashing import hash_steps
+from petcd.core.mvcc import hashing
+from petcd.core.mvcc.errors import Compacted, FutureRevision
+from petcd.core.mvcc.hashing import hash_steps
 from petcd.storage.backend import KEY
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 

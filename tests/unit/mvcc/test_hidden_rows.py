@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from petcd.mvcc.revision import PUT
-from petcd.wire.hot import decode_kv_meta
+from petcd.core.mvcc.revision import PUT
+from petcd.wire.fast.hot import decode_kv_meta
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, SortOrder, SortTarget
 
 KEYS = [b"/", b"/a/", b"/a/b", b"/b/", b"/b/c/", b"c"]

@@ -8,10 +8,10 @@ from itertools import product
 
 import pytest
 
-from petcd.mvcc import index as index_module
-from petcd.mvcc import key_map, key_queue, sorted_keys
-from petcd.mvcc.entry import pack_entry, unpack_entry, unpack_revision
-from petcd.mvcc.index import KeyIndex
+from petcd.core.mvcc import index as index_module
+from petcd.core.mvcc import key_map, key_queue, sorted_keys
+from petcd.core.mvcc.entry import pack_entry, unpack_entry, unpack_revision
+from petcd.core.mvcc.index import KeyIndex
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.stepwise import finish
 

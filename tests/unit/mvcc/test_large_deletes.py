@@ -5,10 +5,10 @@ from itertools import pairwise
 
 import pytest
 
-from petcd.lease import Lessor
-from petcd.mvcc.errors import StoreReplaced
-from petcd.mvcc.step_budget import StepBudget
-from petcd.mvcc.store import Store
+from petcd.core.lease import Lessor
+from petcd.core.mvcc.errors import StoreReplaced
+from petcd.core.mvcc.step_budget import StepBudget
+from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest
 from petcd.wire.stepwise import finish

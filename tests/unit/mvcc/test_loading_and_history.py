@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.mvcc import hashing, history, index, loading
-from petcd.mvcc.errors import StoreReplaced
-from petcd.mvcc.revision import DELETE, PUT, row_key
+from petcd.core.mvcc import hashing, history, index, loading
+from petcd.core.mvcc.errors import StoreReplaced
+from petcd.core.mvcc.revision import DELETE, PUT, row_key
 from petcd.wire.kv import (
     DeleteRangeRequest,
     KeyValue,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.mvcc.errors import KeyNotFound, LeaseNotFound
-from petcd.mvcc.revision import DELETE, PUT, mod_revision_field, tombstone_value
+from petcd.core.mvcc.errors import KeyNotFound, LeaseNotFound
+from petcd.core.mvcc.revision import DELETE, PUT, mod_revision_field, tombstone_value
 from petcd.wire.kv import DeleteRangeRequest, KeyValue
 
 

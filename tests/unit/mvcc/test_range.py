@@ -2,9 +2,9 @@
 
 import pytest
 
-from petcd.mvcc import range as ranges
-from petcd.mvcc import value_order
-from petcd.mvcc.errors import Compacted, FutureRevision
+from petcd.core.mvcc import range as ranges
+from petcd.core.mvcc import value_order
+from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
 from petcd.wire.kv import SortOrder as Order

@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.mvcc import range_chunk as range_chunk
-from petcd.mvcc.errors import Compacted
+from petcd.core.mvcc import range_chunk as range_chunk
+from petcd.core.mvcc.errors import Compacted
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
 
 ALL = RangeRequest(key=b"\0", range_end=b"\0")

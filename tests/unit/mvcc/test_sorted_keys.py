@@ -5,8 +5,8 @@ from bisect import bisect_left
 
 import pytest
 
-from petcd.mvcc import sorted_keys
-from petcd.mvcc.sorted_keys import SortedKeys
+from petcd.core.mvcc import sorted_keys
+from petcd.core.mvcc.sorted_keys import SortedKeys
 
 
 def any_key(chance):

@@ -13,11 +13,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from petcd.mvcc import compaction, delete, hashing, keyspace, turnover, value_order
-from petcd.mvcc import range as ranges
-from petcd.mvcc import txn as txns
-from petcd.mvcc.errors import MvccError
-from petcd.mvcc.validation import check_put, check_txn
+from petcd.core.mvcc import compaction, delete, hashing, keyspace, turnover, value_order
+from petcd.core.mvcc import range as ranges
+from petcd.core.mvcc import txn as txns
+from petcd.core.mvcc.errors import MvccError
+from petcd.core.mvcc.validation import check_put, check_txn
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     Compare,

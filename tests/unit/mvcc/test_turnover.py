@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.mvcc import turnover
-from petcd.mvcc.turnover import Turnover
+from petcd.core.mvcc import turnover
+from petcd.core.mvcc.turnover import Turnover
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest
 
 

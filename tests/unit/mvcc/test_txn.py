@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
-from petcd.mvcc.range import SLICE_KEYS
+from petcd.core.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
+from petcd.core.mvcc.range import SLICE_KEYS
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     Compare,

@@ -6,7 +6,7 @@ from collections import defaultdict
 
 import pytest
 
-from petcd.usage.row_scan import STEP_ROWS, RowScan
+from petcd.api.usage.row_scan import STEP_ROWS, RowScan
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.stepwise import finish
 from petcd.wire.usage import UsageRequest

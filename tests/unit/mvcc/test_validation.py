@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.mvcc.errors import (
+from petcd.core.mvcc.errors import (
     DuplicateKey,
     EmptyKey,
     InvalidSortOption,
@@ -13,7 +13,7 @@ from petcd.mvcc.errors import (
     TooManyOperations,
     ValueProvided,
 )
-from petcd.mvcc.validation import (
+from petcd.core.mvcc.validation import (
     check_delete,
     check_put,
     check_range,

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from petcd.mvcc import value_order
-from petcd.mvcc.value_order import sort_by_value
+from petcd.core.mvcc import value_order
+from petcd.core.mvcc.value_order import sort_by_value
 
 
 @pytest.mark.parametrize("seed", range(60))

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from petcd.peer.append_stats import SAMPLES_MAX, AppendRate, FollowerStats
-from petcd.peer.counters import NetworkCounters
+from petcd.server.peers.rafthttp.append_stats import SAMPLES_MAX, AppendRate, FollowerStats
+from petcd.server.peers.rafthttp.counters import NetworkCounters
 
 
 def test_a_follower_that_was_sent_nothing_has_etcds_shortest_latency() -> None:

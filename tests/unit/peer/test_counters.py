@@ -1,7 +1,7 @@
 """What is counted, under etcd's names."""
 
-from petcd.peer.counters import NetworkCounters
-from petcd.prometheus import Histogram
+from petcd.base.prometheus import Histogram
+from petcd.server.peers.rafthttp.counters import NetworkCounters
 
 
 def test_each_peer_has_a_sample_in_each_family() -> None:

@@ -10,8 +10,8 @@ import pytest
 import uvloop
 from peer_endpoints import Endpoint
 
-from petcd.peer import stream_reader
-from petcd.raft.types import Entry, Message, MessageType
+from petcd.core.raft.types import Entry, Message, MessageType
+from petcd.server.peers.rafthttp import stream_reader
 
 APP, APP_RESP = MessageType.APP, MessageType.APP_RESP
 A, B = 0xAAAA000000000001, 0xB2

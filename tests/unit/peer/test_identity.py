@@ -3,8 +3,8 @@
 import pytest
 from peer_endpoints import CLUSTER_ID
 
-from petcd.peer.errors import ClusterIdMismatch, IncompatibleVersion
-from petcd.peer.identity import Identity, parse_member_id, sender_of
+from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, IncompatibleVersion
+from petcd.server.peers.rafthttp.identity import Identity, parse_member_id, sender_of
 
 US = Identity(1, CLUSTER_ID, version=lambda: "3.5.33")
 CLUSTER = f"{CLUSTER_ID:x}".encode()

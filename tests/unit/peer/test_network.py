@@ -11,10 +11,10 @@ import pytest
 import uvloop
 from peer_endpoints import Endpoint
 
-from petcd.peer import incoming_file
-from petcd.peer.snapshot_upload import CHUNK_BYTES
-from petcd.peer.stream_writer import STREAM_BYTES_MAX
-from petcd.raft.types import Entry, Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.core.raft.types import Entry, Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.server.peers.rafthttp import incoming_file
+from petcd.server.peers.rafthttp.snapshot_upload import CHUNK_BYTES
+from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX
 
 A, B = 0xAAAA000000000001, 0xB2
 

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 import pytest
 from peer_fakes import LOCAL_ID, OF_MEMBER, REMOTE_ID, Bench, response
 
-from petcd.peer.context import PeerStatus
-from petcd.peer.messages import decode_message
-from petcd.peer.pipeline import IN_FLIGHT_MAX, QUEUED_MAX, Pipeline
-from petcd.peer.url_picker import UrlPicker
-from petcd.raft.types import Message, MessageType
+from petcd.core.raft.types import Message, MessageType
+from petcd.server.peers.rafthttp.context import PeerStatus
+from petcd.server.peers.rafthttp.messages import decode_message
+from petcd.server.peers.rafthttp.pipeline import IN_FLIGHT_MAX, QUEUED_MAX, Pipeline
+from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Unreachable
 

@@ -12,13 +12,18 @@ import pytest
 from peer_endpoints import CLUSTER_ID
 from peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
 
-from petcd.cluster.membership import MemberInfo
-from petcd.peer import incoming_file, snapshot_sink
-from petcd.peer.messages import encode_message
-from petcd.peer.port_handler import SNAPSHOTS_MAX, PortHandler, members_handler, peer_limits
-from petcd.peer.snapshot_sink import SnapshotSink
-from petcd.peer.streams import MESSAGE_BYTES_MAX, frame
-from petcd.raft.types import Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.core.cluster.membership import MemberInfo
+from petcd.core.raft.types import Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.server.peers.rafthttp import incoming_file, snapshot_sink
+from petcd.server.peers.rafthttp.messages import encode_message
+from petcd.server.peers.rafthttp.port_handler import (
+    SNAPSHOTS_MAX,
+    PortHandler,
+    members_handler,
+    peer_limits,
+)
+from petcd.server.peers.rafthttp.snapshot_sink import SnapshotSink
+from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX, frame
 from petcd.transport.http import HttpRequest
 
 

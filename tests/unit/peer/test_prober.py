@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 from peer_fakes import Bench, response
 
-from petcd.peer.prober import Prober, parse_probe
-from petcd.peer.url_picker import UrlPicker
+from petcd.server.peers.rafthttp.prober import Prober, parse_probe
+from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http1.client import Unreachable
 
 

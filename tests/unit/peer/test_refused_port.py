@@ -11,10 +11,10 @@ import uvloop
 from peer_endpoints import Endpoint
 from peer_fakes import REMOTE_ID, Bench, FakeResponder
 
-from petcd.peer import peer as peer_module
-from petcd.peer.peer import Peer
-from petcd.peer.stream_kind import MESSAGE
-from petcd.peer.stream_reader import DIAL_EVERY_S, REDIAL_FIRST_S
+from petcd.server.peers.rafthttp import peer as peer_module
+from petcd.server.peers.rafthttp.peer import Peer
+from petcd.server.peers.rafthttp.stream_kind import MESSAGE
+from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, REDIAL_FIRST_S
 from petcd.transport.http1.client import Unreachable
 
 

@@ -7,8 +7,8 @@ from typing import Any, cast
 import pytest
 from peer_fakes import FakeClient, response
 
-from petcd.cluster.membership import MemberInfo
-from petcd.peer.remote_requests import (
+from petcd.core.cluster.membership import MemberInfo
+from petcd.server.peers.rafthttp.remote_requests import (
     ClusterMembers,
     ClusterUnknown,
     PeerHash,

@@ -4,12 +4,12 @@ import pytest
 from peer_endpoints import CLUSTER_ID
 from peer_fakes import LOCAL_ID, OF_MEMBER, REMOTE_ID, Bench, FakeStream
 
-from petcd.peer.context import DEFAULT_TIMEOUTS, PeerStatus
-from petcd.peer.stream_kind import MESSAGE
-from petcd.peer.stream_reader import DIAL_EVERY_S, StreamReader
-from petcd.peer.streams import MessageWriter, frame
-from petcd.peer.url_picker import UrlPicker
-from petcd.raft.types import Message, MessageType
+from petcd.core.raft.types import Message, MessageType
+from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, PeerStatus
+from petcd.server.peers.rafthttp.stream_kind import MESSAGE
+from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, StreamReader
+from petcd.server.peers.rafthttp.streams import MessageWriter, frame
+from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Unreachable
 

@@ -3,11 +3,11 @@
 import pytest
 from peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
 
-from petcd.peer.context import DEFAULT_TIMEOUTS, PeerStatus
-from petcd.peer.stream_kind import APPEND
-from petcd.peer.stream_writer import STREAM_BYTES_MAX, StreamWriter
-from petcd.peer.streams import AppendReader
-from petcd.raft.types import Entry, Message, MessageType
+from petcd.core.raft.types import Entry, Message, MessageType
+from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, PeerStatus
+from petcd.server.peers.rafthttp.stream_kind import APPEND
+from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX, StreamWriter
+from petcd.server.peers.rafthttp.streams import AppendReader
 
 HEARTBEAT_EVERY_S = DEFAULT_TIMEOUTS.heartbeat_s
 

@@ -5,15 +5,15 @@ import random
 import pytest
 from raft_messages import LOCAL_ID, REMOTE_ID, random_appends, random_message
 
-from petcd.peer.errors import MalformedPeerData
-from petcd.peer.streams import (
+from petcd.core.raft.types import Entry, Message, MessageType
+from petcd.server.peers.rafthttp.errors import MalformedPeerData
+from petcd.server.peers.rafthttp.streams import (
     AppendReader,
     AppendWriter,
     MessageReader,
     MessageWriter,
     frame,
 )
-from petcd.raft.types import Entry, Message, MessageType
 
 Reader = AppendReader | MessageReader
 

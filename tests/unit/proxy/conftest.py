@@ -9,9 +9,9 @@ import pytest
 
 from petcd.client.aio.connection import connect
 from petcd.client.endpoint import parse_endpoint
-from petcd.proxy.grpc_forwarding import GrpcForwarding
-from petcd.proxy.grpc_proxy import GrpcProxy
-from petcd.proxy.grpc_services import GrpcProxySettings
+from petcd.proxy.grpc.forwarding import GrpcForwarding
+from petcd.proxy.grpc.server import GrpcProxy
+from petcd.proxy.grpc.services import GrpcProxySettings
 from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.membership import ClusterFile
 from petcd.proxy.proxy import Proxy, ProxySettings

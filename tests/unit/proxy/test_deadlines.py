@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from petcd.proxy.deadlines import client_status
+from petcd.proxy.grpc.deadlines import client_status
 from petcd.transport.grpc_status import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE
 from petcd.transport.http2.frame_format import CANCEL
 from petcd.transport.router import UNARY, Method

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from petcd.proxy.rewriting import Rewriting
+from petcd.proxy.grpc.rewriting import Rewriting
 from petcd.transport.grpc_status import (
     DEADLINE_EXCEEDED,
     INTERNAL,

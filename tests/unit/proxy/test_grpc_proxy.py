@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from petcd.proxy.grpc_proxy import KEEPALIVE_S, GrpcProxy
-from petcd.proxy.grpc_services import GrpcProxySettings
+from petcd.proxy.grpc.server import KEEPALIVE_S, GrpcProxy
+from petcd.proxy.grpc.services import GrpcProxySettings
 from petcd.transport.grpc_status import UNIMPLEMENTED
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method

@@ -4,7 +4,7 @@ import asyncio
 
 import petcd
 from petcd.client.errors import USER_EMPTY
-from petcd.proxy.kv_calls import KV, NO_GREATER_REVISION, revision_of, writes_of
+from petcd.proxy.grpc.kv_calls import KV, NO_GREATER_REVISION, revision_of, writes_of
 from petcd.transport.grpc_status import INVALID_ARGUMENT
 from petcd.transport.router import UNARY, Method
 from petcd.wire.header import ResponseHeader

@@ -4,8 +4,8 @@ import asyncio
 from random import Random
 
 import petcd
-from petcd.proxy.leased_writes import LeasedWrite
-from petcd.proxy.leasing import REVOKE, REVOKED_S, Leasing, Owned
+from petcd.proxy.grpc.leased_writes import LeasedWrite
+from petcd.proxy.grpc.leasing import REVOKE, REVOKED_S, Leasing, Owned
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     KeyValue,
@@ -168,10 +168,10 @@ def test_what_a_lease_takes_away_is_not_owned(world):
 
 
 def test_no_read_is_older_than_a_write_that_was_acknowledged(world, monkeypatch):
-    monkeypatch.setattr("petcd.proxy.leasing.REVOKED_S", 0.0)  # keys change hands all the time
+    monkeypatch.setattr("petcd.proxy.grpc.leasing.REVOKED_S", 0.0)  # keys change hands all the time
     # REVOKED_S normally outlasts a writer's backoff. Without it, a reader would often reacquire the
     # key during the backoff, and the write could time out.
-    monkeypatch.setattr("petcd.proxy.leased_writes.WAIT_S_MIN", 0.0)
+    monkeypatch.setattr("petcd.proxy.grpc.leased_writes.WAIT_S_MIN", 0.0)
 
     async def main():
         random = Random(1)

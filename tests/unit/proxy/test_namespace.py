@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.proxy.namespace import Namespace
+from petcd.proxy.grpc.namespace import Namespace
 from petcd.wire.election import CampaignResponse, LeaderKey, ResignRequest
 from petcd.wire.kv import (
     Compare,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.proxy.range_cache import (
+from petcd.proxy.grpc.range_cache import (
     AGE_S,
     ENTRIES_MAX,
     WRITES_KEPT,
@@ -104,7 +104,7 @@ def test_the_responses_that_were_used_last_stay(cache):
 
 
 def test_the_revision_of_an_active_client_outlasts_many_short_connections(cache, monkeypatch):
-    monkeypatch.setattr("petcd.proxy.range_cache.CLIENTS_MAX", 3)
+    monkeypatch.setattr("petcd.proxy.grpc.range_cache.CLIENTS_MAX", 3)
     keep(cache, revision=5)
     for client in ("reader", "a", "b", "reader", "c"):
         cache.saw(client, 6)

@@ -1,6 +1,6 @@
 """Renewals of leases through a gRPC proxy, between sockets on loopback."""
 
-from petcd.proxy.renewal_calls import KEEP_ALIVE
+from petcd.proxy.grpc.renewal_calls import KEEP_ALIVE
 from petcd.transport.grpc_status import UNAVAILABLE
 from petcd.transport.router import BIDI, Method
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse

@@ -3,11 +3,11 @@
 import pytest
 
 from petcd.api.v3.watch import CallSink
-from petcd.mvcc.store import Store
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.proxy import watch_calls
-from petcd.proxy.reconnecting_stream import NO_LEADER
-from petcd.proxy.watch_calls import NEEDS_LEADER, WATCH
+from petcd.core.mvcc.store import Store
+from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.proxy.grpc import watch_calls
+from petcd.proxy.grpc.reconnecting_stream import NO_LEADER
+from petcd.proxy.grpc.watch_calls import NEEDS_LEADER, WATCH
 from petcd.storage.memory import MemoryBackend
 from petcd.transport.grpc_status import UNAVAILABLE, UNIMPLEMENTED
 from petcd.transport.router import BIDI, Method, Router

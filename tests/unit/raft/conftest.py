@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from petcd.raft import (
+from petcd.core.raft import (
     Config,
     ConfState,
     Entry,
@@ -27,7 +27,7 @@ from petcd.raft import (
     StateType,
     decode_conf_change,
 )
-from petcd.raft.core import Raft
+from petcd.core.raft.core import Raft
 
 ELECTION_TICK = 10
 FIRST_INDEX = 3

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from petcd.raft import (
+from petcd.core.raft import (
     ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,

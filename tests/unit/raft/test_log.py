@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.raft import (
+from petcd.core.raft import (
     NO_LIMIT,
     Compacted,
     ConfState,
@@ -21,9 +21,9 @@ from petcd.raft import (
     SnapshotOutOfDate,
     Unavailable,
 )
-from petcd.raft.log import RaftLog
-from petcd.raft.sizes import entries_size, entry_size, limit_size
-from petcd.raft.unstable import Unstable
+from petcd.core.raft.log import RaftLog
+from petcd.core.raft.sizes import entries_size, entry_size, limit_size
+from petcd.core.raft.unstable import Unstable
 
 
 def entries(first: int, *terms: int) -> list[Entry]:

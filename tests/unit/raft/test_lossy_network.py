@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 from raft_world import Disk, Node, Violation, World
 
-from petcd.raft import Entry, HardState, MemoryStorage, reads
-from petcd.raft.core import Raft
-from petcd.raft.log import RaftLog
-from petcd.raft.read_only import ReadRequest
+from petcd.core.raft import Entry, HardState, MemoryStorage, reads
+from petcd.core.raft.core import Raft
+from petcd.core.raft.log import RaftLog
+from petcd.core.raft.read_only import ReadRequest
 from sim.check.invariants import Broken
 
 SEEDS = 60

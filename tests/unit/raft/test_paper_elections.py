@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from petcd.raft import (
+from petcd.core.raft import (
     HardState,
     MemoryStorage,
     Message,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from petcd.raft import (
+from petcd.core.raft import (
     InvariantBroken,
     Message,
     MessageType,
@@ -14,7 +14,7 @@ from petcd.raft import (
     SnapshotMetadata,
     StateType,
 )
-from petcd.raft.types import ConfState
+from petcd.core.raft.types import ConfState
 
 FOLLOWER, CANDIDATE, LEADER = StateType.FOLLOWER, StateType.CANDIDATE, StateType.LEADER
 APP, APP_RESP = MessageType.APP, MessageType.APP_RESP

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.raft import InvariantBroken
-from petcd.raft.inflights import Inflights
-from petcd.raft.progress import Progress, ProgressState, describe_progress
+from petcd.core.raft import InvariantBroken
+from petcd.core.raft.inflights import Inflights
+from petcd.core.raft.progress import Progress, ProgressState, describe_progress
 
 PROBE, REPLICATE, SNAPSHOT = (
     ProgressState.PROBE,

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.raft import ConfChangeRejected, ConfChangeSingle, ConfChangeType, ConfState
-from petcd.raft.changer import Changer, restore
-from petcd.raft.quorum import (
+from petcd.core.raft import ConfChangeRejected, ConfChangeSingle, ConfChangeType, ConfState
+from petcd.core.raft.changer import Changer, restore
+from petcd.core.raft.quorum import (
     INDEX_MAX,
     JointVoters,
     VoteResult,
@@ -18,7 +18,7 @@ from petcd.raft.quorum import (
     majority_committed,
     majority_vote,
 )
-from petcd.raft.tracker import GroupConfig, Tracker
+from petcd.core.raft.tracker import GroupConfig, Tracker
 
 IDS = st.sets(st.integers(1, 9), max_size=7)
 ACKED = st.dictionaries(st.integers(1, 9), st.integers(0, 20))

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from petcd.raft import (
+from petcd.core.raft import (
     ConfChange,
     ConfChangeType,
     Entry,
@@ -15,8 +15,8 @@ from petcd.raft import (
     ReadOnlyOption,
     StateType,
 )
-from petcd.raft.quorum import JointVoters
-from petcd.raft.read_only import ReadOnly, ReadRequest
+from petcd.core.raft.quorum import JointVoters
+from petcd.core.raft.read_only import ReadOnly, ReadRequest
 
 HEARTBEAT, HEARTBEAT_RESP = MessageType.HEARTBEAT, MessageType.HEARTBEAT_RESP
 

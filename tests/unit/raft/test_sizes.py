@@ -2,8 +2,8 @@
 
 from itertools import product
 
-from petcd.raft.sizes import entries_size, entry_size
-from petcd.raft.types import Entry
+from petcd.core.raft.sizes import entries_size, entry_size
+from petcd.core.raft.types import Entry
 
 
 def test_entries_together_are_as_large_as_one_by_one():

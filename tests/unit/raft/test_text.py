@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.raft import (
+from petcd.core.raft import (
     ConfChange,
     ConfChangeCorrupt,
     ConfChangeSingle,
@@ -28,8 +28,8 @@ from petcd.raft import (
     describe_ready,
     encode_conf_change,
 )
-from petcd.raft.changes import decode_v1, decode_v2
-from petcd.raft.quoting import quote_bytes
+from petcd.core.raft.changes import decode_v1, decode_v2
+from petcd.core.raft.quoting import quote_bytes
 
 U64 = st.integers(0, (1 << 64) - 1)
 V1 = st.builds(ConfChange, st.integers(0, 3), U64, st.binary(max_size=9), U64)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from petcd.scheduling.scheduler import (
+from petcd.base.scheduler import (
     BACKGROUND,
     BUDGETS_S,
     CLIENT,

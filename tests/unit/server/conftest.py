@@ -10,7 +10,7 @@ import pytest
 
 from petcd.client.blocking.connection import Connection
 from petcd.server.config.settings import default_config
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 from petcd.server.server import Server
 from petcd.transport.event_loop import new_event_loop
 from petcd.wire.codec import Message

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from petcd.api.errors import INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED, status_of
-from petcd.api.v3.access_gate import BY_KEY, IN_CALL, OPEN, ROOT, TABLE
-from petcd.auth.errors import InvalidToken
+from petcd.api.interceptors.access_gate import BY_KEY, IN_CALL, OPEN, ROOT, TABLE
 from petcd.client.errors import ClientError
+from petcd.core.auth.errors import InvalidToken
 from petcd.server.config.settings import default_config
 from petcd.transport.router import UNARY
 from petcd.wire import auth as a

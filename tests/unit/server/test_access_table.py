@@ -12,15 +12,15 @@ import pytest
 from access_table import CERTIFICATE, EXPIRED, FORGED, NOBODY, READER, ROOT, WRITER, HttpRow, Row
 from certificates import Authority
 
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.writing import write_message
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError
 from petcd.client.tls import ClientTls
-from petcd.json_gateway.shapes import shape_of
-from petcd.json_gateway.writing import write_message
 from petcd.server.config.settings import default_config
-from petcd.server.listen_sockets import address_of
+from petcd.server.process.listen_sockets import address_of
 from petcd.transport.grpc_status import status_message
 from petcd.transport.tls.contexts import TlsSettings
 from petcd.wire import auth as a

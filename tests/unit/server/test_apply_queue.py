@@ -4,14 +4,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.member.apply import LEASE_GRANT, LEASE_REVOKE, PUT
-from petcd.member.meta import load_applied
-from petcd.member.unfinished import Unfinished
-from petcd.member.v2.expiry import LEASE_BASE
-from petcd.raft.types import ConfChange, ConfChangeType
-from petcd.scheduling.scheduler import CallerGone
+from petcd.base.scheduler import CallerGone
+from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, PUT
+from petcd.core.member.meta import load_applied
+from petcd.core.member.unfinished import Unfinished
+from petcd.core.member.v2.expiry import LEASE_BASE
+from petcd.core.raft.types import ConfChange, ConfChangeType
 from petcd.server import timers
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 from tests.support.lagging import put_many

@@ -8,7 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
 
-from petcd.api.v3 import access_gate
+from petcd.api.interceptors import access_gate
 from petcd.client import methods as m
 from petcd.client.errors import ClientError
 from petcd.server.audit import AuditLog
@@ -19,8 +19,8 @@ from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditFile
 from petcd.wire import auth as a
 from petcd.wire import kv
+from petcd.wire.fast.hot import header_bytes, header_prefix, put_response
 from petcd.wire.header import ResponseHeader
-from petcd.wire.hot import header_bytes, header_prefix, put_response
 from petcd.wire.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,

@@ -4,7 +4,11 @@ import itertools
 
 import pytest
 
-from petcd.server.auto_compaction import PeriodicCompaction, RevisionCompaction, auto_compaction
+from petcd.server.durability.auto_compaction import (
+    PeriodicCompaction,
+    RevisionCompaction,
+    auto_compaction,
+)
 
 
 def test_revision_mode_keeps_the_last_ones_and_asks_once():

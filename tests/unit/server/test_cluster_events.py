@@ -1,6 +1,6 @@
 """What the log says of leaders and alarms."""
 
-from petcd.server.cluster_events import ClusterEvents
+from petcd.server.observability.cluster_events import ClusterEvents
 from petcd.wire.maintenance import AlarmMember, AlarmType
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from petcd.member.errors import TimedOut, TimedOutByLeaderFailure
-from petcd.raft.types import MessageType
-from petcd.server.proposal_queue import BATCH_BYTES_MAX
+from petcd.core.member.errors import TimedOut, TimedOutByLeaderFailure
+from petcd.core.raft.types import MessageType
+from petcd.server.cycle.proposal_queue import BATCH_BYTES_MAX
 from petcd.server.timers import ALARM_PAUSE_S
 
 

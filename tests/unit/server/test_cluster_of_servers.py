@@ -12,13 +12,13 @@ from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.corruption_check import CorruptionCheck
+from petcd.server.integrity.corruption_check import CorruptionCheck
 from petcd.server.server import MemberRemoved
 from petcd.server.start.restore import restore
 from petcd.storage import disk_space
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.snapshot_file import write_snapshot
-from petcd.storage.snapshot_stream import SnapshotStream
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.snapshots.file import write_snapshot
+from petcd.storage.snapshots.stream import SnapshotStream
 from petcd.wire import cluster as wire
 from petcd.wire import kv, lease, maintenance
 from tests.support.server_cluster import ServerCluster

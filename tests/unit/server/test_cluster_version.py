@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.cluster.versions import major_minor
-from petcd.server.cluster_version import INTERVAL_S, decided
+from petcd.core.cluster.versions import major_minor
+from petcd.server.membership.cluster_version import INTERVAL_S, decided
 from petcd.server.start.versions import is_joinable
 
 

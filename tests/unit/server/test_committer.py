@@ -4,8 +4,8 @@ from concurrent.futures import Future
 
 import pytest
 
-from petcd.server.committer import COMMIT_BYTES, Committer
-from petcd.server.loop_and_clocks import Environment
+from petcd.server.durability.committer import COMMIT_BYTES, Committer
+from petcd.server.process.loop_and_clocks import Environment
 from petcd.storage.memory import MemoryBackend
 
 

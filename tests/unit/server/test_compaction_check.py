@@ -8,12 +8,12 @@ import pytest
 from peer_endpoints import Lines
 from peer_fakes import FakeClient, response
 
-from petcd.cluster import MemberInfo
-from petcd.mvcc.hashing import HashKV
-from petcd.peer.remote_requests import PeerHash
-from petcd.server.compaction_check import CompactionCheck
-from petcd.server.corruption_check import WHOLE_CLUSTER, majority_verdict
-from petcd.wire.hot import parse_internal
+from petcd.core.cluster import MemberInfo
+from petcd.core.mvcc.hashing import HashKV
+from petcd.server.integrity.compaction_check import CompactionCheck
+from petcd.server.integrity.corruption_check import WHOLE_CLUSTER, majority_verdict
+from petcd.server.peers.rafthttp.remote_requests import PeerHash
+from petcd.wire.fast.hot import parse_internal
 from petcd.wire.maintenance import AlarmRequest, AlarmType
 
 OWN, TWO, THREE = 1, 2, 3

@@ -7,10 +7,10 @@ from typing import Any, cast
 import pytest
 from peer_endpoints import Lines
 
-from petcd.member.alarms import AlarmStore
-from petcd.server import corrupt_alarm
+from petcd.core.member.alarms import AlarmStore
 from petcd.server.config.settings import default_config
-from petcd.server.corrupt_alarm import CorruptAlarmHandler
+from petcd.server.integrity import corrupt_alarm
+from petcd.server.integrity.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.server import Server
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.memory import MemoryBackend

@@ -9,21 +9,21 @@ import pytest
 from peer_endpoints import Lines
 from peer_fakes import FakeClient, response
 
-from petcd.cluster import MemberInfo
-from petcd.mvcc.errors import Compacted
-from petcd.peer.remote_requests import PeerHash
-from petcd.server.corruption_check import (
+from petcd.core.cluster import MemberInfo
+from petcd.core.mvcc.errors import Compacted
+from petcd.server.integrity.corruption_check import (
     Comparison,
     CorruptionCheck,
     agrees_with_majority,
     compare,
     corrupt_members,
 )
+from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import BackendCorrupt
 from petcd.transport.http1.client import Unreachable
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import parse_internal
+from petcd.wire.fast.hot import parse_internal
 from petcd.wire.maintenance import AlarmMember, AlarmRequest, AlarmType
 
 OWN, TWO, THREE = 1, 2, 3

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from petcd.server import cgroups as module
-from petcd.server.cpu_quota import processors
+from petcd.server.process import cgroups as module
+from petcd.server.process.cpu_quota import processors
 
 
 @pytest.fixture

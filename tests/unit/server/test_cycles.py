@@ -7,11 +7,11 @@ from http.client import HTTPConnection
 
 import pytest
 
-from petcd.member.apply import LEASE_GRANT
-from petcd.member.errors import TimedOut
-from petcd.server.raft_cycles import GATHERED_PROPOSALS
-from petcd.server.slow_requests import SlowRequests
-from petcd.wire.hot import internal_request
+from petcd.core.member.apply import LEASE_GRANT
+from petcd.core.member.errors import TimedOut
+from petcd.server.cycle.raft_cycles import GATHERED_PROPOSALS
+from petcd.server.observability.slow_requests import SlowRequests
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest, PutResponse
 from petcd.wire.lease import LeaseGrantRequest
 from tests.support.in_memory_cluster import PUT
@@ -128,8 +128,8 @@ def test_a_write_that_ends_after_the_member_stopped_is_left_to_the_next_start(lo
 
 
 def test_a_sole_voter_elects_itself_even_if_its_first_write_is_slow(in_memory_cluster, monkeypatch):
-    monkeypatch.setattr("petcd.server.wal_writer.WAIT_S", -1.0)
-    monkeypatch.setattr("petcd.server.wal_writer.SHORT_WAIT_S", -1.0)
+    monkeypatch.setattr("petcd.server.durability.wal_writer.WAIT_S", -1.0)
+    monkeypatch.setattr("petcd.server.durability.wal_writer.SHORT_WAIT_S", -1.0)
     cluster = in_memory_cluster("a")
     cluster.run(0.05)
     assert cluster["a"].member.is_leader

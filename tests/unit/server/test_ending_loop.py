@@ -2,7 +2,7 @@
 
 import asyncio
 
-from petcd.server.loop_and_clocks import EndingLoop
+from petcd.server.process.loop_and_clocks import EndingLoop
 
 
 def test_nothing_that_is_due_is_called_after_the_end() -> None:

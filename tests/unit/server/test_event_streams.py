@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 from http_calls import EventSource, HttpCalls
 
-from petcd.json_gateway.event_streams import RETRY
-from petcd.json_gateway.plain_mode import WATCH
+from petcd.api.json_gateway.event_streams import RETRY
+from petcd.api.json_gateway.plain_mode import WATCH
 from petcd.server.config.settings import default_config
 from tests.unit.server.conftest import Running
 

@@ -7,12 +7,12 @@ import itertools
 
 import pytest
 
-from petcd.cluster import MemberInfo
-from petcd.lease import NotPrimary
-from petcd.member.errors import TimedOutByLeaderFailure
-from petcd.raft.kinds import MessageType
-from petcd.server import fast_failover
-from petcd.wire.hot import internal_request
+from petcd.core.cluster import MemberInfo
+from petcd.core.lease import NotPrimary
+from petcd.core.member.errors import TimedOutByLeaderFailure
+from petcd.core.raft.kinds import MessageType
+from petcd.server.autopilot import fast_failover
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 
 LEASE_GRANT, LEASE_REVOKE = 8, 9

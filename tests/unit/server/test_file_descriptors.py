@@ -4,9 +4,9 @@ import resource
 
 import pytest
 
-from petcd.server import file_descriptors
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.file_descriptors import connections_max, for_clients
+from petcd.server.process import file_descriptors
+from petcd.server.process.file_descriptors import connections_max, for_clients
 
 
 def test_some_descriptors_are_kept_for_the_member():

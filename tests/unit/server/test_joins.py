@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.cluster import MemberInfo, TooManyLearners
-from petcd.cluster.joining import are_others_a_quorum, is_meant_to_vote
+from petcd.core.cluster import MemberInfo, TooManyLearners
+from petcd.core.cluster.joining import are_others_a_quorum, is_meant_to_vote
 from petcd.server.autopilot.joins import REPLACE_PATH
 from petcd.wire.joining import JoinRequest
 

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from petcd.json_gateway.shapes import shape_of
-from petcd.json_gateway.writing import write_message
-from petcd.slices import SLICE_BYTES
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.writing import write_message
+from petcd.base.slices import SLICE_BYTES
 from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
 from petcd.wire.kv import Event, KeyValue
 from petcd.wire.watch import WatchResponse

@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.raft.kinds import NONE, MessageType
-from petcd.raft.types import Entry, Message
-from petcd.server import leadership_transfer
-from petcd.server.leadership_transfer import LeadershipTransfer
+from petcd.core.raft.kinds import NONE, MessageType
+from petcd.core.raft.types import Entry, Message
+from petcd.server.membership import leadership_transfer
+from petcd.server.membership.leadership_transfer import LeadershipTransfer
 
 
 @pytest.fixture

@@ -2,9 +2,9 @@
 
 import pytest
 
-from petcd.lease import LeaseNotFound, NotPrimary
-from petcd.member.errors import NoLeader
-from petcd.wire.hot import internal_request
+from petcd.core.lease import LeaseNotFound, NotPrimary
+from petcd.core.member.errors import NoLeader
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 
 LEASE_GRANT = 8

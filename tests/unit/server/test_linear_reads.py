@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.member.errors import TimedOut
-from petcd.scheduling.scheduler import CallerGone, Scheduler
-from petcd.server.linear_reads import RETRY_S, LinearReads
-from petcd.server.read_serving import READS_PER_STEP, ReadServing
+from petcd.base.scheduler import CallerGone, Scheduler
+from petcd.core.member.errors import TimedOut
+from petcd.server.cycle.linear_reads import RETRY_S, LinearReads
+from petcd.server.cycle.read_serving import READS_PER_STEP, ReadServing
 from tests.support.in_memory_cluster import Clockwork
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from bench.ports import free_port
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.listen_sockets import Sockets, address_of
+from petcd.server.process.listen_sockets import Sockets, address_of
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from petcd.api.v3.lock_queue import LEASE_TTL_S, Queues
 from petcd.api.v3.observation import Observations
 from petcd.transport.router import Router
 from petcd.wire import election as e
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import DeleteRangeRequest, RangeRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest

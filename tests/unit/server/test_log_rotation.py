@@ -10,7 +10,7 @@ import pytest
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.log_flags import Rotation, read_rotation
 from petcd.server.config.settings import load_config
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def clock(monkeypatch):
         now[0] += 0.002
         return now[0]
 
-    monkeypatch.setattr("petcd.server.log_rotation.time.time", tick)
+    monkeypatch.setattr("petcd.server.observability.log_rotation.time.time", tick)
 
 
 def test_a_full_file_makes_room_and_no_line_is_lost(written, clock):
@@ -74,7 +74,9 @@ def test_the_end_does_not_wait_for_old_files(tmp_path, monkeypatch):
     """A hundred megabytes take seconds, and there may be many such files."""
     (tmp_path / "etcd-2001-01-01T00-00-00.000.log").write_text("old\n")
     may_go_on = threading.Event()
-    monkeypatch.setattr("petcd.server.log_rotation._compress", lambda path: may_go_on.wait(5))
+    monkeypatch.setattr(
+        "petcd.server.observability.log_rotation._compress", lambda path: may_go_on.wait(5)
+    )
     outputs = (str(tmp_path / "etcd.log"),)
     Logger(level="info", style="json", outputs=outputs, rotation=rotation(compress=True)).close()
     [thread] = tidying()
@@ -107,7 +109,7 @@ def test_a_file_that_cannot_be_renamed_is_written_on(written, monkeypatch):
     def refuse(*_):
         raise PermissionError
 
-    monkeypatch.setattr("petcd.server.log_rotation.os.rename", refuse)
+    monkeypatch.setattr("petcd.server.observability.log_rotation.os.rename", refuse)
     assert numbers(written(30, rotation())["etcd.log"]) == list(range(30))
 
 

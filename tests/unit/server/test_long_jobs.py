@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from petcd.server.long_jobs import LongJobs
+from petcd.server.durability.long_jobs import LongJobs
 
 
 class Worker:

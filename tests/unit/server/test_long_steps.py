@@ -4,8 +4,8 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from petcd.scheduling.scheduler import Scheduler, Steps
-from petcd.server.long_steps import LINE_INTERVAL_S, SERIES_MAX, LongSteps, TimedLoop
+from petcd.base.scheduler import Scheduler, Steps
+from petcd.server.observability.long_steps import LINE_INTERVAL_S, SERIES_MAX, LongSteps, TimedLoop
 
 
 class Member:

@@ -2,13 +2,13 @@
 
 import pytest
 
-from petcd.raft.kinds import MessageType
-from petcd.raft.ready import Ready
-from petcd.raft.types import Entry, Message
-from petcd.server.log import Logger
-from petcd.server.mailbox import INBOX_MAX, Mailbox, latest_acknowledgements
-from petcd.server.v2_entries import Withholding
-from petcd.wire.hot import internal_request
+from petcd.core.raft.kinds import MessageType
+from petcd.core.raft.ready import Ready
+from petcd.core.raft.types import Entry, Message
+from petcd.server.cycle.mailbox import INBOX_MAX, Mailbox, latest_acknowledgements
+from petcd.server.membership.v2_entries import Withholding
+from petcd.server.observability.log import Logger
+from petcd.wire.fast.hot import internal_request
 
 APP, APP_RESP = MessageType.APP, MessageType.APP_RESP
 US, PEER, GONE = 1, 2, 3

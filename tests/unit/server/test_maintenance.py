@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from petcd.member.apply import COMPACTION
+from petcd.core.member.apply import COMPACTION
 from petcd.storage.errors import BackendCorrupt, CopyFailed, StorageFailed
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
 
 

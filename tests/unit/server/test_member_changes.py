@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from petcd.cluster import (
+from petcd.core.cluster import (
     LastVoter,
     MemberNotFound,
     NotALearner,
     PeerUrlExists,
     TooManyLearners,
 )
-from petcd.member.errors import (
+from petcd.core.member.errors import (
     BadLeaderTransferee,
     LearnerNotReady,
     NotEnoughStarted,
@@ -19,9 +19,9 @@ from petcd.member.errors import (
     TimedOut,
     Unhealthy,
 )
-from petcd.raft.kinds import MessageType
-from petcd.server.v2_entries import last_v2_entry
-from petcd.wire.hot import internal_request
+from petcd.core.raft.kinds import MessageType
+from petcd.server.membership.v2_entries import last_v2_entry
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
 
 V2 = 2

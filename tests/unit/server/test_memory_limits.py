@@ -7,10 +7,10 @@ from unittest.mock import Mock
 import pytest
 
 from petcd.base.memory_budget import MIB
-from petcd.server import cgroups
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
-from petcd.server.memory_limits import MemoryMonitor, Sizes, free_bytes, limits
+from petcd.server.process import cgroups
+from petcd.server.process.memory_limits import MemoryMonitor, Sizes, free_bytes, limits
 
 V2 = "0::/system.slice/etcd.service\n"
 V1 = "5:cpu:/docker/1\n3:memory:/docker/1\n0::/\n"
@@ -50,7 +50,7 @@ def test_each_limit_is_compared_with_its_own_usage():
 def test_the_reported_free_memory_can_be_allocated_and_little_more(kind):
     script = f"""
 import resource
-from petcd.server.memory_limits import free_bytes, limits, usage
+from petcd.server.process.memory_limits import free_bytes, limits, usage
 resource.setrlimit(resource.{kind}, (200 << 20, 200 << 20))
 held = bytes(free_bytes(limits(), usage()))
 try:

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from petcd.cluster import MemberInfo
-from petcd.member.errors import MemberTooOld
-from petcd.server.old_members import OldMembers, checks_permissions
+from petcd.core.cluster import MemberInfo
+from petcd.core.member.errors import MemberTooOld
+from petcd.server.membership.old_members import OldMembers, checks_permissions
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ import pytest
 from http_calls import HttpCalls
 from open_api import misfit
 
-from petcd.json_gateway.key_requests import PARAMETERS
-from petcd.json_gateway.routes import PREFIX, TABLE
+from petcd.api.json_gateway.key_requests import PARAMETERS
+from petcd.api.json_gateway.routes import PREFIX, TABLE
 from tests.unit.server.conftest import Running
 
 

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from petcd.auth.password_hashes import unmatchable_hash
+from petcd.core.auth.password_hashes import unmatchable_hash
 from petcd.server.config.settings import default_config, load_config
-from petcd.server.passwords import hash_at
+from petcd.server.login.passwords import hash_at
 
 ENCODED = base64.b64encode(hash_at("second", 4)).decode()
 TOO_LONG = "bcrypt: password length exceeds 72 bytes"

@@ -8,14 +8,14 @@ import pytest
 from peer_endpoints import Lines
 from peer_fakes import FakeClient, response
 
-from petcd.cluster import MemberInfo, MemberNotFound
-from petcd.lease import LeaseNotFound
-from petcd.peer.remote_requests import ClusterMembers
-from petcd.server.certificates import peer_tls_for
+from petcd.core.cluster import MemberInfo, MemberNotFound
+from petcd.core.lease import LeaseNotFound
 from petcd.server.config.settings import default_config
 from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
-from petcd.server.member_changes import parse_promotion
-from petcd.server.peer_port import PeerPort
+from petcd.server.membership.member_changes import parse_promotion
+from petcd.server.peers.peer_port import PeerPort
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.process.certificates import peer_tls_for
 from petcd.wire.internal import Metadata
 
 OURS = (b"x-etcd-cluster-id", b"9")

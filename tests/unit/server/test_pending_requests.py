@@ -7,11 +7,11 @@ import pytest
 
 from petcd.base.errors import Overloaded
 from petcd.base.memory_budget import Account
-from petcd.member.apply import DELETE_RANGE, LEASE_REVOKE, PUT, TXN
-from petcd.member.errors import Stopped, TimedOut, TimedOutByLeaderFailure, TooManyRequests
-from petcd.scheduling.scheduler import Scheduler
-from petcd.server.pending_requests import FAILED_PER_STEP, PendingRequests
-from petcd.server.proposal_queue import (
+from petcd.base.scheduler import Scheduler
+from petcd.core.member.apply import DELETE_RANGE, LEASE_REVOKE, PUT, TXN
+from petcd.core.member.errors import Stopped, TimedOut, TimedOutByLeaderFailure, TooManyRequests
+from petcd.server.cycle.pending_requests import FAILED_PER_STEP, PendingRequests
+from petcd.server.cycle.proposal_queue import (
     GUARANTEED_BYTES,
     OVERHEAD_BYTES,
     PROPOSED,
@@ -19,7 +19,7 @@ from petcd.server.proposal_queue import (
     WINDOW_BYTES_MAX,
     Proposal,
 )
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from tests.support.in_memory_cluster import Clockwork
 
@@ -182,7 +182,7 @@ def test_a_flood_is_rejected_before_it_uses_the_memory_of_other_connections(rig)
 
 
 def test_a_flood_is_rejected_before_it_reaches_the_count_limit(rig, monkeypatch):
-    monkeypatch.setattr("petcd.server.pending_requests.PENDING_MAX", 10)
+    monkeypatch.setattr("petcd.server.cycle.pending_requests.PENDING_MAX", 10)
     for _ in range(6):
         rig.ask("flooder")
     rig.ask("other")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 from http_calls import HttpCalls
 
-from petcd.slices import SLICE_BYTES
+from petcd.base.slices import SLICE_BYTES
 from tests.unit.server.conftest import Running
 
 

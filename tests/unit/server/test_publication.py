@@ -4,15 +4,15 @@ from typing import Any, cast
 
 import pytest
 
-from petcd.cluster import MemberInfo, Membership
-from petcd.member import Member
-from petcd.member.bare_requests import apply_bare_request
-from petcd.member.errors import Stopped, TimedOut
-from petcd.server.publication import Publication
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.member import Member
+from petcd.core.member.bare_requests import apply_bare_request
+from petcd.core.member.errors import Stopped, TimedOut
+from petcd.server.membership.publication import Publication
 from petcd.storage.memory import MemoryBackend
 from petcd.version import CLUSTER_VERSION
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import parse_internal
+from petcd.wire.fast.hot import parse_internal
 from petcd.wire.v2request import Request
 
 

@@ -15,24 +15,24 @@ import pytest
 from member_content import ask, describe, fill
 from petcd_commands import run_petcd
 
-from petcd.cli.recover import peers
-from petcd.cli.recover.survivor import REVISION_BUMP
 from petcd.client import methods
 from petcd.client.errors import ClientError
-from petcd.cluster import MemberInfo
-from petcd.member.apply import ALARM, PUT
-from petcd.member.meta import load_applied
-from petcd.raft.changes import encode_conf_change
-from petcd.raft.types import ConfChange, ConfChangeType, Entry, EntryType
+from petcd.core.cluster import MemberInfo
+from petcd.core.member.apply import ALARM, PUT
+from petcd.core.member.meta import load_applied
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.server.start.opening import wal_start
 from petcd.storage.datadir import RECOVERING, DataDir
 from petcd.storage.errors import DataDirUnusable
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.wal import Wal
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.wal.log import Wal
+from petcd.tools.recover import peers
+from petcd.tools.recover.survivor import REVISION_BUMP
 from petcd.transport.tls.contexts import ClientTls, TlsSettings
 from petcd.wire import kv, maintenance
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from tests.support.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow

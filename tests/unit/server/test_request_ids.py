@@ -1,6 +1,6 @@
 """Request IDs are unique and contain the time at which they were taken."""
 
-from petcd.server.request_ids import RESOLUTION_MS, TIME_MASK, RequestIds, proposal_ms
+from petcd.server.cycle.request_ids import RESOLUTION_MS, TIME_MASK, RequestIds, proposal_ms
 
 
 class Clocks:

@@ -1,8 +1,8 @@
 """Requests as etcd's log lines show them."""
 
-from petcd.server.request_text import TEXT_MAX, entry_text, key_text, request_text
+from petcd.server.observability.request_text import TEXT_MAX, entry_text, key_text, request_text
 from petcd.wire.auth import AuthUserAddRequest
-from petcd.wire.hot import internal_put, internal_request
+from petcd.wire.fast.hot import internal_put, internal_request
 from petcd.wire.internal import InternalRaftRequest, RequestHeader
 from petcd.wire.kv import (
     Compare,

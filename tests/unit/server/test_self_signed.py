@@ -8,10 +8,10 @@ import pytest
 from certificates import Authority
 from cryptography import x509
 
-from petcd.server.certificates import peer_tls_for, tls_for
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
-from petcd.server.self_signed import self_signed
+from petcd.server.process.certificates import peer_tls_for, tls_for
+from petcd.server.process.self_signed import self_signed
 
 
 class Lines:

@@ -4,17 +4,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.json_gateway.calls import GatewayCall
-from petcd.member.errors import TimedOut
-from petcd.raft.kinds import EntryType
-from petcd.raft.types import Entry
+from petcd.api.json_gateway.calls import GatewayCall
+from petcd.core.member.errors import TimedOut
+from petcd.core.raft.kinds import EntryType
+from petcd.core.raft.types import Entry
 from petcd.server.audit.calls import AuditedCall
-from petcd.server.slow_requests import SlowRequests, duration
+from petcd.server.observability.slow_requests import SlowRequests, duration
 from petcd.server.tracing.calls import TracedCall
 from petcd.transport.http import HttpRequest
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method
-from petcd.wire.hot import internal_put, internal_request
+from petcd.wire.fast.hot import internal_put, internal_request
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 
 APPLY = "apply request took too long"

@@ -5,8 +5,8 @@ from typing import Any, cast
 
 import pytest
 
-from petcd.cluster import MemberInfo
-from petcd.server.state_for_repair import StateForRepair
+from petcd.core.cluster import MemberInfo
+from petcd.server.integrity.state_for_repair import StateForRepair
 from petcd.transport.http import Header, HttpRequest
 
 OF_MEMBER = {b"x-etcd-cluster-id": b"9", b"x-server-from": b"2", b"host": b"m1:2380"}

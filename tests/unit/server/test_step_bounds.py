@@ -20,12 +20,12 @@ from typing import Any
 
 import pytest
 
-from petcd.auth.store import ROLES, USERS
+from petcd.api.interceptors import request_gate
+from petcd.api.interceptors.request_gate import REQUEST_KINDS
+from petcd.api.json_gateway import calls
+from petcd.api.json_gateway.routes import PREFIX, TABLE
 from petcd.client.errors import ClientError
-from petcd.json_gateway import calls
-from petcd.json_gateway.routes import PREFIX, TABLE
-from petcd.server import request_gate
-from petcd.server.request_gate import REQUEST_KINDS
+from petcd.core.auth.store import ROLES, USERS
 from petcd.server.server import Server
 from petcd.transport.http1.web_socket import CLOSE, TEXT
 from petcd.transport.router import UNARY

@@ -4,11 +4,11 @@ import shutil
 
 import pytest
 
-from petcd.cluster.membership import CLUSTER
-from petcd.member.timeline import TIMELINE_KEY
+from petcd.core.cluster.membership import CLUSTER
+from petcd.core.member.timeline import TIMELINE_KEY
 from petcd.server.start.offline_snapshot import save_snapshot
 from petcd.server.start.restore import restore
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire import cluster as wire
 from tests.support.server_cluster import ServerCluster
 

@@ -7,7 +7,7 @@ import pytest
 from petcd.embedded.host_process import HostLog
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 
 
 @pytest.mark.parametrize("password", ["s3cret", "a@b:c/d", 'a"b\\', "a,b", "\xe9"])

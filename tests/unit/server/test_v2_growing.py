@@ -5,11 +5,11 @@ import json
 import pytest
 
 from petcd.api.v2.endpoints import V2Endpoints
-from petcd.raft.kinds import MessageType
-from petcd.server import publication
-from petcd.server.v2_entries import is_v2
+from petcd.core.raft.kinds import MessageType
+from petcd.server.membership import publication
+from petcd.server.membership.v2_entries import is_v2
 from petcd.transport.http import HttpRequest
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
 from tests.unit.server.test_member_changes import V2, add_and_start, do
 

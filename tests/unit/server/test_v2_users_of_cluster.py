@@ -3,10 +3,10 @@
 import pytest
 
 from petcd.api.v2.endpoints import V2Endpoints
-from petcd.member import user_requests as log_fields
+from petcd.core.member import user_requests as log_fields
 from petcd.transport.http import HttpRequest
 from petcd.wire import auth as a
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from tests.unit.server.test_v2_growing import FORM, Answer
 
 READWRITE = a.PermissionType.READWRITE

@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from petcd.cluster.kinds import OPEN, REFUSED, kind_key
-from petcd.cluster.membership import CLUSTER
-from petcd.cluster.versions import Downgrade, load_storage_version
-from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET, DOWNGRADE_INFO_SET
-from petcd.member.publishing import PublishRequest
-from petcd.server.cluster_version import INTERVAL_S
+from petcd.core.cluster.kinds import OPEN, REFUSED, kind_key
+from petcd.core.cluster.membership import CLUSTER
+from petcd.core.cluster.versions import Downgrade, load_storage_version
+from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET, DOWNGRADE_INFO_SET
+from petcd.core.member.publishing import PublishRequest
+from petcd.server.membership.cluster_version import INTERVAL_S
 from petcd.server.snapshots import sender
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.membership import Attributes, ClusterVersionSetRequest, DowngradeInfoSetRequest
 
 from .test_member_changes import add_and_start

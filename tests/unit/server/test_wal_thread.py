@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from petcd.server.wal_thread import WalThread
+from petcd.server.durability.wal_thread import WalThread
 
 
 class QueueLoop(queue.SimpleQueue):

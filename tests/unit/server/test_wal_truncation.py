@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from petcd.server import wal_truncation
+from petcd.server.durability import wal_truncation
 
 VALUE = bytes(100_000)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.server.applying import PAUSED_MAX
+from petcd.server.cycle.applying import PAUSED_MAX
 from petcd.wire.watch import WatchCreateRequest
 
 WRITE_S = EVENT_S = 20e-6

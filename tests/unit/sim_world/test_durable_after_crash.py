@@ -1,7 +1,7 @@
 """What a disk certainly holds, when the process died in the middle of a write."""
 
-from petcd.raft.types import Entry, EntryType, HardState
-from petcd.storage.wal_reader import Replay
+from petcd.core.raft.types import Entry, EntryType, HardState
+from petcd.storage.wal.reader import Replay
 from sim.check.durable import Durable
 
 

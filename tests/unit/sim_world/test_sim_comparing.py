@@ -5,8 +5,8 @@ from typing import cast
 
 import pytest
 
-from petcd.mvcc.revision import row_key
-from petcd.mvcc.store import Store
+from petcd.core.mvcc.revision import row_key
+from petcd.core.mvcc.store import Store
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import KEY
 from petcd.storage.errors import BackendCorrupt

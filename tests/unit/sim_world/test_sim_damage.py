@@ -5,11 +5,11 @@ from random import Random
 
 import pytest
 
-from petcd.raft.types import Entry, HardState
+from petcd.core.raft.types import Entry, HardState
 from petcd.storage.backend import KEY
 from petcd.storage.errors import StorageError, WalCorrupt
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import Replay, read_wal
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import Replay, read_wal
 from sim.campaign import run_seed
 from sim.cluster import Slot
 from sim.damage import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.server.fast_failover import FastFailover
+from petcd.server.autopilot.fast_failover import FastFailover
 from sim.bugs import EXHIBITS
 from sim.campaign import run_seed
 from sim.museum import failure_of, options_of

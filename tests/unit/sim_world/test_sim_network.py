@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from petcd.peer.stream_kind import MESSAGE
-from petcd.peer.stream_reader import DIAL_EVERY_S
-from petcd.raft.types import Entry, EntryType, Message, MessageType
+from petcd.core.raft.types import Entry, EntryType, Message, MessageType
+from petcd.server.peers.rafthttp.stream_kind import MESSAGE
+from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S
 from sim.loop import Process, Schedule
 from sim.network import Port, Weather, Wires, is_refused
 

@@ -1,6 +1,6 @@
 """The witness: every revision once, and none that a compaction may have touched."""
 
-from petcd.mvcc.store import Store
+from petcd.core.mvcc.store import Store
 from sim.cluster import running
 from sim.options import Options
 from sim.witness import Witness

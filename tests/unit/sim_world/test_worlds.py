@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from petcd.server.wal_writer import WRITING
+from petcd.server.durability.wal_writer import WRITING
 from sim.__main__ import Reporter
 from sim.campaign import Summary, command_of, failure_lines, run_seed, saved_regressions
 from sim.cluster import running

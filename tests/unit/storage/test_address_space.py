@@ -12,8 +12,8 @@ SCRIPT = """
 import resource
 resource.setrlimit(resource.RLIMIT_AS, ({limit_gib} << 30, {limit_gib} << 30))
 from petcd.storage.errors import CopyFailed
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.snapshot_store import SnapshotFiles
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.snapshots.store import SnapshotFiles
 backend = LmdbBackend("./db")
 backend.put(b"meta", b"a", b"1")
 backend.commit()

@@ -8,10 +8,10 @@ from random import Random
 
 import pytest
 
-from petcd.buckets import Row
+from petcd.base.buckets import Row
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.errors import BackendBusy
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.memory import MemoryBackend, MemoryStore
 
 Both = LmdbBackend | MemoryBackend

@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from petcd.storage.bbolt_page import (
+from petcd.storage.bbolt.page import (
     ELEMENT_BYTES,
     FREELIST,
     LEAF,
@@ -21,8 +21,8 @@ from petcd.storage.bbolt_page import (
     Meta,
     Row,
 )
-from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.bbolt_writer import write_bolt
+from petcd.storage.bbolt.reader import BoltFile
+from petcd.storage.bbolt.writer import write_bolt
 
 pytestmark = pytest.mark.usefixtures("no_idle_servers")
 

@@ -18,7 +18,7 @@ from petcd.storage.errors import (
     Unfinished,
     WalLocked,
 )
-from petcd.storage.wal import Wal
+from petcd.storage.wal.log import Wal
 
 
 @pytest.fixture

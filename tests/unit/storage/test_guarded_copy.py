@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from petcd.storage.errors import CopyFailed
-from petcd.storage.guarded_copy import write_guarded
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.guarded_copy import write_guarded
 
 GIB = 1 << 30
 

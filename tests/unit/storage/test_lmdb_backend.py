@@ -15,7 +15,7 @@ import pytest
 from open_files import lists_open_files, open_files
 from packaging.requirements import Requirement
 
-import petcd.storage.lmdb_backend
+import petcd.storage.lmdb.backend
 from petcd.storage.backend import KEY_BYTES_MAX
 from petcd.storage.errors import (
     BackendBusy,
@@ -24,8 +24,8 @@ from petcd.storage.errors import (
     DataDirUnusable,
     StorageFailed,
 )
-from petcd.storage.lmdb_backend import LmdbBackend, open_environment, write_database
-from petcd.storage.lmdb_pages import check_pages
+from petcd.storage.lmdb.backend import LmdbBackend, open_environment, write_database
+from petcd.storage.lmdb.pages import check_pages
 
 
 @pytest.fixture
@@ -269,7 +269,7 @@ def test_limited_address_space_gets_a_smaller_map(path: str) -> None:
     code = f"""
 import resource
 resource.setrlimit(resource.RLIMIT_AS, (16 << 30, 16 << 30))
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 backend = LmdbBackend({path!r})
 backend.put(b"meta", b"a", b"1")
 backend.commit()
@@ -282,7 +282,7 @@ print(backend.get(b"meta", b"a"))
 FULL = """
 import resource
 from petcd.storage.errors import StorageFailed
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 backend = LmdbBackend({path!r})
 unlimited = resource.getrlimit(resource.RLIMIT_FSIZE)
 resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, unlimited[1]))
@@ -321,7 +321,7 @@ def test_a_full_disk_fails_the_commit_and_loses_nothing(path: str) -> None:
 
 KILLED = """
 import sys, threading
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 backend = LmdbBackend({path!r})
 done = int(backend.get(b"meta", b"applied") or 0)
 while True:
@@ -364,7 +364,7 @@ def test_slices_bound_what_is_written_between_two_sleeps(
     backend: LmdbBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sleeps: list[float] = []
-    monkeypatch.setattr(petcd.storage.lmdb_backend.time, "sleep", sleeps.append)
+    monkeypatch.setattr(petcd.storage.lmdb.backend.time, "sleep", sleeps.append)
     for main in range(1, 10_001):
         backend.put(b"key", revision(main), b"x")
     batch = backend.begin_commit()
@@ -382,7 +382,7 @@ def test_slices_of_long_values_are_bounded_by_their_bytes(
     backend: LmdbBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sleeps: list[float] = []
-    monkeypatch.setattr(petcd.storage.lmdb_backend.time, "sleep", sleeps.append)
+    monkeypatch.setattr(petcd.storage.lmdb.backend.time, "sleep", sleeps.append)
     for main in range(1, 41):
         backend.put(b"key", revision(main), bytes(200_000))
     pending = [len(rows) for rows in backend.scan_chunks(b"key", b"", None)]
@@ -410,7 +410,7 @@ def test_a_view_sleeps_between_chunks_in_a_worker_only(
 ) -> None:
     fill(backend, 0, 3500)
     sleeps: list[float] = []
-    monkeypatch.setattr(petcd.storage.lmdb_backend.time, "sleep", sleeps.append)
+    monkeypatch.setattr(petcd.storage.lmdb.backend.time, "sleep", sleeps.append)
     view = backend.snapshot_view()
     assert len(list(view.scan(b"key", b"", None))) == 3500
     assert not any(sleeps)
@@ -438,7 +438,7 @@ def test_the_lock_file_has_its_blocks_before_it_is_mapped(path: str) -> None:
 
 
 def test_the_data_format_is_not_the_environments_to_choose(path: str) -> None:
-    program = "import sys; from petcd.storage.lmdb_backend import LmdbBackend as B; B(sys.argv[1])"
+    program = "import sys; from petcd.storage.lmdb.backend import LmdbBackend as B; B(sys.argv[1])"
     env = dict(os.environ, LMDB_DEFAULT_LIB_VERSION="1")
     subprocess.run([sys.executable, "-c", program, path], env=env, check=True, timeout=30)
     check_pages(path)

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from petcd.storage.errors import BackendCorrupt
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.lmdb_pages import check_pages
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.pages import check_pages
 
 PAGE_BYTES = 4096
 BRANCH, LEAF, OVERFLOW, META = 1, 2, 4, 8

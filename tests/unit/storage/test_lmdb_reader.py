@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 
 # LMDB lets a process open a database once, so the reader is another one, as it is in earnest.
 READER = """
 import sys
 from petcd.storage.errors import StorageError
-from petcd.storage.lmdb_reader import LmdbReader
+from petcd.storage.lmdb.reader import LmdbReader
 
 reader = LmdbReader({path!r})
 print("open", flush=True)

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from petcd.mvcc.revision import TombstoneRun, row_key
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.core.mvcc.revision import TombstoneRun, row_key
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.memory import MemoryBackend
 
 

@@ -10,13 +10,13 @@ import google_crc32c
 import pytest
 
 from petcd.storage.backend import BUCKETS
-from petcd.storage.bbolt_page import BoltCorrupt
-from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.bbolt_writer import write_bolt
+from petcd.storage.bbolt.page import BoltCorrupt
+from petcd.storage.bbolt.reader import BoltFile
+from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.errors import DataDirUnusable
-from petcd.storage.lmdb_backend import LmdbBackend, write_database
+from petcd.storage.lmdb.backend import LmdbBackend, write_database
 from petcd.storage.memory import MemoryBackend
-from petcd.storage.snapshot_file import (
+from petcd.storage.snapshots.file import (
     ETCD_BUCKETS,
     DigestMissing,
     DigestWrong,

@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 
 from petcd.storage.backend import BUCKETS, Backend
-from petcd.storage.bbolt_page import FREELIST, PAGE, PAGE_BYTES, BoltCorrupt
-from petcd.storage.bbolt_writer import write_bolt
+from petcd.storage.bbolt.page import FREELIST, PAGE, PAGE_BYTES, BoltCorrupt
+from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import BackendCorrupt, CopyFailed
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.memory import MemoryBackend, MemoryStore
-from petcd.storage.snapshot_store import MemorySnapshots, SnapshotFiles, settle, settle_memory
+from petcd.storage.snapshots.store import MemorySnapshots, SnapshotFiles, settle, settle_memory
 
 Rows = dict[bytes, list[tuple[bytes, bytes]]]
 

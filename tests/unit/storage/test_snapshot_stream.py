@@ -11,9 +11,9 @@ from random import Random
 import pytest
 
 from petcd.storage.errors import CopyFailed
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.snapshot_file import write_snapshot
-from petcd.storage.snapshot_stream import SnapshotStream
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.snapshots.file import write_snapshot
+from petcd.storage.snapshots.stream import SnapshotStream
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from petcd.raft.types import ConfState, Entry, HardState
+from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.storage.errors import (
     StorageFailed,
     WalCorrupt,
@@ -19,9 +19,9 @@ from petcd.storage.errors import (
     WalNotFound,
     WalSnapshotNotFound,
 )
-from petcd.storage.wal import Wal
-from petcd.storage.wal_preallocation import FIRST_SEGMENT_BYTES
-from petcd.storage.wal_reader import read_wal, valid_snapshots
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.preallocation import FIRST_SEGMENT_BYTES
+from petcd.storage.wal.reader import read_wal, valid_snapshots
 
 SMALL: dict[str, Any] = {"segment_bytes": 4096, "background": False}
 
@@ -380,9 +380,9 @@ def test_opening_removes_what_a_crash_left_of_a_spare(directory: str) -> None:
 
 FULL = """
 import resource
-from petcd.raft.types import Entry
+from petcd.core.raft.types import Entry
 from petcd.storage.errors import StorageFailed
-from petcd.storage.wal import Wal
+from petcd.storage.wal.log import Wal
 wal = Wal.create({directory!r}, b"m", background=False)
 resource.setrlimit(resource.RLIMIT_FSIZE, (1_300_000, 1_300_000))
 index = 0

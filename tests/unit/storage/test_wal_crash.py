@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from petcd.raft.types import ConfState, Entry, HardState
+from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.storage.errors import StorageFailed, WalCorrupt, WalNotFound, WalSnapshotNotFound
-from petcd.storage.wal import Wal
+from petcd.storage.wal.log import Wal
 
 DIRECTORY = "/data/wal"
 OPTIONS: dict[str, Any] = {"background": False, "segment_bytes": 4096}

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 from google_crc32c import extend
 
-from petcd.raft.types import ConfState, Entry, HardState
+from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.storage.errors import WalCorrupt
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import Replay, read_wal
-from petcd.storage.wal_record import (
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import Replay, read_wal
+from petcd.storage.wal.record import (
     ENTRY,
     FRAME_BYTES,
     STATE,
@@ -23,8 +23,8 @@ from petcd.storage.wal_record import (
     encode_hard_state,
     encode_record,
 )
-from petcd.storage.wal_segment import content_end, frame_at
-from petcd.storage.wal_tail import corruption_at
+from petcd.storage.wal.segment import content_end, frame_at
+from petcd.storage.wal.tail import corruption_at
 
 SECTOR = 512
 VOTE = 0x8E9E05C52164694D

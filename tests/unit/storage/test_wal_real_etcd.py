@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from bench.ports import free_port
-from petcd.raft.types import ConfState
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import read_wal, valid_snapshots
+from petcd.core.raft.types import ConfState
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import read_wal, valid_snapshots
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import InternalRaftRequest, Metadata
 

@@ -8,8 +8,8 @@ from random import Random
 import pytest
 from google_crc32c import extend
 
-from petcd.raft.types import ConfState, Entry, HardState
-from petcd.storage.wal_record import (
+from petcd.core.raft.types import ConfState, Entry, HardState
+from petcd.storage.wal.record import (
     ENTRY,
     SnapshotRecord,
     encode_entries,

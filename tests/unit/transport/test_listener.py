@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from petcd.scheduling.scheduler import Scheduler
+from petcd.base.scheduler import Scheduler
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.http2 import frame_format as f

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from petcd.scheduling.scheduler import Scheduler
+from petcd.base.scheduler import Scheduler
 from petcd.transport.streamed_body import PORTION_BYTES, StreamedBody
 
 

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from petcd.api.usage.row_scan import RowScan, _read
+from petcd.api.usage.traffic import merge_steps, traffic_steps
 from petcd.transport.call_meter import SAMPLES_MAX, Sample
-from petcd.usage.row_scan import RowScan, _read
-from petcd.usage.traffic import merge_steps, traffic_steps
 from petcd.wire.usage import TopRequest, UsageRequest
 from tests.unit import test_slices as slices
 

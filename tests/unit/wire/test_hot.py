@@ -11,9 +11,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.wire import hot, raftpb
+from petcd.wire import raftpb
+from petcd.wire.fast import hot
+from petcd.wire.fast.hot_responses import HeaderFields, key_response
 from petcd.wire.header import ResponseHeader
-from petcd.wire.hot_responses import HeaderFields, key_response
 from petcd.wire.internal import InternalRaftRequest, RequestHeader
 from petcd.wire.kv import Event, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.v2request import Request

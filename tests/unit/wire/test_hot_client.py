@@ -7,8 +7,8 @@ import random
 import pytest
 
 from petcd.wire.codec import DecodeError, Message
+from petcd.wire.fast.hot_client import pair_of, put_pair, range_one, read_put, read_range
 from petcd.wire.header import ResponseHeader
-from petcd.wire.hot_client import pair_of, put_pair, range_one, read_put, read_range
 from petcd.wire.kv import KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse
 
 HEADER = ResponseHeader(cluster_id=1 << 63, member_id=300, revision=7_000, raft_term=2)

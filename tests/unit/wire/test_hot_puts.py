@@ -3,9 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.wire.hot import header_prefix
-from petcd.wire.hot_puts import PairEncoder
-from petcd.wire.hot_responses import HeaderFields
+from petcd.wire.fast.hot import header_prefix
+from petcd.wire.fast.hot_puts import PairEncoder
+from petcd.wire.fast.hot_responses import HeaderFields
 from petcd.wire.kv import KeyValue
 
 NEAR_STEPS = st.builds(

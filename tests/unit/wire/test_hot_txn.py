@@ -7,7 +7,7 @@ import random
 import pytest
 
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot_txn import parse_puts
+from petcd.wire.fast.hot_txn import parse_puts
 from petcd.wire.kv import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
 
 PUTS = [

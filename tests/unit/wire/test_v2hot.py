@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.wire.v2hot import parse_plain_set, plain_set
+from petcd.wire.fast.v2hot import parse_plain_set, plain_set
 from petcd.wire.v2request import Request
 
 paths = st.binary(min_size=1, max_size=300).map(lambda rest: b"/" + rest)

@@ -17,11 +17,11 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.tenants.limits import LimitExceeded, TenantLimits
 from petcd.api.tenants.usage import PrefixUsage, Totals
-from petcd.auth import AuthError
+from petcd.core.auth import AuthError
 from petcd.transport.router import Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.election import CampaignRequest, ProclaimRequest
-from petcd.wire.hot import parse_put
+from petcd.wire.fast.hot import parse_put
 from petcd.wire.kv import TxnRequest
 from petcd.wire.lock import LockRequest
 from petcd.wire.stepwise import Pace, decode_steps, release_steps

@@ -8,9 +8,9 @@ again. Only current values count, each with the size that it has in a range resp
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from petcd.mvcc.revision import PUT, Change
-from petcd.mvcc.store import Store
-from petcd.slices import SLICE_BYTES
+from petcd.base.slices import SLICE_BYTES
+from petcd.core.mvcc.revision import PUT, Change
+from petcd.core.mvcc.store import Store
 from petcd.wire.kv import RangeRequest
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.varint import uvarint

@@ -6,5 +6,11 @@
     watchers   finds lagging watchers
     requests   decodes and authenticates a call to either method
 
-`petcd.usage` computes the figures.
+These modules compute the figures, without I/O:
+
+    tally          sums keys and bytes by prefix, in bounded memory
+    row_scan       feeds a tally with the rows of a member's database
+    range_walk     feeds a tally with Range responses, for servers without the Usage service
+    request_keys   finds the key in the beginning of a request
+    traffic        groups a member's sampled requests, and merges the reports of all members
 """

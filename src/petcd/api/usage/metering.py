@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from petcd.api.http import PrefixHandler
+from petcd.api.usage import request_keys
 from petcd.transport.call_meter import HEAD_BYTES, CallMeter, Describe, MeteredRequest, Sampler
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.http2.exchange import Http2Exchange
 from petcd.transport.router import Router
-from petcd.usage import request_keys
 
 _DESCRIBE: Final[dict[str, Describe]] = {
     **dict.fromkeys(("Range", "RangeStream", "Leader", "Observe"), request_keys.read),

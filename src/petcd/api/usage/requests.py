@@ -10,7 +10,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
-from petcd.auth import Identity
+from petcd.core.auth import Identity
 from petcd.transport.grpc_status import INVALID_ARGUMENT, RESOURCE_EXHAUSTED
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.codec import DecodeError, Message

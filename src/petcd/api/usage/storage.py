@@ -15,12 +15,12 @@ from typing import Final
 
 from petcd.api.service_host import Host
 from petcd.api.usage.requests import Handler
+from petcd.api.usage.row_scan import RowScan
+from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
 from petcd.api.v3.header import header_message
-from petcd.auth import Identity
-from petcd.buckets import Buckets
+from petcd.base.buckets import Buckets
+from petcd.core.auth import Identity
 from petcd.transport.router import UNARY, Method, Router
-from petcd.usage.row_scan import RowScan
-from petcd.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
 from petcd.wire.usage import USAGE, UsageRequest, UsageResponse
 
 RESPONSE_S: Final = 0.5

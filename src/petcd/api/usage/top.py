@@ -14,16 +14,16 @@ from typing import Any, Final
 
 from petcd.api.service_host import Host
 from petcd.api.usage.requests import REQUEST_BYTES_MAX, Handler
+from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
+from petcd.api.usage.traffic import merge_steps, slow_requests, traffic_steps
 from petcd.api.usage.watchers import lagging_steps
 from petcd.api.v3.header import header_message
-from petcd.auth import Identity
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.mvcc.watch_stream import WatchStream
-from petcd.scheduling.scheduler import Wakeup
+from petcd.base.scheduler import Wakeup
+from petcd.core.auth import Identity
+from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch_stream import WatchStream
 from petcd.transport.call_meter import Sampler
 from petcd.transport.router import UNARY, Method, Router
-from petcd.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
-from petcd.usage.traffic import merge_steps, slow_requests, traffic_steps
 from petcd.wire.codec import DecodeError
 from petcd.wire.usage import TOP, MemberTraffic, TopRequest, TopResponse
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Final
 
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.mvcc.watch_stream import WatchStream
-from petcd.usage.tally import LIMIT_MAX, NAME_BYTES_MAX
+from petcd.api.usage.tally import LIMIT_MAX, NAME_BYTES_MAX
+from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch_stream import WatchStream
 from petcd.wire.usage import LaggingWatcher
 
 # A client that keeps up has fewer unsent bytes than this most of the time.

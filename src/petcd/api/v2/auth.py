@@ -16,10 +16,10 @@ from petcd.api.v2 import auth_roles, auth_users
 from petcd.api.v2.auth_exchange import Exchange, Failure
 from petcd.api.v2.callers import V2Callers
 from petcd.api.v2.responses import send_message, send_not_allowed, send_not_found
-from petcd.auth import Identity
-from petcd.auth.identity import NOBODY
-from petcd.auth.store import GUEST, NAME_BYTES_MAX, ROOT
-from petcd.member import user_requests as log_fields
+from petcd.core.auth import Identity
+from petcd.core.auth.identity import NOBODY
+from petcd.core.auth.store import GUEST, NAME_BYTES_MAX, ROOT
+from petcd.core.member import user_requests as log_fields
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.wire import auth as a
 from petcd.wire.walking import text_bytes

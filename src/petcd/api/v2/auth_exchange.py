@@ -19,13 +19,13 @@ from petcd.api.v2.responses import (
     is_document_too_large,
     send_message,
 )
-from petcd.auth import AuthError, Identity
-from petcd.auth.identity import NOBODY
-from petcd.auth.listings import at_one_revision
-from petcd.go_text.json_strings import quote_json, replace_surrogates
-from petcd.scheduling.scheduler import run_for
+from petcd.base.go_text.json_strings import quote_json, replace_surrogates
+from petcd.base.scheduler import run_for
+from petcd.core.auth import AuthError, Identity
+from petcd.core.auth.identity import NOBODY
+from petcd.core.auth.listings import at_one_revision
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.walking import text_bytes
 
 _BLANKS = " \t\r\n"

@@ -26,10 +26,10 @@ from petcd.api.v2.patterns import (
     access_of,
     changes,
 )
-from petcd.auth.listings import names_steps, role_steps
-from petcd.auth.store import GUEST, ROLES, ROOT, AuthStore
-from petcd.go_text.json_strings import quote_json
-from petcd.member import user_requests as log_fields
+from petcd.base.go_text.json_strings import quote_json
+from petcd.core.auth.listings import names_steps, role_steps
+from petcd.core.auth.store import GUEST, ROLES, ROOT, AuthStore
+from petcd.core.member import user_requests as log_fields
 from petcd.wire import auth as a
 from petcd.wire.stepwise import ITEM_BYTES, Pace, sort_steps
 from petcd.wire.walking import text_bytes

@@ -7,11 +7,11 @@ from typing import NamedTuple
 from petcd.api.v2 import auth_roles
 from petcd.api.v2.auth_exchange import Exchange, Failure, text_of, texts_json, texts_of
 from petcd.api.v2.patterns import Change
-from petcd.auth.errors import PasswordTooLong
-from petcd.auth.listings import names_steps, user_steps
-from petcd.auth.store import ROOT, USERS, AuthStore, has_password
-from petcd.go_text.json_strings import quote_json
-from petcd.member import user_requests as log_fields
+from petcd.base.go_text.json_strings import quote_json
+from petcd.core.auth.errors import PasswordTooLong
+from petcd.core.auth.listings import names_steps, user_steps
+from petcd.core.auth.store import ROOT, USERS, AuthStore, has_password
+from petcd.core.member import user_requests as log_fields
 from petcd.wire import auth as a
 from petcd.wire.stepwise import Pace
 from petcd.wire.walking import text_bytes

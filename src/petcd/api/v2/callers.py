@@ -24,10 +24,10 @@ from petcd.api.proxied import BY_PROXIES
 from petcd.api.service_host import Host
 from petcd.api.v2.errors import NO_CREDENTIALS
 from petcd.api.v2.responses import send_message
-from petcd.auth import AuthError, Identity
-from petcd.auth.errors import LoginFailed, NotEnabled, OldRevision
-from petcd.auth.identity import NOBODY
-from petcd.tracebacks import without_frames
+from petcd.base.tracebacks import without_frames
+from petcd.core.auth import AuthError, Identity
+from petcd.core.auth.errors import LoginFailed, NotEnabled, OldRevision
+from petcd.core.auth.identity import NOBODY
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 # A permission check. It returns normally if the user is allowed, and raises AuthError otherwise.

@@ -32,9 +32,9 @@ from petcd.api.v2.listings import Listings
 from petcd.api.v2.members import MembersHandler
 from petcd.api.v2.responses import send_not_found
 from petcd.api.v2.stats import AppendStats, StatsHandler
-from petcd.go_text.json_strings import replace_surrogates
-from petcd.member.v2 import paths
-from petcd.member.v2.watch import V2Watchers
+from petcd.base.go_text.json_strings import replace_surrogates
+from petcd.core.member.v2 import paths
+from petcd.core.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 PREFIX: Final = "/v2/"

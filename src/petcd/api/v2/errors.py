@@ -8,12 +8,12 @@ Clients match on the codes and messages. Source: etcd's error table as of 3.5.
 from typing import Final
 
 from petcd.api.errors import status_of
-from petcd.auth import AuthError
 from petcd.base.errors import Overloaded
-from petcd.go_text.json_strings import quote_json
-from petcd.go_text.quoting import shorten
-from petcd.member.errors import V2NotWritable
-from petcd.member.v2 import errors as v2
+from petcd.base.go_text.json_strings import quote_json
+from petcd.base.go_text.quoting import shorten
+from petcd.core.auth import AuthError
+from petcd.core.member.errors import V2NotWritable
+from petcd.core.member.v2 import errors as v2
 
 KEY_NOT_FOUND: Final = 100
 COMPARE_FAILED: Final = 101

@@ -13,8 +13,8 @@ import re
 from collections.abc import Generator, Sequence
 from typing import Final
 
-from petcd.go_text.quoting import quote
-from petcd.go_text.url_escapes import decode_escapes, find_bad_escape
+from petcd.base.go_text.quoting import quote
+from petcd.base.go_text.url_escapes import decode_escapes, find_bad_escape
 from petcd.transport.http import HttpRequest
 
 URLENCODED: Final = b"application/x-www-form-urlencoded"

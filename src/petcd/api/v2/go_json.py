@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 from typing import Final
 
 from petcd.api.v2.listing_chunks import Fragment, Timed
-from petcd.go_text.json_strings import end_of_chunk, quote_json
-from petcd.member.v2.nodes import Event, Node
+from petcd.base.go_text.json_strings import end_of_chunk, quote_json
+from petcd.core.member.v2.nodes import Event, Node
 
 # A longer value is encoded in chunks of this length. Escaping can take 50 ns per byte.
 LONG_BYTES: Final = 32 << 10

@@ -8,7 +8,7 @@ The two most common requests have a fast path: a GET of a file (a v2 key that is
 without parameters, and a PUT whose only parameter is `value`. The `keys_request` module parses all
 other requests.
 
-While authentication is enabled, the handler checks permissions (`petcd.member.v2.access`)
+While authentication is enabled, the handler checks permissions (`petcd.core.member.v2.access`)
 immediately before it returns data, starts a watch or proposes a write. The member checks a write
 again when it applies the Raft entry. If the write fails then because users or roles changed after
 the first check, the handler retries the write.
@@ -38,21 +38,21 @@ from petcd.api.v2.listing import Listing
 from petcd.api.v2.listings import Listings
 from petcd.api.v2.responses import Responses, send_not_allowed
 from petcd.api.v2.watching import Watching
-from petcd.auth import AuthError, Identity
-from petcd.auth.errors import OldRevision
-from petcd.auth.identity import NOBODY
-from petcd.cluster.kinds import REFUSED
-from petcd.member.apply import V2, Outcome
-from petcd.member.errors import NoSpace, V2NotWritable
-from petcd.member.quota import PUT_OVERHEAD_BYTES
-from petcd.member.v2 import nodes, paths
-from petcd.member.v2.errors import V2Rejected
-from petcd.member.v2.nodes import Event
-from petcd.member.v2.watch import V2Watchers
-from petcd.scheduling.scheduler import Steps, Wakeup, run_for
+from petcd.base.scheduler import Steps, Wakeup, run_for
+from petcd.core.auth import AuthError, Identity
+from petcd.core.auth.errors import OldRevision
+from petcd.core.auth.identity import NOBODY
+from petcd.core.cluster.kinds import REFUSED
+from petcd.core.member.apply import V2, Outcome
+from petcd.core.member.errors import NoSpace, V2NotWritable
+from petcd.core.member.quota import PUT_OVERHEAD_BYTES
+from petcd.core.member.v2 import nodes, paths
+from petcd.core.member.v2.errors import V2Rejected
+from petcd.core.member.v2.nodes import Event
+from petcd.core.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.wire.hot import decode_kv, internal_request
-from petcd.wire.v2hot import plain_set
+from petcd.wire.fast.hot import decode_kv, internal_request
+from petcd.wire.fast.v2hot import plain_set
 
 PREFIX: Final = "/v2/keys"
 _METHODS: Final = ("HEAD", "GET", "PUT", "POST", "DELETE")

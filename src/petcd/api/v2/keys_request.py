@@ -21,8 +21,8 @@ from petcd.api.v2.errors import (
     KeysError,
 )
 from petcd.api.v2.form import Form, form_of
-from petcd.go_text.numbers import FALSE, INT64_MAX, TRUE, UINT64_MAX
-from petcd.member.v2.paths import LOG_PREFIX, PARTS_MAX
+from petcd.base.go_text.numbers import FALSE, INT64_MAX, TRUE, UINT64_MAX
+from petcd.core.member.v2.paths import LOG_PREFIX, PARTS_MAX
 from petcd.transport.http import HttpRequest
 from petcd.wire.v2request import Request
 

@@ -29,10 +29,10 @@ from typing import Any, Final
 
 from petcd.api.v2.go_json import closing_of, leaf_of, opening_of, text_at
 from petcd.api.v2.listing_chunks import CLOSE, LEAF, OPEN, Fragments, close_order, order_of
-from petcd.member.v2 import paths
-from petcd.member.v2.nodes import Node
-from petcd.member.v2.view import V2View
-from petcd.slices import SLICE_BYTES
+from petcd.base.slices import SLICE_BYTES
+from petcd.core.member.v2 import paths
+from petcd.core.member.v2.nodes import Node
+from petcd.core.member.v2.view import V2View
 
 # The number of keys that one call of `Listing.step` processes. Each key takes 4 to 8 microseconds.
 SLICE_KEYS: Final = 200

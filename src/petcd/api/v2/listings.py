@@ -19,8 +19,8 @@ from typing import Any, Final
 
 from petcd.api.v2.listing import Done, LevelListing, Listing, TreeListing
 from petcd.api.v2.listing_chunks import Fragments
-from petcd.member.v2.view import V2View
-from petcd.mvcc.revision import Change
+from petcd.core.member.v2.view import V2View
+from petcd.core.mvcc.revision import Change
 
 # The maximum number of cached directory listings. The limit is low because each changed key is
 # compared with the prefix of every cached listing.

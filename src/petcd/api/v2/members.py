@@ -18,8 +18,8 @@ from petcd.api.v2.responses import (
     send_message,
     send_not_allowed,
 )
-from petcd.cluster import MemberExists, MemberInfo, MemberNotFound, PeerUrlExists, format_id
-from petcd.go_text.json_strings import quote_json
+from petcd.base.go_text.json_strings import quote_json
+from petcd.core.cluster import MemberExists, MemberInfo, MemberNotFound, PeerUrlExists, format_id
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 PREFIX = "/v2/members"

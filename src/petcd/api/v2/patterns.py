@@ -23,9 +23,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from petcd.member import user_requests as log_fields
-from petcd.mvcc.range import open_end
-from petcd.mvcc.watch_ranges import prefix_of
+from petcd.core.member import user_requests as log_fields
+from petcd.core.mvcc.range import open_end
+from petcd.core.mvcc.watch_ranges import prefix_of
 from petcd.wire.auth import (
     AuthRoleGrantPermissionRequest,
     AuthRoleRevokePermissionRequest,

@@ -11,9 +11,9 @@ from typing import Any, Final
 from petcd.api.large_responses import SMALL_BYTES
 from petcd.api.service_host import Host
 from petcd.api.v2.errors import KeysError
-from petcd.cluster import format_id
-from petcd.go_text.json_strings import quote_json
-from petcd.go_text.quoting import shorten
+from petcd.base.go_text.json_strings import quote_json
+from petcd.base.go_text.quoting import shorten
+from petcd.core.cluster import format_id
 from petcd.transport.http import Header, HttpResponder
 from petcd.transport.streamed_body import StreamedBody
 

@@ -7,8 +7,8 @@ from typing import Protocol
 from petcd.api.service_host import Host
 from petcd.api.v2.go_json import time_text
 from petcd.api.v2.responses import JSON, send_not_allowed, send_not_found
-from petcd.cluster import format_id
-from petcd.go_text.units import format_duration
+from petcd.base.go_text.units import format_duration
+from petcd.core.cluster import format_id
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 PREFIX = "/v2/stats/"

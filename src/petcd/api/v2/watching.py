@@ -23,12 +23,12 @@ from petcd.api.v2.errors import keys_error
 from petcd.api.v2.go_json import event_json
 from petcd.api.v2.keys_request import KeysRequest
 from petcd.api.v2.responses import Responses
-from petcd.auth import Identity
-from petcd.member.v2.access import V2Access
-from petcd.member.v2.errors import HistoryCleared
-from petcd.member.v2.nodes import Event
-from petcd.member.v2.watch import V2Watchers
-from petcd.mvcc.store import Store
+from petcd.core.auth import Identity
+from petcd.core.member.v2.access import V2Access
+from petcd.core.member.v2.errors import HistoryCleared
+from petcd.core.member.v2.nodes import Event
+from petcd.core.member.v2.watch import V2Watchers
+from petcd.core.mvcc.store import Store
 from petcd.transport.http import Header, HttpResponder
 
 QUEUED_BYTES_MAX = 1024 * 1024

@@ -13,12 +13,12 @@ from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.long_responses import Building, reply_in_steps
 from petcd.api.v3.proposing import propose_body
-from petcd.auth import AuthError, Identity
-from petcd.auth.errors import InvalidManagement, RoleNotFound, UserNotFound
-from petcd.auth.listings import at_one_revision, names_steps, role_steps, user_steps
-from petcd.auth.password_hashes import hash_from_client
-from petcd.auth.store import NAME_BYTES_MAX, ROLES, ROOT, USERS
-from petcd.member import user_requests as log_fields
+from petcd.core.auth import AuthError, Identity
+from petcd.core.auth.errors import InvalidManagement, RoleNotFound, UserNotFound
+from petcd.core.auth.listings import at_one_revision, names_steps, role_steps, user_steps
+from petcd.core.auth.password_hashes import hash_from_client
+from petcd.core.auth.store import NAME_BYTES_MAX, ROLES, ROOT, USERS
+from petcd.core.member import user_requests as log_fields
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire import auth as a

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from typing import Any
 
 from petcd.api.service_host import Host
-from petcd.auth import AuthError, Identity
-from petcd.auth.errors import OldRevision, UserNameEmpty
-from petcd.tracebacks import without_frames
+from petcd.base.tracebacks import without_frames
+from petcd.core.auth import AuthError, Identity
+from petcd.core.auth.errors import OldRevision, UserNameEmpty
 from petcd.transport.http2.call import UnaryCall
 
 # Returns the user of a call, or None if the call has no credentials. Raises InvalidToken.

@@ -4,7 +4,7 @@ from petcd.api.errors import INVALID_ARGUMENT, status_of
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
-from petcd.cluster import MemberInfo
+from petcd.core.cluster import MemberInfo
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.cluster import (

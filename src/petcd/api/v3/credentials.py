@@ -13,7 +13,7 @@ from typing import Final
 
 from petcd.api.proxied import BY_PROXIES
 from petcd.api.service_host import Host
-from petcd.auth import Identity
+from petcd.core.auth import Identity
 from petcd.transport.http2.call import Call
 
 _BEARER: Final = b"Bearer "

@@ -1,8 +1,8 @@
 """Maintenance.Downgrade: validates, starts or cancels a downgrade by one minor version.
 
-This module only writes the downgrade record through the Raft log. `petcd.server.cluster_version`
-then lowers the cluster version and ends the downgrade. petcd cannot act as a version older than
-3.5, and so rejects such a target.
+This module only writes the downgrade record through the Raft log.
+`petcd.server.membership.cluster_version` then lowers the cluster version and ends the downgrade.
+petcd cannot act as a version older than 3.5, and so rejects such a target.
 
 Source: etcd 3.7's etcdserver/version package.
 """
@@ -13,9 +13,9 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
-from petcd.cluster.versions import OLDEST, Minor, version_text
-from petcd.member.apply import DOWNGRADE_INFO_SET
-from petcd.member.errors import (
+from petcd.core.cluster.versions import OLDEST, Minor, version_text
+from petcd.core.member.apply import DOWNGRADE_INFO_SET
+from petcd.core.member.errors import (
     DowngradeFormat,
     DowngradeInProgress,
     DowngradeTarget,

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from petcd.api.errors import PERMISSION_DENIED, UNAUTHENTICATED, UNAVAILABLE, UNKNOWN, status_of
-from petcd.tracebacks import without_frames
+from petcd.base.tracebacks import without_frames
 from petcd.transport.http2.call import CancellableCall
 from petcd.wire.codec import DecodeError, Message
 

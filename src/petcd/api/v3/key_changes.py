@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Final
 
 from petcd.api.service_host import Host
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.scheduling.scheduler import CLIENT
+from petcd.base.scheduler import CLIENT
+from petcd.core.mvcc.watch_hub import WatchHub
 from petcd.wire.watch import WatchCreateRequest, WatchResponse
 
 # When this many watch responses are queued for the `changed` callback, the store's `WatchHub`

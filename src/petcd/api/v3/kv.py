@@ -20,18 +20,19 @@ from petcd.api.v3.header import header_message
 from petcd.api.v3.large_txn import LargeTxn, Write, needs_revision_check
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
-from petcd.auth import Identity
 from petcd.base.errors import Overloaded
-from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN, Outcome
-from petcd.member.errors import NoSpace, RequestTooLarge, ResponseLost
-from petcd.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
-from petcd.mvcc.errors import Compacted, MvccError, StoreReplaced
-from petcd.mvcc.keyspace import Pin
-from petcd.mvcc.range import RangeResult
-from petcd.mvcc.store import DeleteOutcome, PutOutcome
-from petcd.mvcc.txn import delete_response
-from petcd.mvcc.txn_response import TxnReading, TxnResult
-from petcd.mvcc.validation import (
+from petcd.base.scheduler import Steps
+from petcd.core.auth import Identity
+from petcd.core.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN, Outcome
+from petcd.core.member.errors import NoSpace, RequestTooLarge, ResponseLost
+from petcd.core.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
+from petcd.core.mvcc.errors import Compacted, MvccError, StoreReplaced
+from petcd.core.mvcc.keyspace import Pin
+from petcd.core.mvcc.range import RangeResult
+from petcd.core.mvcc.store import DeleteOutcome, PutOutcome
+from petcd.core.mvcc.txn import delete_response
+from petcd.core.mvcc.txn_response import TxnReading, TxnResult
+from petcd.core.mvcc.validation import (
     are_valid_puts,
     check_delete,
     check_put_fields,
@@ -40,11 +41,10 @@ from petcd.mvcc.validation import (
     is_readonly,
     is_serializable,
 )
-from petcd.scheduling.scheduler import Steps
 from petcd.transport.http2.call import UnaryCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import (
+from petcd.wire.fast.hot import (
     header_bytes,
     internal_put,
     internal_request,
@@ -53,8 +53,8 @@ from petcd.wire.hot import (
     put_response,
     range_response,
 )
-from petcd.wire.hot_responses import HeaderFields, key_response
-from petcd.wire.hot_txn import Puts, parse_puts
+from petcd.wire.fast.hot_responses import HeaderFields, key_response
+from petcd.wire.fast.hot_txn import Puts, parse_puts
 from petcd.wire.kv import (
     CompactionRequest,
     CompactionResponse,

@@ -13,14 +13,14 @@ from collections.abc import Generator
 from typing import Final, NamedTuple
 
 from petcd.api.service_host import Host
-from petcd.auth import AuthError
-from petcd.auth.errors import OldRevision
 from petcd.base.memory_budget import holder_of
-from petcd.member.errors import NoSpace
-from petcd.member.quota import txn_cost_steps
-from petcd.mvcc.errors import Compacted, FutureRevision, MvccError
-from petcd.mvcc.validation import check_txn_steps, is_readonly
-from petcd.scheduling.scheduler import Wakeup
+from petcd.base.scheduler import Wakeup
+from petcd.core.auth import AuthError
+from petcd.core.auth.errors import OldRevision
+from petcd.core.member.errors import NoSpace
+from petcd.core.member.quota import txn_cost_steps
+from petcd.core.mvcc.errors import Compacted, FutureRevision, MvccError
+from petcd.core.mvcc.validation import check_txn_steps, is_readonly
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.kv import TxnRequest
 from petcd.wire.stepwise import decode_steps, encode_steps, release_steps

@@ -10,10 +10,10 @@ from petcd.api.v3.header import header_message
 from petcd.api.v3.keep_alive import Renewals
 from petcd.api.v3.long_responses import Building, reply_in_steps
 from petcd.api.v3.proposing import propose_body
-from petcd.lease import LeaseNotFound
-from petcd.member.apply import LEASE_GRANT, LEASE_REVOKE
-from petcd.member.errors import NoSpace
-from petcd.member.quota import LEASE_OVERHEAD_BYTES
+from petcd.core.lease import LeaseNotFound
+from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE
+from petcd.core.member.errors import NoSpace
+from petcd.core.member.quota import LEASE_OVERHEAD_BYTES
 from petcd.transport.http2.call import Call
 from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.wire.codec import DecodeError

@@ -34,14 +34,14 @@ from petcd.api.v3.inner_calls import CallError, Resume, Waits, inner_call
 from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.kv import KvService
 from petcd.api.v3.lease import LeaseService
-from petcd.member.errors import Stopped
-from petcd.mvcc.errors import StoreReplaced
-from petcd.mvcc.range import RangeResult
-from petcd.mvcc.watch_hub import WatchHub
-from petcd.scheduling.scheduler import created_later
+from petcd.base.scheduler import created_later
+from petcd.core.member.errors import Stopped
+from petcd.core.mvcc.errors import StoreReplaced
+from petcd.core.mvcc.range import RangeResult
+from petcd.core.mvcc.watch_hub import WatchHub
 from petcd.transport.http2.call import CancellableCall
+from petcd.wire.fast.hot import decode_kv_key_meta, decode_kv_meta
 from petcd.wire.header import ResponseHeader
-from petcd.wire.hot import decode_kv_key_meta, decode_kv_meta
 from petcd.wire.kv import (
     DeleteRangeRequest,
     PutRequest,

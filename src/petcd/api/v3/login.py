@@ -16,14 +16,14 @@ from typing import Any, Final
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.proposing import propose_body
-from petcd.auth.errors import AuthError, NotEnabled
-from petcd.auth.store import Login
-from petcd.member.user_requests import AUTHENTICATE
+from petcd.core.auth.errors import AuthError, NotEnabled
+from petcd.core.auth.store import Login
+from petcd.core.member.user_requests import AUTHENTICATE
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import header_bytes, uvarint
+from petcd.wire.fast.hot import header_bytes, uvarint
 from petcd.wire.internal import InternalAuthenticateRequest
 
 _PATH: Final = b"/etcdserverpb.Auth/Authenticate"

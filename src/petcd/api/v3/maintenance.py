@@ -9,9 +9,9 @@ from petcd.api.v3.downgrade import DowngradeHandler
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.snapshot import SnapshotSender
-from petcd.member.apply import ALARM
-from petcd.member.errors import NoLeader
-from petcd.scheduling.scheduler import created_later
+from petcd.base.scheduler import created_later
+from petcd.core.member.apply import ALARM
+from petcd.core.member.errors import NoLeader
 from petcd.transport.http2.call import Call
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire.codec import DecodeError

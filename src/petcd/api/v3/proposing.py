@@ -2,12 +2,12 @@
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Applied, ContextT, Host
-from petcd.auth.errors import InvalidManagement
-from petcd.auth.identity import NOBODY
-from petcd.member.errors import RequestTooLarge
-from petcd.member.user_requests import REQUEST_TYPES
+from petcd.core.auth.errors import InvalidManagement
+from petcd.core.auth.identity import NOBODY
+from petcd.core.member.errors import RequestTooLarge
+from petcd.core.member.user_requests import REQUEST_TYPES
 from petcd.transport.http2.call import UnaryCall
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import TxnRequest
 
 

@@ -13,14 +13,14 @@ from functools import partial
 
 from petcd.api.errors import INTERNAL, status_of
 from petcd.api.service_host import Host
-from petcd.auth import Identity
-from petcd.mvcc.errors import MvccError
-from petcd.mvcc.range import RangeResult
-from petcd.mvcc.validation import check_range_stream
-from petcd.scheduling.scheduler import CLIENT, Job
+from petcd.base.scheduler import CLIENT, Job
+from petcd.core.auth import Identity
+from petcd.core.mvcc.errors import MvccError
+from petcd.core.mvcc.range import RangeResult
+from petcd.core.mvcc.validation import check_range_stream
 from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import header_bytes, range_response
+from petcd.wire.fast.hot import header_bytes, range_response
 from petcd.wire.kv import RangeRequest
 from petcd.wire.varint import uvarint
 

@@ -14,8 +14,8 @@ from collections.abc import Generator
 from petcd.api.errors import status_of
 from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
-from petcd.auth import AuthError, Identity
-from petcd.mvcc.watch_stream import WatchStream
+from petcd.core.auth import AuthError, Identity
+from petcd.core.mvcc.watch_stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
 

@@ -6,12 +6,12 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from petcd.backup.encryption import Keys, load_keys
-from petcd.backup.errors import BackupError
-from petcd.cli.commands import UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework.commands import UsageError
+from petcd.cli.framework.flags import STRING, Flag
+from petcd.storage.backup.encryption import Keys, load_keys
+from petcd.storage.backup.errors import BackupError
 
 KEY_FILE = Flag("key-file", STRING, "", "encryption key file, from `petcd backup keygen`")
 SCRATCH_DIR = Flag("scratch-dir", STRING, "", "directory for temporary files (default: $TMPDIR)")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from petcd.backup.encryption import create_key_file
 from petcd.cli.backup.arguments import reported_errors
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.storage.backup.encryption import create_key_file
 
 
 def run(session: Session) -> None:

@@ -6,14 +6,14 @@ import json
 import os
 from contextlib import suppress
 
-from petcd.backup.catalog import Timeline, require_catalog
-from petcd.backup.names import format_time
-from petcd.backup.records import Mark
-from petcd.cli import text_table
 from petcd.cli.backup.arguments import directory_of, reported_errors
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework import text_table
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import STRING, Flag
+from petcd.storage.backup.catalog import Timeline, require_catalog
+from petcd.storage.backup.names import format_time
+from petcd.storage.backup.records import Mark
 
 _HEADER = ("timeline", "first revision", "last revision", "first time", "last time")
 

@@ -8,9 +8,6 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Final
 
-from petcd.backup.names import format_time
-from petcd.backup.planning import Target
-from petcd.backup.replay import State, open_state
 from petcd.cli.backup import undo
 from petcd.cli.backup.arguments import (
     KEY_FILE,
@@ -22,16 +19,19 @@ from petcd.cli.backup.arguments import (
 )
 from petcd.cli.backup.progress import ReadProgress
 from petcd.cli.backup.times import parse_time
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.snapshot import CLUSTER_FLAGS, restored_config
-from petcd.cli.flags import BOOL, STRING, UINT, Flag, FlagSet
-from petcd.cli.special_files import is_stream
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.restore import RestoreRejected, check_target, restore_buckets
 from petcd.server.start.revision_bump import BUMPED_MAX
-from petcd.storage.snapshot_file import save_buckets
+from petcd.storage.backup.names import format_time
+from petcd.storage.backup.planning import Target
+from petcd.storage.backup.replay import State, open_state
+from petcd.storage.snapshots.file import save_buckets
+from petcd.tools.special_files import is_stream
 
 # By default, the store continues at a multiple of this step that is more than one step above the
 # backup's highest revision. Rounding gives members the same revision while the backup still grows.

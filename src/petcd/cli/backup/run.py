@@ -13,8 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
-from petcd.backup.hook import Hook, parse_command
-from petcd.backup.housekeeping import Housekeeper
+from petcd.base.go_text.units import SECOND
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
@@ -23,14 +22,15 @@ from petcd.cli.backup.arguments import (
     reported_errors,
     scratch_of,
 )
-from petcd.cli.backup.run_loop import BackupLoop, Log, Settings
-from petcd.cli.backup.run_source import Source
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import DURATION, STRING, UINT, Flag, FlagSet
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import DURATION, STRING, UINT, Flag, FlagSet
 from petcd.client.errors import ClientError, PermissionDenied
-from petcd.go_text.units import SECOND
+from petcd.storage.backup.hook import Hook, parse_command
+from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.tools.backup_agent.loop import BackupLoop, Log, Settings
+from petcd.tools.backup_agent.source import Source
 
 CALLER: Final = "backup/run.py"
 LOCK_FILE: Final = ".run.lock"

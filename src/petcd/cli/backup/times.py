@@ -6,8 +6,8 @@ import re
 from datetime import datetime, time
 from typing import Final
 
-from petcd.backup.names import milliseconds_of
-from petcd.cli.commands import UsageError
+from petcd.cli.framework.commands import UsageError
+from petcd.storage.backup.names import milliseconds_of
 
 _UNITS_MS: Final = {
     name: size_ms

@@ -12,22 +12,22 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import Final
 
-from petcd.backup.replay import State
-from petcd.cli.backup.undo_plan import Action, Plan, Step, compare
 from petcd.cli.backup.undo_writes import Skipped, UndoWriter
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, UINT, Flag
+from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.history import StoredKey, current_keys
-from petcd.cli.keys.lines import Pair
-from petcd.cli.keys.names import shown, shown_value
 from petcd.client.errors import ClientError
 from petcd.client.ranges import FROM_KEY, prefix_end
-from petcd.mvcc.revision import row_key
-from petcd.wire.hot import decode_kv_key_meta
+from petcd.core.mvcc.revision import row_key
+from petcd.storage.backup.replay import State
+from petcd.tools.keys.history import StoredKey, current_keys
+from petcd.tools.keys.lines import Pair
+from petcd.tools.keys.names import shown, shown_value
+from petcd.tools.keys.undo_plan import Action, Plan, Step, compare
+from petcd.wire.fast.hot import decode_kv_key_meta
 
 CACHED_LEASES: Final = 100_000
 """The maximum number of lease lookups that the preview caches."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from petcd.backup.verification import Check, verify
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
@@ -14,10 +13,11 @@ from petcd.cli.backup.arguments import (
     scratch_of,
 )
 from petcd.cli.backup.progress import ReadProgress
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import STRING, Flag
+from petcd.storage.backup.verification import Check, verify
 
 
 def run(session: Session) -> None:

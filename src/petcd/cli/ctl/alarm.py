@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmResponse

@@ -5,17 +5,17 @@ from __future__ import annotations
 import os
 import signal
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_FEATURE, ERROR, INVALID_INPUT, CommandError, Ended
 from petcd.cli.ctl.load import Load, LoadDriver, Outcome
 from petcd.cli.ctl.progress import Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.dialing import DialError
 from petcd.client.errors import ClientError
 from petcd.client.ranges import prefix_end
-from petcd.go_text.quoting import quote
 from petcd.wire.kv import (
     CompactionRequest,
     CompactionResponse,

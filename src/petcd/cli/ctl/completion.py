@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command, Group
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command, Group
 
 
 def show(session: Session, root: Group) -> None:
     """Print the completion script of `root` for the shell named by the argument."""
-    from petcd.cli.completion import SHELLS
+    from petcd.cli.framework.completion import SHELLS
 
     if len(session.args) != 1 or session.args[0] not in SHELLS:
         names = ", ".join(SHELLS)

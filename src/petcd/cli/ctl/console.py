@@ -6,7 +6,7 @@ lines appear in the order in which they were written.
 
 from __future__ import annotations
 
-from petcd.go_text.json_strings import replace_surrogates
+from petcd.base.go_text.json_strings import replace_surrogates
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.endpoint import endpoints_of
 from petcd.cli.ctl.exits import ERROR, Ended
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.errors import ClientError
 from petcd.wire.maintenance import DefragmentRequest, DefragmentResponse

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.get import key_range, reject_both
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, Flag, FlagSet
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag, FlagSet
 from petcd.client import methods
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse
 

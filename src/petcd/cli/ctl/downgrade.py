@@ -5,9 +5,9 @@ These commands downgrade a cluster of version 3.6 or later by one minor version 
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command
 from petcd.client import methods
 from petcd.wire.maintenance import DowngradeAction, DowngradeRequest, DowngradeResponse
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import signal
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, SUCCESS, CommandError
 from petcd.cli.ctl.lock_queue import WatchLost, observe
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import SIGNALS, acquired
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 
 TTL_S = 60
 _EXPIRED = "elect: session expired"

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import time
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import format_duration
 from petcd.cli.ctl.alarm import alarm_list
 from petcd.cli.ctl.exits import ERROR, CommandError, Ended
 from petcd.cli.ctl.member import member_list
 from petcd.cli.ctl.printers import Health
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import INT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import INT, Flag
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import PERMISSION_DENIED, ClientError
-from petcd.go_text.units import format_duration
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.maintenance import (
     AlarmType,

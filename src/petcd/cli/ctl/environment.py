@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from petcd.cli.ctl.exits import ERROR, Ended
-from petcd.cli.flags import Flag, FlagSet
+from petcd.cli.framework.flags import Flag, FlagSet
 from petcd.client.log import Log
 
 PREFIX = "ETCDCTL_"

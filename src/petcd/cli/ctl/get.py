@@ -6,14 +6,14 @@ import os
 import time
 from collections.abc import Iterator
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_FEATURE, CommandError
 from petcd.cli.ctl.print_simple import SimplePrinter
 from petcd.cli.ctl.session import Session, decode
-from petcd.cli.flags import BOOL, INT, STRING, Flag, FlagSet
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, INT, STRING, Flag, FlagSet
 from petcd.client import methods
 from petcd.client.ranges import FROM_KEY, prefix_end
-from petcd.go_text.quoting import quote
 from petcd.wire.kv import (
     KeyValue,
     RangeRequest,

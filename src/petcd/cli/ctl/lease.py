@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
 from petcd.cli.ctl.print_simple import lease_text
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 from petcd.client import methods
 from petcd.client.errors import ClientError
-from petcd.go_text.numbers import NumberFault, parse_int
 from petcd.wire.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.run_command import Failed, run_command
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import Ownership, acquired, ignore_signals
-from petcd.cli.flags import INT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import INT, Flag
 
 DEFAULT_TTL_S = 60  # used if --ttl is zero or negative
 

@@ -15,11 +15,11 @@ from _thread import start_new_thread
 from collections.abc import Iterable, Iterator, Sequence
 from time import sleep
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.password import ask_password
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, INT, STRING, UINT, Flag, FlagSet
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, INT, STRING, UINT, Flag, FlagSet
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import Watcher

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.numbers import NumberFault, parse_uint
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_FEATURE, ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.peer_urls import BadPeerUrl, checked_peer_urls
-from petcd.go_text.numbers import NumberFault, parse_uint
-from petcd.go_text.quoting import quote
 from petcd.wire.cluster import (
     Member,
     MemberAddRequest,

@@ -16,18 +16,18 @@ from __future__ import annotations
 import os
 import time
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.endpoint import probe_all
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.member import id_argument, member_list, print_environment
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.errors import ClientError
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import DataDirError, WalNotFound
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import read_metadata
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import read_metadata
 from petcd.wire.cluster import (
     Member,
     MemberAddRequest,

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.numbers import NumberFault, parse_uint
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
-from petcd.go_text.numbers import NumberFault, parse_uint
 from petcd.wire.maintenance import (
     MoveLeaderRequest,
     MoveLeaderResponse,

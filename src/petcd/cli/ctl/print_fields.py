@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.print_simple import alarm_name, event_type
 from petcd.cli.ctl.printers import Health, Printer, SnapshotStatus
 from petcd.cli.ctl.rows import truth
-from petcd.go_text.quoting import quote
 from petcd.wire.auth import PermissionType
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import KeyValue

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from petcd.base.go_text.json_strings import json_string
 from petcd.cli.ctl.printers import Health, Printer, SnapshotStatus
 from petcd.cli.ctl.rows import truth
-from petcd.cli.json_text import bytes_json, message_json
-from petcd.go_text.json_strings import json_string
+from petcd.cli.framework.json_text import bytes_json, message_json
 from petcd.wire.codec import Message
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl

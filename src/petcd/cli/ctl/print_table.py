@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from petcd.cli.ctl import rows
 from petcd.cli.ctl.printers import Health, Printer, SnapshotStatus
-from petcd.cli.text_table import render
+from petcd.cli.framework.text_table import render
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from petcd.cli.commands import load
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_FEATURE, CommandError
+from petcd.cli.framework.commands import load
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

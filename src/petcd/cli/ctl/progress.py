@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import os
 
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.console import Console
-from petcd.go_text.units import format_size
 
 NARROW_COLUMNS = 40
 """On a terminal with fewer columns than this, the progress line is shown without its bar."""

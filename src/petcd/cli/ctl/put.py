@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag, FlagSet
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
 from petcd.client import methods
-from petcd.go_text.numbers import NumberFault, parse_int
 from petcd.wire.kv import PutRequest, PutResponse
 
 FLAGS = (

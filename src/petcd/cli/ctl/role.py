@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import os
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.print_simple import range_text
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, Flag, FlagSet
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag, FlagSet
 from petcd.client import methods
 from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.auth import (

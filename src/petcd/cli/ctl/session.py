@@ -16,7 +16,7 @@ from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
 from petcd.cli.ctl.printers import Printer, load_printer
 from petcd.cli.ctl.table import NEWER_FLAGS
-from petcd.cli.flags import Flag, FlagSet
+from petcd.cli.framework.flags import Flag, FlagSet
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.credentials import Credentials
 from petcd.client.blocking.io import Io

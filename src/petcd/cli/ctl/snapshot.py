@@ -8,27 +8,26 @@ import time
 from contextlib import suppress
 from typing import BinaryIO
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.printers import SnapshotStatus, load_printer
 from petcd.cli.ctl.progress import BYTES, Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
-from petcd.cli.flags import BOOL, STRING, UINT, Flag, FlagSet
-from petcd.cli.special_files import is_stdout, is_stream
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.client import methods
 from petcd.client.blocking.connection import Stream
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
-from petcd.go_text.units import format_size
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.start.restore import RestoreRejected, restore
-from petcd.storage.bbolt_page import BoltCorrupt
-from petcd.storage.database_copy import read_database_copy
+from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.errors import StorageError
 from petcd.storage.files import sync_directory
-from petcd.storage.lmdb_pages import is_lmdb
-from petcd.storage.snapshot_file import (
+from petcd.storage.lmdb.pages import is_lmdb
+from petcd.storage.snapshots.database_copy import read_database_copy
+from petcd.storage.snapshots.file import (
     DIGEST_BYTES,
     DigestMissing,
     Status,
@@ -38,6 +37,7 @@ from petcd.storage.snapshot_file import (
     read_status,
     status_of_buckets,
 )
+from petcd.tools.special_files import is_stdout, is_stream
 from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
 CALLER = "ctl/snapshot.py"

@@ -5,9 +5,9 @@ To add a command, add an `Entry` here and a `Command` in the module that the ent
 
 from __future__ import annotations
 
-from petcd.cli.commands import Entry, Group
-from petcd.cli.flags import BOOL, DURATION, INT, STRING, STRINGS, Flag
-from petcd.go_text.units import SECOND
+from petcd.base.go_text.units import SECOND
+from petcd.cli.framework.commands import Entry, Group
+from petcd.cli.framework.flags import BOOL, DURATION, INT, STRING, STRINGS, Flag
 
 _HERE = "petcd.cli.ctl."
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from petcd.cli.commands import Command
+from petcd.base.saved_text import lines
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, INVALID_INPUT, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.txn_input import parse_compare, parse_request
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 from petcd.client import methods
-from petcd.saved_text import lines
 from petcd.wire.kv import TxnRequest, TxnResponse
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl

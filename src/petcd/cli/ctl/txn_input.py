@@ -16,12 +16,12 @@ from __future__ import annotations
 
 import re
 
-from petcd.cli.commands import Entry, Group, UnknownCommand, find
+from petcd.base.go_text.numbers import NumberFault, parse_int
+from petcd.base.go_text.quoting import SyntaxFault, quote, unquote
 from petcd.cli.ctl import delete, get, put
 from petcd.cli.ctl.exits import INVALID_INPUT, CommandError
-from petcd.cli.flags import HELP, FlagError, FlagSet
-from petcd.go_text.numbers import NumberFault, parse_int
-from petcd.go_text.quoting import SyntaxFault, quote, unquote
+from petcd.cli.framework.commands import Entry, Group, UnknownCommand, find
+from petcd.cli.framework.flags import HELP, FlagError, FlagSet
 from petcd.wire.kv import Compare, CompareResult, CompareTarget, RequestOp
 
 _WORD = re.compile(r'"(?:[^"\\]|\\.)*"|' r"'[^']*'|[^'\"\s]\S*[^'\"\s]?")

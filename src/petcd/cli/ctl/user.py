@@ -5,12 +5,12 @@ As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefin
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.password import ask_password, read_password
 from petcd.cli.ctl.role import role_get
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.wire.auth import (
     AuthUserAddRequest,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.session import Session
-from petcd.cli.help_text import flag_lines
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.help_text import flag_lines
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
 API_VERSION = CLUSTER_VERSION.rpartition(".")[0]

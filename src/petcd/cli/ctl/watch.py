@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import (
     BAD_ARGUMENTS,
     ERROR,
@@ -21,11 +21,11 @@ from petcd.cli.ctl.watch_input import (
     keys_from,
     watch_line,
 )
-from petcd.cli.flags import HELP, FlagError, FlagSet
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import HELP, FlagError, FlagSet
 from petcd.client.blocking.watcher import Watcher
 from petcd.client.readiness import READ, new_poll
 from petcd.client.watch_session import Watch, WatchUpdate
-from petcd.go_text.quoting import quote
 from petcd.wire.kv import Event, EventType, KeyValue
 
 READ_BYTES = 64 << 10

@@ -9,10 +9,10 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
-from petcd.cli.flags import BOOL, INT, Flag, FlagSet
+from petcd.cli.framework.flags import BOOL, INT, Flag, FlagSet
 from petcd.client.ranges import prefix_end
-from petcd.go_text.quoting import quote
 from petcd.wire.watch import WatchCreateRequest
 
 KEY_VARIABLE = "ETCDCTL_WATCH_KEY"

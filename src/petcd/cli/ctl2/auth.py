@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.session import Session, plain_errors
+from petcd.cli.framework.commands import Command
 
 
 def run_enable(session: Session) -> None:

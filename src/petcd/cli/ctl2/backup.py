@@ -7,12 +7,12 @@ import subprocess
 import sys
 import time
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag, FlagSet
-from petcd.go_text.quoting import quote
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
 from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
 from petcd.storage.errors import PidConflict, StorageError
 

@@ -7,11 +7,11 @@ import signal
 import subprocess
 from collections.abc import Sequence
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.exits import BAD_ARGUMENTS, ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session
 from petcd.cli.ctl2.watch import AFTER_INDEX, end_on_interrupt, events
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 from petcd.client.v2.keys import Event
 
 

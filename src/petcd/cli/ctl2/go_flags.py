@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from petcd.cli.flags import BOOL, Flag, FlagError, FlagSet
-from petcd.go_text.numbers import NumberFault
-from petcd.go_text.quoting import quote
-from petcd.go_text.units import DurationFault
+from petcd.base.go_text.numbers import NumberFault
+from petcd.base.go_text.quoting import quote
+from petcd.base.go_text.units import DurationFault
+from petcd.cli.framework.flags import BOOL, Flag, FlagError, FlagSet
 
 
 def read(flags: FlagSet, words: Sequence[str]) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.exits import NOT_HEALTHY, SERVER_ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session, key_command_error
 from petcd.cli.ctl2.watch import end_on_interrupt
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 from petcd.client.v2.cluster import Cluster, json_object
 from petcd.client.v2.errors import V2Failure
 from petcd.client.v2.exchange import Request

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from petcd.cli.commands import Command, Entry, Group
-from petcd.cli.flags import BOOL, DURATION, INT, Flag
-from petcd.go_text.quoting import quote
+from petcd.base.go_text.quoting import quote
+from petcd.cli.framework.commands import Command, Entry, Group
+from petcd.cli.framework.flags import BOOL, DURATION, INT, Flag
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 INDENT = "   "

@@ -16,14 +16,14 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from petcd.cli.commands import Command
+from petcd.base.saved_text import UnreadableText, decode
 from petcd.cli.ctl2.exits import ERROR, SERVER_ERROR, CommandFailed
 from petcd.cli.ctl2.member_import import import_member
 from petcd.cli.ctl2.session import Session
-from petcd.cli.flags import INT, STRING, STRINGS, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import INT, STRING, STRINGS, Flag
 from petcd.client.v2.errors import KeysError, V2Failure
 from petcd.client.v2.keys import Keys
-from petcd.saved_text import UnreadableText, decode
 
 TTL_S_MIN = 300
 """The minimum TTL of an imported key that has an expiry time. Shorter TTLs are raised to this

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
+from petcd.cli.framework.commands import Command
 from petcd.client.v2 import members
 from petcd.client.v2.errors import V2Failure
-from petcd.go_text.quoting import quote
 
 MANUAL = (
     "https://github.com/etcd-io/etcd/blob/main/Documentation/"

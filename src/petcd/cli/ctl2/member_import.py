@@ -12,11 +12,11 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 
+from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session
 from petcd.client.v2.errors import KeysError, V2Failure
 from petcd.client.v2.keys import Keys
-from petcd.go_text.json_strings import replace_surrogates
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.etcd_v2_tree import Key
 from petcd.server.start.opening import DataUnusable

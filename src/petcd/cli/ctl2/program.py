@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from petcd.cli.commands import Command, Entry, Group
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl2 import go_flags, help
 from petcd.cli.ctl2.exits import ERROR, NO_SUCH_COMMAND, SERVER_ERROR, SUCCESS, CommandFailed
 from petcd.cli.ctl2.table import HELP, ROOT
-from petcd.cli.flags import FlagError, FlagSet
+from petcd.cli.framework.commands import Command, Entry, Group
+from petcd.cli.framework.flags import FlagError, FlagSet
 from petcd.version import ETCD_VERSION
 
 HELP_NAMES = ("help", "h")

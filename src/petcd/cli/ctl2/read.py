@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 
 SORT = Flag("sort", BOOL, False, "sort the results by key")
 QUORUM = Flag(

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
-from petcd.cli.flags import BOOL, INT, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, INT, STRING, Flag
 from petcd.client.v2.keys import Event
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client.v2.errors import V2Failure
 from petcd.client.v2.url import clean_path
 

@@ -6,17 +6,17 @@ import contextlib
 import time
 from collections.abc import Iterator, Mapping
 
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl2.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, SERVER_ERROR, CommandFailed
 from petcd.cli.ctl2.table import DEFAULT_ENDPOINTS
-from petcd.cli.flags import FlagSet
+from petcd.cli.framework.flags import FlagSet
 from petcd.client.v2.cluster import Cluster, Settings
 from petcd.client.v2.errors import ClusterUnavailable, NoEndpoints, V2Failure, is_connecting
 from petcd.client.v2.exchange import Request
 from petcd.client.v2.keys import Keys
 from petcd.client.v2.members import sync_endpoints
 from petcd.client.v2.url import Url
-from petcd.go_text.quoting import quote
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Entry, Group
-from petcd.cli.flags import BOOL, DURATION, STRING, Flag
-from petcd.go_text.units import SECOND
+from petcd.base.go_text.units import SECOND
+from petcd.cli.framework.commands import Entry, Group
+from petcd.cli.framework.flags import BOOL, DURATION, STRING, Flag
 
 _HERE = "petcd.cli.ctl2."
 DEFAULT_ENDPOINTS = "http://127.0.0.1:2379,http://127.0.0.1:4001"

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
-from petcd.cli.flags import STRINGS, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import STRINGS, Flag
 
 ROLES = Flag("roles", STRINGS, [], "role to grant or revoke; can be repeated")
 

@@ -6,11 +6,11 @@ import os
 import signal
 from collections.abc import Iterator
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl2.exits import SUCCESS
 from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
-from petcd.cli.flags import BOOL, INT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, INT, Flag
 from petcd.client.v2.keys import Event, Keys
 
 AFTER_INDEX = Flag("after-index", INT, 0, "start after this index; 0 watches only future changes")

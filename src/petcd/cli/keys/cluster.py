@@ -14,7 +14,6 @@ from itertools import islice
 from typing import Final, TypeVar
 
 from petcd.cli.ctl.session import Session
-from petcd.cli.keys.lines import Lease, Pair
 from petcd.client import methods
 from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
@@ -28,8 +27,9 @@ from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.results import Children, KeyValue, Page, TransactionResult
 from petcd.client.transactions import Get, Txn
+from petcd.tools.keys.lines import Lease, Pair
 from petcd.wire.cluster import MemberListResponse
-from petcd.wire.hot_client import read_range
+from petcd.wire.fast.hot_client import read_range
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from petcd.wire.varint import read_varint
 

@@ -6,16 +6,16 @@ import os
 from contextlib import ExitStack
 from typing import Final
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import CommandError, Ended
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.file import InvalidDump
-from petcd.cli.keys.names import shown, shown_value
 from petcd.cli.keys.sources import Difference, Side, differences, open_side, v2_value
 from petcd.client.errors import ClientError
-from petcd.storage.bbolt_page import BoltCorrupt
+from petcd.storage.bbolt.page import BoltCorrupt
+from petcd.tools.keys.file import InvalidDump
+from petcd.tools.keys.names import shown, shown_value
 from petcd.wire.codec import DecodeError
 
 DIFFERENT: Final = 1

@@ -6,17 +6,17 @@ import os
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, IO_ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, INT, STRING, UINT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, INT, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.file import NewFile
-from petcd.cli.keys.lines import End, Head, Line, Node, Pair, written
-from petcd.cli.special_files import is_stdout
 from petcd.client.errors import Compacted, OutOfRange
 from petcd.client.results import Page
+from petcd.tools.keys.file import NewFile
+from petcd.tools.keys.lines import End, Head, Line, Node, Pair, written
+from petcd.tools.special_files import is_stdout
 
 API = Flag("api", UINT, 3, "API version of the keys to export: 3 or 2")
 

@@ -20,22 +20,22 @@ from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from typing import BinaryIO, Final
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, IO_ERROR, CommandError
 from petcd.cli.ctl.progress import BYTES
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, UINT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.etcdctl_json import LeasedKeys, Opened, open_dump
-from petcd.cli.keys.file import Dump, InvalidDump, seekable
-from petcd.cli.keys.lines import Pair
-from petcd.cli.keys.names import shown
-from petcd.cli.keys.snapshots import is_snapshot, snapshot_as_dump
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Key, Put, Txn
-from petcd.go_text.units import SECOND, DurationFault, parse_duration
+from petcd.tools.keys.etcdctl_json import LeasedKeys, Opened, open_dump
+from petcd.tools.keys.file import Dump, InvalidDump, seekable
+from petcd.tools.keys.lines import Pair
+from petcd.tools.keys.names import shown
+from petcd.tools.keys.snapshots import is_snapshot, snapshot_as_dump
 
 EXISTING: Final = ("keep", "replace", "fail")
 BATCH_BYTES: Final = 1 << 20

@@ -16,12 +16,12 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.progress import BYTES
 from petcd.cli.ctl.session import Session
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.file import Dump
-from petcd.cli.keys.lines import End, Head, Line, Node
 from petcd.client.v2.cluster import Cluster, Settings
 from petcd.client.v2.errors import EndpointFailure, KeysError, V2Failure
 from petcd.client.v2.keys import Keys
 from petcd.client.v2.keys import Node as Found
+from petcd.tools.keys.file import Dump
+from petcd.tools.keys.lines import End, Head, Line, Node
 
 NOT_FOUND: Final = 100
 CONCURRENT_WRITE_CODES: Final = (102, 105)

@@ -9,13 +9,13 @@ from typing import Final, NamedTuple
 
 from petcd.cli.ctl.session import Session
 from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.etcdctl_json import open_dump
-from petcd.cli.keys.file import Dump, InvalidDump
-from petcd.cli.keys.lines import Node, Pair
-from petcd.cli.keys.snapshots import read_snapshot
-from petcd.cli.keys.sorting import sorted_rows
-from petcd.storage.bbolt_page import BoltCorrupt
-from petcd.storage.bbolt_reader import BoltFile
+from petcd.storage.bbolt.page import BoltCorrupt
+from petcd.storage.bbolt.reader import BoltFile
+from petcd.tools.keys.etcdctl_json import open_dump
+from petcd.tools.keys.file import Dump, InvalidDump
+from petcd.tools.keys.lines import Node, Pair
+from petcd.tools.keys.snapshots import read_snapshot
+from petcd.tools.keys.sorting import sorted_rows
 
 _DUMP_STARTS: Final = (b"{", b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff")
 _DIRECTORY: Final = b"d"

@@ -10,16 +10,16 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Sequence
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, UINT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.lines import Pair
-from petcd.cli.keys.names import shown
 from petcd.client.requests.listing import folder_of
-from petcd.go_text.units import format_size
+from petcd.tools.keys.lines import Pair
+from petcd.tools.keys.names import shown
 
 
 class Branch:

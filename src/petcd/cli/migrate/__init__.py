@@ -4,6 +4,5 @@ check       the command and its report
 survey      collects facts about the cluster through its client URLs
 cluster     checks those facts
 host        checks one member's configuration, certificates and data directory on its host
-findings    the results of the checks
 steps       the migration and rollback steps for the surveyed cluster
 """

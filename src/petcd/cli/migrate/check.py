@@ -4,19 +4,19 @@ import shlex
 import textwrap
 from collections.abc import Iterable, Iterator
 
-from petcd.cli.commands import Command, UsageError
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.migrate import steps
 from petcd.cli.migrate.cluster import check_cluster, check_command_line, dotted, v2_finding
-from petcd.cli.migrate.findings import Finding, Level
 from petcd.cli.migrate.host import V2_VERSION_MAX, HostReport, check_host
 from petcd.cli.migrate.steps import Step
 from petcd.cli.migrate.survey import Survey, SurveyedMember, needs_login, survey_cluster
 from petcd.client.errors import ClientError
-from petcd.go_text.units import format_size
+from petcd.tools.migrate.findings import Finding, Level
 
 METHODS = ("in-place", "replace")
 WIDTH = 100

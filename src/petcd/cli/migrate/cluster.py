@@ -3,16 +3,16 @@
 from collections.abc import Iterator
 from typing import Final
 
-from petcd.cli.migrate.findings import Finding, Level
+from petcd.base.go_text.units import format_size
 from petcd.cli.migrate.survey import Survey, SurveyedMember
-from petcd.cluster.versions import NEWEST
-from petcd.go_text.units import format_size
+from petcd.core.cluster.versions import NEWEST
 from petcd.server.config.checks import reject_unsupported
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.feature_gates import apply_gates
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.old_members import PATCH_MIN, checks_permissions
+from petcd.server.membership.old_members import PATCH_MIN, checks_permissions
 from petcd.server.start.versions import MEMBER_VERSION_MIN
+from petcd.tools.migrate.findings import Finding, Level
 
 OLDEST: Final = (3, 4)
 NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}

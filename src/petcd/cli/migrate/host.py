@@ -5,17 +5,17 @@ import shutil
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.migrate.cluster import rejected_flag, txn_depth_findings
-from petcd.cli.migrate.findings import Finding, Level
 from petcd.cli.migrate.survey import SurveyedMember
-from petcd.go_text.units import format_size
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
-from petcd.storage.wal_reader import read_metadata
+from petcd.storage.wal.reader import read_metadata
+from petcd.tools.migrate.findings import Finding, Level
 from petcd.transport.tls import self_check
 from petcd.transport.tls.cipher_suites import warnings_about
 from petcd.transport.tls.settings import TlsError

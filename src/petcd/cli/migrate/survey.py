@@ -15,7 +15,7 @@ from petcd.cli.ctl.server_metrics import MetricFault, fetch, metric
 from petcd.cli.ctl.session import Session
 from petcd.client import methods
 from petcd.client.errors import ClientError
-from petcd.cluster.versions import major_minor
+from petcd.core.cluster.versions import major_minor
 from petcd.wire.auth import AuthStatusRequest, AuthStatusResponse
 from petcd.wire.cluster import Member
 from petcd.wire.codec import Message

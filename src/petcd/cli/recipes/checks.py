@@ -16,8 +16,8 @@ from http.client import HTTPConnection, HTTPSConnection
 from threading import Thread
 from urllib.parse import quote, urlsplit
 
+from petcd.base.saved_text import to_os
 from petcd.client.endpoint import AddressError, split_host_port
-from petcd.saved_text import to_os
 
 TIMEOUT_S = 3.0
 Check = Callable[[], bool]

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import SECOND
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import DURATION, UINT, Flag
-from petcd.cli.keys.names import shown
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import DURATION, UINT, Flag
 from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
 from petcd.cli.recipes.worker import FLAGS, check_command, work
 from petcd.client.errors import ClientError
-from petcd.go_text.units import SECOND
+from petcd.tools.keys.names import shown
 
 WEEK = 7 * 24 * 3600 * SECOND
 

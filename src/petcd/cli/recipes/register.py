@@ -10,16 +10,16 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import SECOND
+from petcd.base.saved_text import from_os
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import Wakeup
-from petcd.cli.flags import DURATION, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import DURATION, STRING, Flag
 from petcd.cli.recipes.checks import CHECKS, Check
 from petcd.cli.recipes.cluster import open_client, seconds
 from petcd.cli.recipes.service_file import read_services
-from petcd.go_text.units import SECOND
-from petcd.saved_text import from_os
 
 FIELDS = {"name", "address", "metadata", *CHECKS}
 

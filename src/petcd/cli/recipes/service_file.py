@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import yaml
 
-from petcd.saved_text import decode, invisible_hint
+from petcd.base.saved_text import decode, invisible_hint
 
 _NOT_DECIMAL: Final = re.compile(r"[-+]?0[0-9_]+|.*:.*")
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import sys
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, DURATION, UINT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
 from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
 from petcd.cli.recipes.queue import WEEK
 from petcd.cli.recipes.worker import FLAGS, check_command, work

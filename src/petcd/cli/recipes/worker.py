@@ -13,13 +13,13 @@ import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
 
+from petcd.base.go_text.units import SECOND
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.run_command import Failed, check_exit
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, DURATION, UINT, Flag
+from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
 from petcd.client.blocking.recipes.queue import Job, Queue
 from petcd.client.errors import ClientError, OutcomeUnknown
-from petcd.go_text.units import SECOND
 
 FLAGS = (
     Flag("each", BOOL, False, "keep processing jobs, even after the command fails"),

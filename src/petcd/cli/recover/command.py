@@ -6,22 +6,22 @@ import secrets
 import shlex
 from collections.abc import Sequence
 
-from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, STRINGS, Flag
-from petcd.cli.recover.checks import RecoveryRejected, check, with_reports
-from petcd.cli.recover.directory import SurvivorDirectory
-from petcd.cli.recover.peers import Peer, State, name_of, query_peers
-from petcd.cli.recover.survivor import REVISION_BUMP, LogPosition, Survivor
-from petcd.cluster import format_id
-from petcd.member.apply import UnreadableEntry
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import BOOL, STRING, STRINGS, Flag
+from petcd.core.cluster import format_id
+from petcd.core.member.apply import UnreadableEntry
 from petcd.server.config.environment import config_file_variable
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import DataDirLocked, StorageError
+from petcd.tools.recover.checks import RecoveryRejected, check, with_reports
+from petcd.tools.recover.directory import SurvivorDirectory
+from petcd.tools.recover.peers import Peer, State, name_of, query_peers
+from petcd.tools.recover.survivor import REVISION_BUMP, LogPosition, Survivor
 from petcd.transport.tls.contexts import ClientTls
 from petcd.transport.tls.settings import TlsError
 from petcd.wire.maintenance import AlarmType

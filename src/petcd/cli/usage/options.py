@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from typing import NamedTuple
 
-from petcd.cli.commands import UsageError
+from petcd.api.usage.tally import DEPTH_MAX, LIMIT_DEFAULT, LIMIT_MAX
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, UINT, Flag
-from petcd.usage.tally import DEPTH_MAX, LIMIT_DEFAULT, LIMIT_MAX
+from petcd.cli.framework.commands import UsageError
+from petcd.cli.framework.flags import STRING, UINT, Flag
 
 
 class Options(NamedTuple):

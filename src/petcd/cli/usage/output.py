@@ -7,7 +7,7 @@ from base64 import b64encode
 from collections.abc import Sequence
 from typing import Final
 
-from petcd.cli.keys.names import shown
+from petcd.tools.keys.names import shown
 from petcd.wire.codec import Message
 
 NAME_CHARACTERS_MAX: Final = 60

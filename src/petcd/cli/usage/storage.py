@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.cli.commands import Command
+from petcd.api.usage.range_walk import RangeWalk
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.usage.options import options_of, shared_flags
 from petcd.cli.usage.output import json_line, name_cell, per_second, table
 from petcd.client import methods
 from petcd.client.errors import PermissionDenied, Unimplemented
-from petcd.go_text.units import format_size
-from petcd.usage.range_walk import RangeWalk
 from petcd.wire.kv import RangeResponse
 from petcd.wire.maintenance import StatusRequest, StatusResponse
 from petcd.wire.usage import USAGE as USAGE_PATH

@@ -7,17 +7,17 @@ import shutil
 import time
 from typing import Final
 
-from petcd.cli.commands import Command, UsageError
+from petcd.api.usage.traffic import DEPTH_DEFAULT
+from petcd.base.go_text.units import SECOND, format_size
 from petcd.cli.ctl.progress import terminal_columns
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import DURATION, UINT, Flag
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import DURATION, UINT, Flag
 from petcd.cli.keys.bar import STDOUT
 from petcd.cli.usage.options import options_of, shared_flags
 from petcd.cli.usage.output import json_line, name_cell, per_second, table
 from petcd.cli.usage.watching import watch_writes
 from petcd.client.errors import Unimplemented
-from petcd.go_text.units import SECOND, format_size
-from petcd.usage.traffic import DEPTH_DEFAULT
 from petcd.wire.usage import TOP as TOP_PATH
 from petcd.wire.usage import TopRequest, TopResponse, Traffic
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import time
 
+from petcd.api.usage.tally import LIMIT_MAX, Tally
+from petcd.api.usage.traffic import load_of
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.client import methods
 from petcd.client.errors import DeadlineExceeded
-from petcd.usage.tally import LIMIT_MAX, Tally
-from petcd.usage.traffic import load_of
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.usage import Stored, TopRequest, TopResponse, Traffic, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl2.backup import DESCRIPTION, DIRECTORY_FLAGS, WITH_V3, make_backup
-from petcd.cli.flags import BOOL, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, Flag
 
 
 def run(session: Session) -> None:

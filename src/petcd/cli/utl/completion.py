@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.completion import DESCRIPTION, show
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command
 
 
 def run(session: Session) -> None:

@@ -5,17 +5,17 @@ from __future__ import annotations
 import os
 import time
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
-from petcd.go_text.units import format_size
 from petcd.storage.data_format import check_format
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import StorageError
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 
 CALLER = "utl/defrag.py"
 FLAGS = (Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),)

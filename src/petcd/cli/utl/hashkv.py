@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.printers import load_printer
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import INT, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import INT, Flag
 from petcd.cli.utl.verify import reported
-from petcd.mvcc.errors import Compacted, FutureRevision
+from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.server.start.offline_checks import hash_snapshot
-from petcd.storage.bbolt_page import BoltCorrupt
+from petcd.storage.bbolt.page import BoltCorrupt
 
 
 def run(session: Session) -> None:

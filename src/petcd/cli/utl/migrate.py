@@ -7,18 +7,18 @@ import os
 import re
 from contextlib import closing
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
-from petcd.cluster.versions import OLDEST, RELEASES, Minor, load_storage_version, major_minor
-from petcd.go_text.quoting import quote
+from petcd.core.cluster.versions import OLDEST, RELEASES, Minor, load_storage_version, major_minor
 from petcd.storage.data_format import check_format
 from petcd.storage.datadir import DataDir, has_etcd_database
 from petcd.storage.errors import StorageError
-from petcd.storage.lmdb_backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 
 CALLER = "utl/migrate.py"
 

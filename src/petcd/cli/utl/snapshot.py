@@ -6,11 +6,11 @@ the data directory of a stopped member.
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl import snapshot
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.server.start.offline_snapshot import save_snapshot
 from petcd.server.start.opening import DataUnusable

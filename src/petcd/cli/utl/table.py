@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Entry, Group
-from petcd.cli.flags import DURATION, STRING, Flag
-from petcd.go_text.units import SECOND
+from petcd.base.go_text.units import SECOND
+from petcd.cli.framework.commands import Entry, Group
+from petcd.cli.framework.flags import DURATION, STRING, Flag
 
 _HERE = "petcd.cli.utl."
 

@@ -6,11 +6,11 @@ import os
 from collections.abc import Callable
 from dataclasses import replace
 
-from petcd.cli.commands import Command
+from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import BOOL, STRING, Flag
-from petcd.go_text.units import format_size
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.take_over import (
     Plan,

@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.flags import STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
-from petcd.lease.errors import LeaseRecordCorrupt
+from petcd.core.lease.errors import LeaseRecordCorrupt
 from petcd.server.start.offline_checks import find_v2_content, verify
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.datadir import has_etcd_database

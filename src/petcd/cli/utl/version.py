@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from petcd.cli.commands import Command
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.version import API_VERSION
+from petcd.cli.framework.commands import Command
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 

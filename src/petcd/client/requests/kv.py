@@ -10,7 +10,7 @@ from petcd.client.requests.call import Call, done
 from petcd.client.requests.view import Text, View
 from petcd.client.results import DeleteResult, KeyValue, Page, PutResult
 from petcd.client.transactions import Delete, Get, HasId, Put
-from petcd.wire.hot_client import pair_of, put_pair, range_one, read_range
+from petcd.wire.fast.hot_client import pair_of, put_pair, range_one, read_range
 from petcd.wire.kv import (
     CompactionRequest,
     DeleteRangeRequest,

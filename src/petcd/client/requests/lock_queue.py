@@ -15,7 +15,7 @@ from petcd.client.codecs import to_text
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
-from petcd.wire.hot_client import pair_of
+from petcd.wire.fast.hot_client import pair_of
 from petcd.wire.kv import PutRequest, RangeResponse, TxnResponse
 from petcd.wire.lock_queue import first_waiter, join_request, joined_at
 from petcd.wire.queue_position import Predecessors, decode_predecessors, predecessors_request

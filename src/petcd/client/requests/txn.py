@@ -19,7 +19,7 @@ from petcd.client.requests.kv import (
 from petcd.client.requests.view import View
 from petcd.client.results import Page, PutResult, TransactionResult
 from petcd.client.transactions import Comparison, Delete, Get, Key, Operation, Put, Txn
-from petcd.wire.hot_client import pair_of
+from petcd.wire.fast.hot_client import pair_of
 from petcd.wire.kv import (
     Compare,
     CompareResult,

@@ -19,7 +19,7 @@ from petcd.client.codecs import Codec, to_bytes
 from petcd.client.errors import invalid
 from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.client.results import KeyValue, PutResult
-from petcd.wire.hot_client import Pair, read_put, read_range
+from petcd.wire.fast.hot_client import Pair, read_put, read_range
 
 V = TypeVar("V")
 Text = str | bytes

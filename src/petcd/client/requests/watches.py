@@ -8,7 +8,7 @@ from typing import Any, Literal, TypeVar
 from petcd.client.requests.view import Text, View
 from petcd.client.results import Event, KeyValue
 from petcd.wire import kv as wire
-from petcd.wire.hot_client import pair_of
+from petcd.wire.fast.hot_client import pair_of
 from petcd.wire.watch import FilterType, WatchCreateRequest
 
 V = TypeVar("V")

@@ -11,9 +11,9 @@ import contextlib
 import time
 from collections.abc import Mapping
 
+from petcd.base.go_text.quoting import quote
 from petcd.client.dialing import error_text
 from petcd.client.v2.errors import EndpointFailure
-from petcd.go_text.quoting import quote
 from petcd.transport.http1.response import MalformedResponse, ResponseReader
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl

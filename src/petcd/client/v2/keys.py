@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from petcd.base.go_text.json_strings import json_string
 from petcd.client.v2.cluster import Cluster, json_object
 from petcd.client.v2.errors import InvalidResponse, KeysError, Refused
 from petcd.client.v2.exchange import Request, Response
 from petcd.client.v2.url import Url, clean_path, escape_form, escape_path
-from petcd.go_text.json_strings import json_string
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

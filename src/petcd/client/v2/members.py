@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
+from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.client.peer_urls import BadPeerUrl, checked_peer_urls
 from petcd.client.v2.cluster import Cluster, checked, json_object
 from petcd.client.v2.errors import BadUrl, InvalidResponse, Refused
 from petcd.client.v2.exchange import Request
 from petcd.client.v2.url import Url, clean_path, escape_path
-from petcd.go_text.json_strings import replace_surrogates
 
 JSON = "application/json"
 

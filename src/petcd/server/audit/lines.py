@@ -20,12 +20,12 @@ from json import JSONEncoder
 from json.encoder import encode_basestring_ascii as _quote
 from typing import Any, Final, NamedTuple
 
-from petcd.server.log import timestamp
-from petcd.server.request_text import whole_request_text
+from petcd.server.observability.log import timestamp
+from petcd.server.observability.request_text import whole_request_text
 from petcd.transport.grpc_status import CODE_NAMES
 from petcd.wire import auth, cluster, election, lease, lock, maintenance, usage
 from petcd.wire.codec import DecodeError, Message
-from petcd.wire.hot import parse_put, parse_range_key
+from petcd.wire.fast.hot import parse_put, parse_range_key
 from petcd.wire.kv import (
     CompactionRequest,
     DeleteRangeRequest,

@@ -18,8 +18,8 @@ from concurrent.futures import Executor, Future
 from typing import Final, Protocol
 
 from petcd.server.audit.reading import read_back
-from petcd.server.log import LogLines, timestamp
-from petcd.server.loop_and_clocks import Loop
+from petcd.server.observability.log import LogLines, timestamp
+from petcd.server.process.loop_and_clocks import Loop
 from petcd.wire.console import AuditLogRequest, AuditLogResponse
 
 STDOUT: Final = "stdout"
@@ -143,7 +143,7 @@ class AuditLog:
     def read(
         self, wanted: AuditLogRequest, done: Callable[[AuditLogResponse | OSError], None]
     ) -> None:
-        """Read a page of the log in the worker. Implements `petcd.console.audit_page.ReadBack`."""
+        """Read a page of the log in the worker. Implements `api.console.audit_page.ReadBack`."""
         path = self._file.path
         if path == STDOUT:
             done(AuditLogResponse(place=STDOUT))

@@ -1,7 +1,7 @@
 """Logs and counts automatic actions, so that an operator can tell what a member did and why."""
 
-from petcd.prometheus import Family
-from petcd.server.log import LogLines
+from petcd.base.prometheus import Family
+from petcd.server.observability.log import LogLines
 
 
 class Action:

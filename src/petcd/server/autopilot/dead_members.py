@@ -10,14 +10,14 @@ changed since the decision (see `cluster.quorum_check`). The rules are in `clust
 
 from collections.abc import Callable
 
-from petcd.cluster import ChangeRejected, MemberInfo, format_id
-from petcd.cluster.joining import REPLACE_TIMEOUTS, Applicant, are_others_a_quorum, may_shrink
-from petcd.member import Member
-from petcd.member.errors import NotLeader
+from petcd.core.cluster import ChangeRejected, MemberInfo, format_id
+from petcd.core.cluster.joining import REPLACE_TIMEOUTS, Applicant, are_others_a_quorum, may_shrink
+from petcd.core.member import Member
+from petcd.core.member.errors import NotLeader
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.gate import OFF, Gate
 from petcd.server.config.settings import ServerConfig
-from petcd.server.member_changes import MemberChanges
+from petcd.server.membership.member_changes import MemberChanges
 
 
 class DeadMembers:

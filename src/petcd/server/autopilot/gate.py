@@ -5,9 +5,9 @@ yet, and the gate closes as soon as it publishes that it runs etcd or an older p
 therefore still handle a member that does not respond, or that responds with status 404.
 """
 
-from petcd.cluster import Membership, format_id
-from petcd.cluster.kinds import AUTOPILOT_LEVEL, level_of
-from petcd.server.log import LogLines
+from petcd.core.cluster import Membership, format_id
+from petcd.core.cluster.kinds import AUTOPILOT_LEVEL, level_of
+from petcd.server.observability.log import LogLines
 
 OFF = "automatic cluster operations are off because some members run etcd or an older petcd"
 ON = "automatic cluster operations are on because all members support them"

@@ -10,16 +10,16 @@ from collections.abc import Callable
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import ContextT, Done, Members
-from petcd.cluster import MemberInfo, format_id
-from petcd.cluster.joining import Applicant
-from petcd.member import Member
-from petcd.member.errors import NoLeader, RequestError, TimedOut
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.joining import Applicant
+from petcd.core.member import Member
+from petcd.core.member.errors import NoLeader, RequestError, TimedOut
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.dead_members import DeadMembers
 from petcd.server.autopilot.gate import OFF, Gate
 from petcd.server.config.settings import ServerConfig
-from petcd.server.member_changes import MemberChanges
-from petcd.server.network import PeerCalls
+from petcd.server.membership.member_changes import MemberChanges
+from petcd.server.peers.network import PeerCalls
 from petcd.wire.codec import DecodeError
 from petcd.wire.joining import JoinRequest
 

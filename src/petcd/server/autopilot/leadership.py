@@ -16,10 +16,10 @@ module is an ordinary leadership transfer.
 from dataclasses import dataclass
 from functools import partial
 
-from petcd.cluster import format_id
-from petcd.cluster.quorum_check import quorum, voters_of
-from petcd.member import Member
-from petcd.raft.kinds import NONE
+from petcd.core.cluster import format_id
+from petcd.core.cluster.quorum_check import quorum, voters_of
+from petcd.core.member import Member
+from petcd.core.raft.kinds import NONE
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.disk_health import FRESH_S, DiskHealth
 from petcd.server.autopilot.gate import Gate
@@ -34,12 +34,12 @@ from petcd.server.autopilot.leader_choice import (
 )
 from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH, Poll, Report
 from petcd.server.config.settings import ServerConfig
-from petcd.server.leadership_transfer import LeadershipTransfer
-from petcd.server.log import LogLines
-from petcd.server.loop_and_clocks import Loop
-from petcd.server.member_changes import MemberChanges
-from petcd.server.network import Network, PeerCalls
-from petcd.server.wal_writer import WalWriter
+from petcd.server.durability.wal_writer import WalWriter
+from petcd.server.membership.leadership_transfer import LeadershipTransfer
+from petcd.server.membership.member_changes import MemberChanges
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.network import Network, PeerCalls
+from petcd.server.process.loop_and_clocks import Loop
 from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import AlarmType
 

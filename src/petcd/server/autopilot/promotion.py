@@ -7,10 +7,10 @@ operator added remains a learner. The steps are in `server.start.joining`.
 
 from collections.abc import Awaitable, Callable
 
-from petcd.cluster import format_id
-from petcd.member import Member
+from petcd.core.cluster import format_id
+from petcd.core.member import Member
 from petcd.server.autopilot.actions import Actions
-from petcd.server.linear_reads import LinearReads
+from petcd.server.cycle.linear_reads import LinearReads
 from petcd.server.start.joining import Joining
 
 # Calls its argument with a callback, and returns an awaitable of the value passed to that callback.

@@ -1,4 +1,4 @@
-"""Continuous backup of a member (--backup-dir). `petcd.backup` defines the files.
+"""Continuous backup of a member (--backup-dir). `petcd.storage.backup` defines the files.
 
     event loop                                       threads
     backend --> journal --> recorder --> capture --> stream --> segments

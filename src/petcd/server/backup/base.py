@@ -9,14 +9,14 @@ The functions block, and raise OSError, BackendCorrupt and ViewClosed.
 
 from collections.abc import Callable, Iterator
 
-from petcd.backup.records import Change, Mark, clear, compaction
-from petcd.backup.writing import SegmentWriter, TimelineWriter
-from petcd.buckets import Row
-from petcd.member.v2.notes import BUCKET as V2_BUCKET
-from petcd.mvcc.revision import KEY_BUCKET, main_bound
+from petcd.base.buckets import Row
+from petcd.core.member.v2.notes import BUCKET as V2_BUCKET
+from petcd.core.mvcc.revision import KEY_BUCKET, main_bound
 from petcd.server.backup.batches import Base
 from petcd.server.backup.timing import gap_mark
 from petcd.storage.backend import BUCKETS
+from petcd.storage.backup.records import Change, Mark, clear, compaction
+from petcd.storage.backup.writing import SegmentWriter, TimelineWriter
 from petcd.storage.journal import STATE_BUCKETS
 
 _LEASE_BUCKET = b"lease"

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
 
-from petcd.backup.records import Change
-from petcd.raft.types import Entry
+from petcd.core.raft.types import Entry
 from petcd.server.backup.shared_view import SharedView
+from petcd.storage.backup.records import Change
 from petcd.storage.journal import Journal
 
 

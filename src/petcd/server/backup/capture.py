@@ -12,17 +12,17 @@ entry that was committed when the read started.
 from collections.abc import Callable
 from typing import Protocol
 
-from petcd.cluster.kinds import level_of
-from petcd.member.timeline import PENDING
-from petcd.mvcc.hashing import HashKV
-from petcd.raft.types import Entry
-from petcd.scheduling.scheduler import BACKGROUND
+from petcd.base.scheduler import BACKGROUND
+from petcd.core.cluster.kinds import level_of
+from petcd.core.member.timeline import PENDING
+from petcd.core.mvcc.hashing import HashKV
+from petcd.core.raft.types import Entry
 from petcd.server.backup.batches import Base, Batch, Moment
 from petcd.server.backup.recorder import Recorder
 from petcd.server.backup.shared_view import SharedView
+from petcd.server.cycle.request_ids import PROPOSAL_TIME_LEVEL, proposal_ms
 from petcd.server.engine import Engine
-from petcd.server.loop_and_clocks import Environment, Handle
-from petcd.server.request_ids import PROPOSAL_TIME_LEVEL, proposal_ms
+from petcd.server.process.loop_and_clocks import Environment, Handle
 from petcd.storage.journal import Journal
 
 TICK_S = 0.1

@@ -11,13 +11,13 @@ import time
 from bisect import bisect_left
 from contextlib import closing
 
-from petcd.backup.catalog import Timeline
-from petcd.backup.encryption import Keys
-from petcd.backup.reading import read_records
-from petcd.backup.records import Mark, Rows
-from petcd.buckets import Row
-from petcd.mvcc.revision import KEY_BUCKET, parse_row_key
+from petcd.base.buckets import Row
+from petcd.core.mvcc.revision import KEY_BUCKET, parse_row_key
 from petcd.server.backup.batches import Base, Batch
+from petcd.storage.backup.catalog import Timeline
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.reading import read_records
+from petcd.storage.backup.records import Mark, Rows
 
 
 class Diverged(Exception):

@@ -7,8 +7,8 @@ backup is running, so this module is compiled. `capture` decides what happens to
 from collections.abc import Callable
 from typing import Final
 
-from petcd.member import Member
-from petcd.server.request_ids import TIME_MASK
+from petcd.core.member import Member
+from petcd.server.cycle.request_ids import TIME_MASK
 from petcd.storage.journal import Journal
 
 # The entries of one batch were proposed within this time. A member that catches up applies hours of

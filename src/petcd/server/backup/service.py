@@ -9,14 +9,9 @@ import time
 from functools import partial
 from random import random
 
-from petcd.backup.directory import BackupDirectory
-from petcd.backup.encryption import Keys, load_keys
-from petcd.backup.errors import BackupError
-from petcd.backup.hook import Hook
-from petcd.backup.housekeeping import Housekeeper
-from petcd.cluster import format_id
-from petcd.mvcc.hashing import HashKV
-from petcd.prometheus import Family
+from petcd.base.prometheus import Family
+from petcd.core.cluster import format_id
+from petcd.core.mvcc.hashing import HashKV
 from petcd.server.backup.batches import Base, Batch
 from petcd.server.backup.capture import Capture
 from petcd.server.backup.stream import Destination, Item, Stream
@@ -24,8 +19,13 @@ from petcd.server.backup.verifier import Verifier
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
-from petcd.server.log import LogLines
-from petcd.server.loop_and_clocks import Environment, Loop
+from petcd.server.observability.log import LogLines
+from petcd.server.process.loop_and_clocks import Environment, Loop
+from petcd.storage.backup.directory import BackupDirectory
+from petcd.storage.backup.encryption import Keys, load_keys
+from petcd.storage.backup.errors import BackupError
+from petcd.storage.backup.hook import Hook
+from petcd.storage.backup.housekeeping import Housekeeper
 
 RETRY_S_MIN = 0.5
 RETRY_S_MAX = 15.0

@@ -7,7 +7,7 @@ on the backup directory must therefore not keep a view, and must not read a clos
 import threading
 from collections.abc import Iterator
 
-from petcd.buckets import CHUNK_ROWS, Row
+from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.storage.backend import View
 
 

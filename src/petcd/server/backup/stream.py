@@ -16,22 +16,22 @@ from contextlib import suppress
 from dataclasses import dataclass
 from queue import Empty, SimpleQueue
 
-from petcd.backup.catalog import Timeline, read_timeline
-from petcd.backup.directory import BackupDirectory
-from petcd.backup.encryption import Keys
-from petcd.backup.errors import BackupError
-from petcd.backup.housekeeping import Housekeeper
-from petcd.backup.records import Hash, Mark
-from petcd.backup.rotation import SegmentRotation
-from petcd.backup.timeline_names import newest_name, next_name
-from petcd.backup.writing import TimelineWriter
-from petcd.mvcc.hashing import HashKV
+from petcd.core.mvcc.hashing import HashKV
 from petcd.server.backup.base import can_fill, fill_gap, write_snapshot
 from petcd.server.backup.batches import Base, Batch
 from petcd.server.backup.continuity import Continuity, Diverged
 from petcd.server.backup.timing import base_mark, next_mark
-from petcd.server.log import LogLines
-from petcd.storage.lmdb_backend import rest
+from petcd.server.observability.log import LogLines
+from petcd.storage.backup.catalog import Timeline, read_timeline
+from petcd.storage.backup.directory import BackupDirectory
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.errors import BackupError
+from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.records import Hash, Mark
+from petcd.storage.backup.rotation import SegmentRotation
+from petcd.storage.backup.timeline_names import newest_name, next_name
+from petcd.storage.backup.writing import TimelineWriter
+from petcd.storage.lmdb.backend import rest
 
 # The most memory for batches that wait for the directory. A stream that exceeds this limit ends.
 QUEUE_BYTES_MAX = 64 << 20

@@ -9,13 +9,13 @@ A restore to a time inside a long interval warns that the time is uncertain. The
 
 from collections.abc import Iterable
 
-from petcd.backup.records import Mark
-from petcd.raft.types import Entry, EntryType
+from petcd.core.raft.types import Entry, EntryType
 from petcd.server.backup.batches import Base, Moment
 from petcd.server.backup.recorder import SPAN_MS
-from petcd.server.request_ids import RESOLUTION_MS, proposal_ms
+from petcd.server.cycle.request_ids import RESOLUTION_MS, proposal_ms
+from petcd.storage.backup.records import Mark
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import parse_internal
+from petcd.wire.fast.hot import parse_internal
 
 # A member is up to date if it has confirmed that within this time.
 CURRENT_MS = 700

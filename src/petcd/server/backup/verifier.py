@@ -12,9 +12,9 @@ import time
 from collections.abc import Callable
 from tempfile import TemporaryDirectory
 
-from petcd.backup.hook import run_command
 from petcd.server.config.backup_flags import BackupConfig
-from petcd.server.log import LogLines
+from petcd.server.observability.log import LogLines
+from petcd.storage.backup.hook import run_command
 
 TIMEOUT_S = 3600.0
 # The first verification starts after at most this time, so that a member that restarts more often

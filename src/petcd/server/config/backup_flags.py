@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from petcd.backup.hook import parse_command
 from petcd.server.config.flag import Flag, Kind
+from petcd.storage.backup.hook import parse_command
 
 _INTERVAL_S_MIN = 1.0
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from petcd.go_text.quoting import quote
+from petcd.base.go_text.quoting import quote
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import IGNORED
 from petcd.server.config.flag_texts import ConfigError, Settings, find_flag

@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from petcd.saved_text import UnreadableText, decode
+from petcd.base.saved_text import UnreadableText, decode
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings

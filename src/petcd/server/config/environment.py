@@ -3,8 +3,8 @@
 import os
 from collections.abc import Mapping
 
-from petcd.go_text.quoting import quote
-from petcd.saved_text import variables
+from petcd.base.go_text.quoting import quote
+from petcd.base.saved_text import variables
 from petcd.server.config.flag import Flag
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings

@@ -8,8 +8,8 @@ Source: etcd 3.5.33 and 3.7.4.
 
 from typing import Final
 
-from petcd.go_text.numbers import NumberFault, parse_int
-from petcd.go_text.units import DurationFault, parse_duration
+from petcd.base.go_text.numbers import NumberFault, parse_int
+from petcd.base.go_text.units import DurationFault, parse_duration
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import Settings
 

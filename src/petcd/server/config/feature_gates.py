@@ -9,8 +9,8 @@ Source: etcd 3.7.
 
 from typing import Final, NamedTuple
 
-from petcd.go_text.numbers import NumberFault, parse_bool
-from petcd.go_text.quoting import quote
+from petcd.base.go_text.numbers import NumberFault, parse_bool
+from petcd.base.go_text.quoting import quote
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
 

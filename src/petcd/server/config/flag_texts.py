@@ -4,9 +4,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from petcd.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
-from petcd.go_text.redaction import redact_urls
-from petcd.go_text.units import DurationFault
+from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
+from petcd.base.go_text.redaction import redact_urls
+from petcd.base.go_text.units import DurationFault
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_values import read_duration_s, read_list, read_urls

@@ -1,15 +1,15 @@
 """Parses the flag values that are specific to etcd: lists, URLs and the compaction retention.
 
-`petcd.go_text` parses numbers, booleans and durations by Go's rules, because existing systemd units
-and scripts were written for etcd, which is a Go program. For an invalid value, the functions here
-raise ValueError with a message for the user.
+`petcd.base.go_text` parses numbers, booleans and durations by Go's rules, because existing systemd
+units and scripts were written for etcd, which is a Go program. For an invalid value, the functions
+here raise ValueError with a message for the user.
 """
 
 import ipaddress
 from urllib.parse import urlsplit
 
-from petcd.go_text.numbers import NumberFault, parse_int
-from petcd.go_text.units import SECOND, parse_duration
+from petcd.base.go_text.numbers import NumberFault, parse_int
+from petcd.base.go_text.units import SECOND, parse_duration
 
 
 def read_duration_s(text: str) -> float:

@@ -12,8 +12,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from petcd.scheduling.scheduler import Scheduler
-from petcd.server.loop_and_clocks import Loop
+from petcd.base.scheduler import Scheduler
+from petcd.server.process.loop_and_clocks import Loop
 
 BATCH_INTERVAL_S: Final = 0.02
 # The maximum number of login proposals in a batch. If more are waiting, the next batch follows

@@ -12,12 +12,12 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Final
 
-from petcd.auth import AuthStore
-from petcd.auth.password_hashes import bcrypt_cost
-from petcd.server.log import LogLines
-from petcd.server.long_jobs import LongJobs
-from petcd.server.loop_and_clocks import Loop
-from petcd.server.passwords import matches
+from petcd.core.auth import AuthStore
+from petcd.core.auth.password_hashes import bcrypt_cost
+from petcd.server.durability.long_jobs import LongJobs
+from petcd.server.login.passwords import matches
+from petcd.server.observability.log import LogLines
+from petcd.server.process.loop_and_clocks import Loop
 from petcd.wire.walking import bytes_text
 
 # After each bcrypt comparison, the check pauses for this many times the comparison's duration.

@@ -17,9 +17,9 @@ from typing import Any, Final, NamedTuple
 
 from jwt import PyJWS, PyJWTError
 
-from petcd.auth import Identity
-from petcd.auth.errors import InvalidToken, LoginFailed
-from petcd.auth.store import Login
+from petcd.core.auth import Identity
+from petcd.core.auth.errors import InvalidToken, LoginFailed
+from petcd.core.auth.store import Login
 from petcd.server.login.jwt_keys import JwtKeys
 from petcd.wire.walking import text_bytes
 

@@ -3,15 +3,15 @@
 from collections.abc import Callable
 
 from petcd.api.service_host import PasswordLogin
-from petcd.auth import Identity
-from petcd.auth.store import Login
-from petcd.member import Member
-from petcd.scheduling.scheduler import Scheduler
+from petcd.base.scheduler import Scheduler
+from petcd.core.auth import Identity
+from petcd.core.auth.store import Login
+from petcd.core.member import Member
 from petcd.server.config.auth_token import AuthConfig
 from petcd.server.login.batching import LoginBatcher
 from petcd.server.login.password_checks import PasswordChecks
 from petcd.server.login.tokens import NoTokens, SimpleTokenProvider, Tokens
-from petcd.server.loop_and_clocks import Environment
+from petcd.server.process.loop_and_clocks import Environment
 
 
 class Logins:

@@ -19,15 +19,15 @@ from concurrent.futures import Future
 from typing import Final
 
 from petcd.api.service_host import PasswordLogin
-from petcd.auth import AuthStore
-from petcd.auth.errors import LoginFailed, NotEnabled
-from petcd.auth.password_hashes import bcrypt_cost, unmatchable_hash
-from petcd.auth.store import ROOT
-from petcd.member.errors import TooManyRequests
+from petcd.core.auth import AuthStore
+from petcd.core.auth.errors import LoginFailed, NotEnabled
+from petcd.core.auth.password_hashes import bcrypt_cost, unmatchable_hash
+from petcd.core.auth.store import ROOT
+from petcd.core.member.errors import TooManyRequests
 from petcd.server.login.failures import Failures
 from petcd.server.login.fair_queue import FairQueue
-from petcd.server.loop_and_clocks import Loop, Worker
-from petcd.server.passwords import BYTES_MAX, matches
+from petcd.server.login.passwords import BYTES_MAX, matches
+from petcd.server.process.loop_and_clocks import Loop, Worker
 from petcd.wire.walking import text_bytes
 
 # The size of the cache of verified passwords. Each user takes about 200 bytes.

@@ -1,6 +1,6 @@
 """Token providers (--auth-token), which issue a token at login and later map it to its user.
 
-simple    random letters that every member learns from the Raft log (`petcd.auth.simple_tokens`)
+simple    random letters that every member learns from the Raft log (`core.auth.simple_tokens`)
 jwt,...   signed tokens (`jwt_tokens`)
 (empty)   no tokens
 """
@@ -8,11 +8,11 @@ jwt,...   signed tokens (`jwt_tokens`)
 import string
 from typing import Final, Protocol
 
-from petcd.auth import Identity
-from petcd.auth.errors import InvalidToken, LoginFailed
-from petcd.auth.store import Login
-from petcd.member import Member
-from petcd.server.loop_and_clocks import Environment
+from petcd.core.auth import Identity
+from petcd.core.auth.errors import InvalidToken, LoginFailed
+from petcd.core.auth.store import Login
+from petcd.core.member import Member
+from petcd.server.process.loop_and_clocks import Environment
 
 _PAIRS: Final = [one + other for one in string.ascii_letters for other in string.ascii_letters]
 # A simple token has this many pairs of random letters. 24 letters from an alphabet of 52 give 136

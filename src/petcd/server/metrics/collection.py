@@ -5,8 +5,7 @@ cluster before it listens for clients.
 """
 
 from petcd.api.http import HttpEndpoints
-from petcd.peer.counters import NetworkCounters
-from petcd.prometheus import Family
+from petcd.base.prometheus import Family
 from petcd.server.engine import Engine
 from petcd.server.metrics.call_samples import CallTimes, call_families
 from petcd.server.metrics.member_samples import counters, disk_gauges, facts, gauges
@@ -18,6 +17,7 @@ from petcd.server.metrics.store_samples import (
     store_gauges,
     v2_families,
 )
+from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 

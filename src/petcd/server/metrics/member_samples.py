@@ -3,8 +3,8 @@
 Metrics about keys, watches and leases are in `store_samples`.
 """
 
-from petcd.cluster import format_id
-from petcd.prometheus import Family
+from petcd.base.prometheus import Family
+from petcd.core.cluster import format_id
 from petcd.server.engine import Engine
 from petcd.server.metrics.registry import Sample
 from petcd.wire.maintenance import AlarmType

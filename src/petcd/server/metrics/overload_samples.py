@@ -2,7 +2,7 @@
 
 from petcd.api.service_host import Host
 from petcd.api.tenants.limits import BYTES, KEYS, TenantLimits
-from petcd.prometheus import Family
+from petcd.base.prometheus import Family
 
 
 def memory_families(host: Host) -> list[Family]:

@@ -8,7 +8,7 @@ import platform
 import resource
 from functools import cache
 
-from petcd.prometheus import Family
+from petcd.base.prometheus import Family
 
 # Field positions in /proc/self/stat, counted from the first field after the command name, because
 # that name may contain spaces. See proc(5).

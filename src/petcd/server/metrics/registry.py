@@ -8,7 +8,7 @@ Source: etcd 3.5's metric list, including names, help texts, labels and bucket b
 
 from collections.abc import Callable, Iterator
 
-from petcd.prometheus import Family, Histogram, text_of
+from petcd.base.prometheus import Family, Histogram, text_of
 from petcd.server.metrics.process_samples import process_families
 
 Sample = tuple[str, str, Callable[[], float]]

@@ -17,9 +17,9 @@ from math import inf
 from typing import Final
 
 from petcd.api.service_host import ContextT, Done
-from petcd.server.long_jobs import LongJobs, outcome_of
-from petcd.server.loop_and_clocks import Loop
-from petcd.storage.snapshot_store import Export
+from petcd.server.durability.long_jobs import LongJobs, outcome_of
+from petcd.server.process.loop_and_clocks import Loop
+from petcd.storage.snapshots.store import Export
 
 CHECK_INTERVAL_S: Final = 1.0
 STALL_MAX_S: Final = 60.0

@@ -22,23 +22,23 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
-from petcd.cluster import format_id
-from petcd.cluster.kinds import kind_key, level_of
-from petcd.cluster.membership import CLUSTER
-from petcd.cluster.v2_store import MemberRecords
-from petcd.lease import Lessor
-from petcd.member import Member
-from petcd.member.meta import save_applied, save_conf_state, save_wal_start
-from petcd.member.v2.markers import mark_noted
-from petcd.mvcc.keyspace import KeySpace
-from petcd.mvcc.loading import attach_steps, parts_of
-from petcd.raft.types import ConfState, Entry, HardState, Message, Snapshot
-from petcd.scheduling.scheduler import BACKGROUND, RAFT, Scheduler
-from petcd.server.committer import Committer
-from petcd.server.log import LogLines
-from petcd.server.long_jobs import LongJobs
+from petcd.base.scheduler import BACKGROUND, RAFT, Scheduler
+from petcd.core.cluster import format_id
+from petcd.core.cluster.kinds import kind_key, level_of
+from petcd.core.cluster.membership import CLUSTER
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.lease import Lessor
+from petcd.core.member import Member
+from petcd.core.member.meta import save_applied, save_conf_state, save_wal_start
+from petcd.core.member.v2.markers import mark_noted
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.loading import attach_steps, parts_of
+from petcd.core.raft.types import ConfState, Entry, HardState, Message, Snapshot
+from petcd.server.durability.committer import Committer
+from petcd.server.durability.long_jobs import LongJobs
+from petcd.server.observability.log import LogLines
 from petcd.storage.backend import Backend
-from petcd.storage.snapshot_store import SnapshotStore
+from petcd.storage.snapshots.store import SnapshotStore
 
 
 class InstallWal(Protocol):

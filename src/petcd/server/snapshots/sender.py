@@ -25,18 +25,18 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Final, NamedTuple
 
-from petcd.cluster import format_id
-from petcd.cluster.v2_store import MemberRecords
-from petcd.member import Member
-from petcd.member.meta import META, load_applied, load_conf_state
-from petcd.raft.types import Message, Snapshot, SnapshotMetadata
-from petcd.server.committer import Committer
-from petcd.server.log import LogLines
-from petcd.server.long_jobs import LongJobs, outcome_of
-from petcd.server.loop_and_clocks import Loop
-from petcd.server.network import Network
+from petcd.core.cluster import format_id
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.member import Member
+from petcd.core.member.meta import META, load_applied, load_conf_state
+from petcd.core.raft.types import Message, Snapshot, SnapshotMetadata
+from petcd.server.durability.committer import Committer
+from petcd.server.durability.long_jobs import LongJobs, outcome_of
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.network import Network
+from petcd.server.process.loop_and_clocks import Loop
 from petcd.storage.backend import Backend, View
-from petcd.storage.snapshot_store import Saved, SnapshotStore
+from petcd.storage.snapshots.store import Saved, SnapshotStore
 
 # The maximum number of concurrent snapshot transfers, as in etcd. Any further peer that needs a
 # snapshot waits until Raft requests one for it again.

@@ -27,17 +27,17 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import NamedTuple
 
-from petcd.cluster import MemberInfo, format_id
-from petcd.cluster.v2_store import MemberRecords
-from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, V2
-from petcd.member.meta import load_applied, load_conf_state, load_wal_start
-from petcd.raft.types import ConfState, Entry, EntryType
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, V2
+from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
+from petcd.core.raft.types import ConfState, Entry, EntryType
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
 from petcd.storage.datadir import check_data
-from petcd.storage.lmdb_reader import LmdbReader
-from petcd.storage.wal_reader import Replay, read_wal
+from petcd.storage.lmdb.reader import LmdbReader
+from petcd.storage.wal.reader import Replay, read_wal
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import parse_internal
+from petcd.wire.fast.hot import parse_internal
 from petcd.wire.internal import Metadata
 from petcd.wire.membership import ClusterMemberAttrSetRequest
 from petcd.wire.v2request import Request

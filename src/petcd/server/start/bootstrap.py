@@ -14,10 +14,10 @@ import struct
 from collections.abc import Callable
 from contextlib import ExitStack
 
-from petcd.cluster import format_id
-from petcd.member.meta import load_applied
+from petcd.core.cluster import format_id
+from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 from petcd.server.start.first_start import FirstStart
 from petcd.server.start.initial_cluster import bootstrap_members_of
 from petcd.server.start.opening import DataUnusable as DataUnusable
@@ -26,11 +26,11 @@ from petcd.server.start.repair import check_alarm
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.files import OsFiles, UnsyncedFiles
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.lmdb_pages import check_pages
-from petcd.storage.snapshot_store import settle
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import valid_snapshots
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.pages import check_pages
+from petcd.storage.snapshots.store import settle
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import valid_snapshots
 
 # Exceptions that decoding database rows can raise if the rows are corrupt or were not written by
 # petcd.

@@ -14,14 +14,14 @@ from dataclasses import replace
 
 from petcd.client import methods
 from petcd.client.errors import ClientError, DeadlineExceeded, is_transient
-from petcd.cluster import MemberInfo, format_id
-from petcd.cluster.v2_store import MemberRecords
-from petcd.raft.changes import encode_conf_change
-from petcd.raft.types import ConfChange, ConfChangeType, ConfState, Entry
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.log import LogLines
+from petcd.server.observability.log import LogLines
 from petcd.server.start.bootstrap import check_unused, has_run
 from petcd.server.start.discovery import is_wanted
 from petcd.server.start.first_start import first_start

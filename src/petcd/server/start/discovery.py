@@ -18,13 +18,13 @@ from dataclasses import replace
 
 from petcd.client.srv import Lookup, resolver
 from petcd.client.tls import ClientTls, TlsError
-from petcd.cluster import format_id, member_id
+from petcd.core.cluster import format_id, member_id
 from petcd.server.config.settings import DiscoveryConfig, ServerConfig
 from petcd.server.start.discovery_registry import DiscoveryFailed, DiscoverySession, Log, Registry
 from petcd.server.start.discovery_srv import check_local, srv_cluster
 from petcd.server.start.discovery_v2 import V2Registry
 from petcd.server.start.discovery_v3 import V3Registry
-from petcd.storage.wal import Wal
+from petcd.storage.wal.log import Wal
 
 
 def is_wanted(discovery: DiscoveryConfig) -> bool:

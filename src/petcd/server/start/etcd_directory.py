@@ -23,32 +23,32 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from petcd.buckets import Row
-from petcd.cluster import ChangeRejected, Membership
-from petcd.cluster.v2_store import MemberRecords
-from petcd.cluster.versions import NEWEST, load_storage_version, major_minor
-from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
-from petcd.member.bare_requests import apply_bare_request
-from petcd.member.membership_changes import (
+from petcd.base.buckets import Row
+from petcd.core.cluster import ChangeRejected, Membership
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.cluster.versions import NEWEST, load_storage_version, major_minor
+from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
+from petcd.core.member.bare_requests import apply_bare_request
+from petcd.core.member.membership_changes import (
     change_membership,
     publish_member,
     set_cluster_version,
 )
-from petcd.member.meta import load_applied
-from petcd.raft.changes import decode_conf_change
-from petcd.raft.errors import RaftError
-from petcd.raft.types import ConfChange, ConfState, Entry, EntryType
+from petcd.core.member.meta import load_applied
+from petcd.core.raft.changes import decode_conf_change
+from petcd.core.raft.errors import RaftError
+from petcd.core.raft.types import ConfChange, ConfState, Entry, EntryType
 from petcd.server.start.member_directory import Position
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
-from petcd.storage.bbolt_reader import BoltFile
+from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import has_etcd_database
 from petcd.storage.errors import StorageError
 from petcd.storage.memory import MemoryBackend
-from petcd.storage.raft_snapshot_file import RaftSnapshot, newest_snapshot
-from petcd.storage.wal_reader import read_wal, valid_snapshots
+from petcd.storage.snapshots.raft_file import RaftSnapshot, newest_snapshot
+from petcd.storage.wal.reader import read_wal, valid_snapshots
 from petcd.wire.codec import DecodeError
-from petcd.wire.hot import parse_internal
+from petcd.wire.fast.hot import parse_internal
 from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 

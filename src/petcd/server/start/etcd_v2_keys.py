@@ -14,16 +14,16 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from petcd.cluster import format_id, is_promotion
-from petcd.cluster.versions import major_minor
-from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
-from petcd.raft.changes import decode_conf_change
-from petcd.raft.errors import RaftError
-from petcd.raft.types import ConfChange, ConfChangeType, Entry, EntryType
+from petcd.core.cluster import format_id, is_promotion
+from petcd.core.cluster.versions import major_minor
+from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
+from petcd.core.raft.changes import decode_conf_change
+from petcd.core.raft.errors import RaftError
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.server.start.etcd_directory import TakeOverError, places, request_in
 from petcd.server.start.etcd_v2_tree import MEMBERS, Key, Rejected, Tree
-from petcd.storage.raft_snapshot_file import newest_snapshot
-from petcd.storage.wal_reader import read_wal, valid_snapshots
+from petcd.storage.snapshots.raft_file import newest_snapshot
+from petcd.storage.wal.reader import read_wal, valid_snapshots
 from petcd.wire.membership import ClusterVersionSetRequest
 from petcd.wire.v2request import Request
 

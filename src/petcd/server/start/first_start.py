@@ -18,19 +18,19 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from petcd.cluster import MemberInfo, format_id
-from petcd.cluster.versions import NEWEST, major_minor
-from petcd.member.meta import load_conf_state, load_wal_start
-from petcd.peer.remote_requests import (
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.versions import NEWEST, major_minor
+from petcd.core.member.meta import load_conf_state, load_wal_start
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.rafthttp.remote_requests import (
     ClusterMembers,
     ClusterUnknown,
     RemoteCluster,
     Versions,
     get_cluster_from_remote_peers,
 )
-from petcd.server.config.flag_texts import ConfigError
-from petcd.server.config.settings import ServerConfig
-from petcd.server.log import LogLines
 from petcd.server.start.host_lookup import are_same_urls, look_up_urls
 from petcd.server.start.initial_cluster import (
     bootstrap_members,

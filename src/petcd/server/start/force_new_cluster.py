@@ -15,9 +15,9 @@ Source: etcd's restart as a standalone node.
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from petcd.cluster import MemberInfo, format_id, promotion
-from petcd.raft.changes import decode_conf_change, encode_conf_change
-from petcd.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
+from petcd.core.cluster import MemberInfo, format_id, promotion
+from petcd.core.raft.changes import decode_conf_change, encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
 
 
 class ForcedChanges(NamedTuple):

@@ -6,7 +6,7 @@ All initial members get the same flag value and token, so each derives the same 
 from collections.abc import Iterable, Sequence
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
-from petcd.cluster import MemberInfo, cluster_id, member_id
+from petcd.core.cluster import MemberInfo, cluster_id, member_id
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.wire.internal import Metadata

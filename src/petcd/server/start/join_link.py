@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
+from petcd.base.saved_text import UnreadableText, decode
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.credentials import Credentials
@@ -17,12 +18,11 @@ from petcd.client.aio.io import Io
 from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import Unavailable
 from petcd.client.tls import ClientTls, TlsError
-from petcd.cluster import MemberInfo
-from petcd.peer.remote_requests import ClusterMembers
-from petcd.saved_text import UnreadableText, decode
+from petcd.core.cluster import MemberInfo
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import JoinConfig, ServerConfig
-from petcd.server.log import LogLines
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
 from petcd.server.start.joining import Joining, JoinRecord
 from petcd.storage.files import replace_file

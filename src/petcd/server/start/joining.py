@@ -26,11 +26,11 @@ from typing import NamedTuple, Protocol, TypeVar
 
 from petcd.client import errors, methods
 from petcd.client.errors import ClientError
-from petcd.cluster import MemberInfo, format_id
-from petcd.cluster.joining import Applicant, is_meant_to_vote
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.joining import Applicant, is_meant_to_vote
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.log import LogLines
+from petcd.server.observability.log import LogLines
 from petcd.server.start.first_start import FirstStart
 from petcd.wire.cluster import (
     Member,

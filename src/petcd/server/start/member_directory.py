@@ -19,16 +19,16 @@ import shutil
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from petcd.buckets import Row
-from petcd.cluster.v2_store import MemberRecords
-from petcd.member.meta import save_applied, save_conf_state, save_wal_start
-from petcd.raft.types import ConfState, Entry, HardState
+from petcd.base.buckets import Row
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.member.meta import save_applied, save_conf_state, save_wal_start
+from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.storage.data_format import write_format
 from petcd.storage.datadir import UNFINISHED, make_directory
 from petcd.storage.errors import DataDirUnusable
 from petcd.storage.files import sync_directory
-from petcd.storage.lmdb_backend import LmdbBackend, write_database
-from petcd.storage.wal import Wal
+from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.wal.log import Wal
 from petcd.wire.internal import Metadata
 
 

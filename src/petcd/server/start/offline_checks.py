@@ -11,21 +11,21 @@ import re
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
-from petcd.cluster import format_id
-from petcd.lease import Lessor
-from petcd.member.meta import load_applied
-from petcd.mvcc.hashing import HashKV
-from petcd.mvcc.store import Store
+from petcd.core.cluster import format_id
+from petcd.core.lease import Lessor
+from petcd.core.member.meta import load_applied
+from petcd.core.mvcc.hashing import HashKV
+from petcd.core.mvcc.store import Store
 from petcd.server.start.etcd_directory import places, request_in
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable, wal_start
-from petcd.storage.bbolt_reader import BoltFile
+from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import DataDir, check_data
-from petcd.storage.lmdb_backend import LmdbBackend, write_database
-from petcd.storage.lmdb_pages import check_pages
-from petcd.storage.raft_snapshot_file import newest_snapshot
-from petcd.storage.snapshot_file import read_buckets
-from petcd.storage.wal_reader import read_wal, valid_snapshots
+from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.lmdb.pages import check_pages
+from petcd.storage.snapshots.file import read_buckets
+from petcd.storage.snapshots.raft_file import newest_snapshot
+from petcd.storage.wal.reader import read_wal, valid_snapshots
 from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 

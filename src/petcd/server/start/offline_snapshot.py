@@ -9,13 +9,13 @@ cleanly first.
 import os
 from contextlib import closing
 
-from petcd.member.meta import load_applied, load_conf_state
+from petcd.core.member.meta import load_applied, load_conf_state
 from petcd.server.start.opening import DataUnusable, wal_start
 from petcd.storage.datadir import DataDir
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.lmdb_pages import check_pages
-from petcd.storage.snapshot_file import save_view
-from petcd.storage.wal_reader import read_wal
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.pages import check_pages
+from petcd.storage.snapshots.file import save_view
+from petcd.storage.wal.reader import read_wal
 
 
 def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:

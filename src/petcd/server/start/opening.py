@@ -12,21 +12,21 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from petcd.auth import AuthStore
-from petcd.cluster import MemberInfo, Membership
-from petcd.lease import Lessor, ttl_s_min
-from petcd.member import Applier, Member
-from petcd.member.alarms import AlarmStore
-from petcd.member.meta import load_applied, load_conf_state, load_wal_start
-from petcd.member.quota import Quota
-from petcd.mvcc.store import Store
-from petcd.raft.config import Config
-from petcd.raft.rawnode import RawNode
-from petcd.raft.start import Peer
-from petcd.raft.storage import MemoryStorage
-from petcd.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
+from petcd.core.auth import AuthStore
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.lease import Lessor, ttl_s_min
+from petcd.core.member import Applier, Member
+from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
+from petcd.core.member.quota import Quota
+from petcd.core.mvcc.store import Store
+from petcd.core.raft.config import Config
+from petcd.core.raft.rawnode import RawNode
+from petcd.core.raft.start import Peer
+from petcd.core.raft.storage import MemoryStorage
+from petcd.core.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
 from petcd.server.config.settings import ServerConfig
-from petcd.server.passwords import hash_password
+from petcd.server.login.passwords import hash_password
 from petcd.server.start.force_new_cluster import (
     ForcedChanges,
     force_single_member,
@@ -34,7 +34,7 @@ from petcd.server.start.force_new_cluster import (
 )
 from petcd.storage.backend import Backend
 from petcd.storage.files import Files
-from petcd.storage.wal_reader import Replay, valid_snapshots
+from petcd.storage.wal.reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
 
 HEARTBEAT_TICKS = 1
@@ -52,7 +52,7 @@ class DataUnusable(Exception):
 
 
 class WriteAheadLog(Protocol):
-    """The WAL interface that a member uses. `petcd.storage.wal.Wal` implements it."""
+    """The WAL interface that a member uses. `petcd.storage.wal.log.Wal` implements it."""
 
     @property
     def bytes_written(self) -> int: ...

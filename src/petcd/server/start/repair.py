@@ -46,28 +46,28 @@ from glob import escape, glob
 from math import inf
 from typing import BinaryIO, Final, NamedTuple
 
-from petcd.cluster import MemberInfo, Membership
-from petcd.member import Member
-from petcd.member.alarms import AlarmStore
-from petcd.member.meta import load_applied, load_conf_state, save_wal_start
-from petcd.member.v2.markers import mark_noted
-from petcd.peer.identity import CLUSTER_ID, Identity, names_other_cluster
-from petcd.peer.remote_requests import ClusterMembers, PeerHash, RemoteCluster
-from petcd.raft.changes import decode_conf_change
-from petcd.raft.types import ConfChange, EntryType, HardState
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.member import Member
+from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.meta import load_applied, load_conf_state, save_wal_start
+from petcd.core.member.v2.markers import mark_noted
+from petcd.core.raft.changes import decode_conf_change
+from petcd.core.raft.types import ConfChange, EntryType, HardState
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
+from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity, names_other_cluster
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash, RemoteCluster
 from petcd.server.start.first_start import clusters_at
 from petcd.server.start.initial_cluster import parse_initial_cluster
 from petcd.server.start.member_directory import Position
-from petcd.storage.bbolt_reader import BoltFile
+from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import StorageError, WalError
-from petcd.storage.lmdb_backend import LmdbBackend, replace_database, write_database
-from petcd.storage.snapshot_file import check_digest, read_checked_buckets
-from petcd.storage.snapshot_store import ARRIVED_SUFFIX, STAGED
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import Replay, read_metadata, read_wal, valid_snapshots
+from petcd.storage.lmdb.backend import LmdbBackend, replace_database, write_database
+from petcd.storage.snapshots.file import check_digest, read_checked_buckets
+from petcd.storage.snapshots.store import ARRIVED_SUFFIX, STAGED
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import Replay, read_metadata, read_wal, valid_snapshots
 from petcd.transport.http1.client import HttpClient, Unreachable
 from petcd.transport.http1.response import ExchangeFailed, ResponseHeaders
 from petcd.wire.internal import Metadata

@@ -16,19 +16,19 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from petcd.cluster import MemberInfo
-from petcd.cluster.v2_store import MemberRecords
-from petcd.raft.types import ConfState
+from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.raft.types import ConfState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.initial_cluster import bootstrap_members, check_advertised, identity_of
 from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
-from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.database_copy import read_database_copy
+from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import UNFINISHED
-from petcd.storage.lmdb_pages import is_lmdb
-from petcd.storage.snapshot_file import Bucket, check_digest, read_buckets
+from petcd.storage.lmdb.pages import is_lmdb
+from petcd.storage.snapshots.database_copy import read_database_copy
+from petcd.storage.snapshots.file import Bucket, check_digest, read_buckets
 from petcd.wire.internal import Metadata
 
 

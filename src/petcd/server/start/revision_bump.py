@@ -18,10 +18,10 @@ The operator must choose a large enough bump. Source: etcdutl 3.5.33.
 
 from collections.abc import Iterator
 
-from petcd.buckets import Row
-from petcd.mvcc.loading import SCHEDULED_COMPACT
-from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key, unpack_row
-from petcd.storage.snapshot_file import Bucket
+from petcd.base.buckets import Row
+from petcd.core.mvcc.loading import SCHEDULED_COMPACT
+from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key, unpack_row
+from petcd.storage.snapshots.file import Bucket
 
 REVISION_MAX = (1 << 63) - 1
 # The highest revision allowed after a bump. It leaves half of the int64 range for later writes. No

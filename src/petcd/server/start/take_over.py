@@ -28,8 +28,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from petcd.buckets import Row
-from petcd.cluster import format_id
+from petcd.base.buckets import Row
+from petcd.core.cluster import format_id
 from petcd.server.start.etcd_directory import (
     ETCD_ORIGINAL,
     ETCD_ORIGINAL_WAL,
@@ -38,14 +38,14 @@ from petcd.server.start.etcd_directory import (
     read_etcd_member,
 )
 from petcd.server.start.member_directory import write_state
-from petcd.storage.bbolt_reader import BoltFile
+from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.data_format import write_format
 from petcd.storage.datadir import UNFINISHED, has_etcd_database, make_directory
 from petcd.storage.errors import DataDirLocked, DataDirUnusable
 from petcd.storage.files import OsFiles, sync_directory
 from petcd.storage.name_swap import exchange
-from petcd.storage.snapshot_file import read_buckets
-from petcd.storage.wal_segment import list_segments, select_segments
+from petcd.storage.snapshots.file import read_buckets
+from petcd.storage.wal.segment import list_segments, select_segments
 
 # Temporary name for the copy of a WAL in a separate --wal-dir. The copy is renamed to
 # ETCD_ORIGINAL_WAL once the `member` directory holds petcd's data.

@@ -2,11 +2,11 @@
 
 A petcd member can run in a cluster whose version is between `CLUSTER_VERSION_MIN` and the newest
 etcd version that petcd implements, and can read the databases of those versions.
-`petcd.cluster.versions` describes which version the member then acts as.
+`petcd.core.cluster.versions` describes which version the member then acts as.
 """
 
-from petcd.buckets import Lookup
-from petcd.cluster.versions import NEWEST, load_storage_version, major_minor
+from petcd.base.buckets import Lookup
+from petcd.core.cluster.versions import NEWEST, load_storage_version, major_minor
 
 CLUSTER_VERSION_MIN = "3.0.0"
 MEMBER_VERSION_MIN = (3, 5)

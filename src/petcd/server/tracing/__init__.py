@@ -13,7 +13,7 @@ from typing import Protocol
 
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import TracingConfig
-from petcd.server.log import LogLines
+from petcd.server.observability.log import LogLines
 from petcd.server.tracing.calls import Tracer
 
 

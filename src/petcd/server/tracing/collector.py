@@ -15,7 +15,7 @@ from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 from petcd.client.blocking.channel import Channel
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError
-from petcd.server.log import LogLines
+from petcd.server.observability.log import LogLines
 from petcd.wire.varint import uvarint
 
 EXPORT: Final = b"/opentelemetry.proto.collector.trace.v1.TraceService/Export"

@@ -15,7 +15,7 @@ from opentelemetry.sdk.trace.sampling import ParentBased, TraceIdRatioBased
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from petcd.server.config.settings import TracingConfig
-from petcd.server.log import LogLines
+from petcd.server.observability.log import LogLines
 from petcd.server.tracing.calls import Span
 from petcd.server.tracing.collector import Collector
 from petcd.version import PETCD_VERSION

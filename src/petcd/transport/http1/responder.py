@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from petcd.scheduling.scheduler import Share
+from petcd.base.scheduler import Share
 from petcd.transport.call_meter import MeteredRequest
 from petcd.transport.http import Header, request_name
 

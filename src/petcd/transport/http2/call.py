@@ -19,7 +19,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
-from petcd.scheduling.scheduler import Share
+from petcd.base.scheduler import Share
 from petcd.transport import grpc_status as status
 from petcd.transport.buffer_budget import BufferBudget
 from petcd.transport.call_meter import head_of

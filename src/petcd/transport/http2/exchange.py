@@ -11,7 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from petcd.scheduling.scheduler import Share
+from petcd.base.scheduler import Share
 from petcd.transport.call_meter import MeteredRequest
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import Header, HttpRequest, RequestBudget, request_name, target_text

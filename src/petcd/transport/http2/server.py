@@ -27,7 +27,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from petcd.scheduling.scheduler import Job
+from petcd.base.scheduler import Job
 from petcd.transport import grpc_status as status
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2 import frame_format as f

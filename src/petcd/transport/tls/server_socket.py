@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
-from petcd.scheduling.scheduler import Job
+from petcd.base.scheduler import Job
 from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.handshake_errors import HandshakeFailed
 from petcd.transport.tls.source_addresses import hosts_to_resolve

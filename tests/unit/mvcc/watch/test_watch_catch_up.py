@@ -1,6 +1,6 @@
 """Watchers that are not in sync: history, compaction, back-pressure, installed snapshots."""
 
-from petcd.mvcc.watch_hub import SLICE_CHANGES, SLICE_WATCHERS
+from petcd.core.mvcc.watch_hub import SLICE_CHANGES, SLICE_WATCHERS
 from petcd.wire.watch import FilterType
 
 # -- history -----------------------------------------------------------------------------------
@@ -117,7 +117,7 @@ def test_a_slice_ends_between_revisions(world, client):
 
 
 def test_a_step_for_very_many_watchers_ends_early_and_loses_nothing(world, client, monkeypatch):
-    monkeypatch.setattr("petcd.mvcc.watch_delivery.STEP_WORK", 90)
+    monkeypatch.setattr("petcd.core.mvcc.watch_delivery.STEP_WORK", 90)
     for _ in range(10):
         world.txn((b"a", b"v"), (b"k", b"v"))
     for _ in range(10):

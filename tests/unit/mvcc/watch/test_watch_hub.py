@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.mvcc.watch_hub import SLICE_CHANGES
+from petcd.core.mvcc.watch_hub import SLICE_CHANGES
 from petcd.wire.watch import FilterType
 
 # -- in sync -----------------------------------------------------------------------------------

@@ -3,9 +3,9 @@
 import pytest
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.mvcc import watch_delivery, watch_events
-from petcd.mvcc.revision import DELETE, Change
-from petcd.wire.hot import encode_kv
+from petcd.core.mvcc import watch_delivery, watch_events
+from petcd.core.mvcc.revision import DELETE, Change
+from petcd.wire.fast.hot import encode_kv
 
 KEYS = 20_000
 PREFIX = {"key": b"k", "range_end": b"l"}

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.mvcc import watch_delivery, watch_events, watch_hub, watch_output, watch_stream
+from petcd.core.mvcc import watch_delivery, watch_events, watch_hub, watch_output, watch_stream
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.watch import FilterType, WatchResponse
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from petcd.cluster import MemberInfo, Membership
-from petcd.cluster.kinds import kind_of_petcd
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.cluster.kinds import kind_of_petcd
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.gate import OFF, ON, Gate
 from petcd.storage.memory import MemoryBackend

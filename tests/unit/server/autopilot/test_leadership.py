@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from petcd.cluster import format_id
-from petcd.raft.kinds import MessageType
+from petcd.core.cluster import format_id
+from petcd.core.raft.kinds import MessageType
 from petcd.server.autopilot import leader_choice
 from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
 from petcd.wire.maintenance import AlarmType

@@ -12,17 +12,17 @@ from dataclasses import replace
 import pytest
 
 from petcd import Client, Put
-from petcd.backup import rotation
-from petcd.backup.catalog import read_catalog
-from petcd.backup.encryption import create_key_file, load_keys
-from petcd.backup.planning import Target
-from petcd.backup.replay import open_state
-from petcd.backup.verification import verify
-from petcd.backup.writing import FileWriter
 from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, service, stream
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
+from petcd.storage.backup import rotation
+from petcd.storage.backup.catalog import read_catalog
+from petcd.storage.backup.encryption import create_key_file, load_keys
+from petcd.storage.backup.planning import Target
+from petcd.storage.backup.replay import open_state
+from petcd.storage.backup.verification import verify
+from petcd.storage.backup.writing import FileWriter
 from petcd.wire.kv import KeyValue
 from tests.support.server_cluster import ServerCluster
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from petcd.backup.records import Mark
-from petcd.raft.types import Entry
+from petcd.core.raft.types import Entry
 from petcd.server.backup.batches import Base, Moment
 from petcd.server.backup.shared_view import SharedView
 from petcd.server.backup.timing import base_mark, gap_mark, next_mark
-from petcd.wire.hot import internal_request
+from petcd.storage.backup.records import Mark
+from petcd.wire.fast.hot import internal_request
 
 T = 1_700_000_000_000
 HOUR = 3_600_000

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.scheduling.scheduler import BACKGROUND, BUDGETS_S, Scheduler
+from petcd.base.scheduler import BACKGROUND, BUDGETS_S, Scheduler
 from petcd.server.login.batching import (
     BATCH_INTERVAL_S,
     BATCH_SIZE_MAX,

@@ -9,9 +9,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization as pem
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from petcd.auth import Identity
-from petcd.auth.errors import InvalidToken, LoginFailed
-from petcd.auth.store import Login
+from petcd.core.auth import Identity
+from petcd.core.auth.errors import InvalidToken, LoginFailed
+from petcd.core.auth.store import Login
 from petcd.server.config.auth_token import SIGN_METHODS, JwtConfig
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.login.jwt_keys import read_keys

@@ -5,10 +5,10 @@ from concurrent.futures import Future
 
 import pytest
 
-from petcd.auth import AuthStore
-from petcd.auth.errors import LoginFailed
+from petcd.core.auth import AuthStore
+from petcd.core.auth.errors import LoginFailed
 from petcd.server.login.password_checks import PasswordChecks, client_host
-from petcd.server.passwords import hash_at
+from petcd.server.login.passwords import hash_at
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import (
     AuthUserAddRequest,

@@ -7,10 +7,10 @@ import pytest
 
 from petcd.api.v3.credentials import Credentials
 from petcd.api.v3.login import LoginService
-from petcd.auth import Identity
-from petcd.auth.errors import InvalidToken
-from petcd.proxy.grpc_forwarding import PROXIED
-from petcd.server.passwords import hash_at
+from petcd.core.auth import Identity
+from petcd.core.auth.errors import InvalidToken
+from petcd.proxy.grpc.forwarding import PROXIED
+from petcd.server.login.passwords import hash_at
 from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.wire.auth import (
     AuthenticateRequest,
@@ -18,7 +18,7 @@ from petcd.wire.auth import (
     AuthUserAddRequest,
     AuthUserChangePasswordRequest,
 )
-from petcd.wire.hot import internal_request
+from petcd.wire.fast.hot import internal_request
 
 HASH = base64.b64encode(hash_at("pw", 4)).decode()
 USER_ADD, USER_CHANGE_PASSWORD, USER_GRANT_ROLE = 1100, 1103, 1104

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from petcd.go_text.units import parse_duration
+from petcd.base.go_text.units import parse_duration
 from petcd.wire import kv, maintenance
 
 KV = b"/etcdserverpb.KV/"

@@ -1,8 +1,8 @@
 """The text that Prometheus reads."""
 
-from petcd.peer.counters import NetworkCounters
 from petcd.server.metrics.call_samples import CallTimes, call_families
 from petcd.server.metrics.registry import Metrics
+from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.transport.grpc_status import CODE_NAMES
 from petcd.transport.router import BIDI, UNARY, VERSIONS_MAX, Method, Router
 

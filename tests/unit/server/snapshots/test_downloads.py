@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from petcd.server.long_jobs import LongJobs
+from petcd.server.durability.long_jobs import LongJobs
 from petcd.server.snapshots.downloads import STALL_MAX_S, Download, DownloadAborted, Downloads
-from petcd.storage.snapshot_store import Export
+from petcd.storage.snapshots.store import Export
 from tests.support.in_memory_cluster import Clockwork, View, Worker
 
 

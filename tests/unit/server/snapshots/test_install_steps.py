@@ -1,8 +1,8 @@
 """The step that installs a received snapshot does no work per lease or per key."""
 
-from petcd.lease import Lessor, lessor
-from petcd.member.apply import LEASE_GRANT, PUT
-from petcd.wire.hot import internal_request
+from petcd.core.lease import Lessor, lessor
+from petcd.core.member.apply import LEASE_GRANT, PUT
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest
 from petcd.wire.lease import LeaseGrantRequest
 from tests.support.lagging import put_many

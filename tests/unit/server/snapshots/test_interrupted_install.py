@@ -9,18 +9,18 @@ from typing import Any
 
 import pytest
 
-from petcd.member.meta import (
+from petcd.core.member.meta import (
     load_applied,
     load_conf_state,
     load_wal_start,
     save_applied,
     save_wal_start,
 )
-from petcd.raft.types import HardState
+from petcd.core.raft.types import HardState
 from petcd.storage.backend import Backend
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.snapshot_store import SnapshotFiles
-from petcd.storage.wal import Wal
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.snapshots.store import SnapshotFiles
+from petcd.storage.wal.log import Wal
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 
 PUT = b"/etcdserverpb.KV/Put"

@@ -14,11 +14,11 @@ from open_files import lists_open_files, open_files
 
 from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
-from petcd.server.maintenance import DOWNLOADS_MAX
+from petcd.server.durability.maintenance import DOWNLOADS_MAX
 from petcd.server.snapshots import downloads
 from petcd.storage import disk_space
-from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.snapshot_file import ETCD_BUCKETS, read_status
+from petcd.storage.bbolt.reader import BoltFile
+from petcd.storage.snapshots.file import ETCD_BUCKETS, read_status
 from petcd.wire.kv import PutRequest, PutResponse
 from petcd.wire.maintenance import (
     DefragmentRequest,

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from petcd.raft.types import Message, MessageType, Snapshot
+from petcd.core.raft.types import Message, MessageType, Snapshot
 from petcd.server.snapshots.sender import CATCH_UP_S, INSTALL_BYTES_PER_S_MIN
 from petcd.storage.backend import BUCKETS
 from petcd.storage.errors import StorageFailed
-from petcd.storage.snapshot_store import MemorySnapshots
-from petcd.wire.hot import decode_kv, internal_request
+from petcd.storage.snapshots.store import MemorySnapshots
+from petcd.wire.fast.hot import decode_kv, internal_request
 from petcd.wire.lease import LeaseGrantRequest
 from petcd.wire.v2request import Request
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse

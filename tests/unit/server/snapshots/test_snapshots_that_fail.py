@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from petcd.raft.types import Message
+from petcd.core.raft.types import Message
 from petcd.server.snapshots.sender import (
     CATCH_UP_S,
     CHECK_INTERVAL_S,

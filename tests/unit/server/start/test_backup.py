@@ -9,25 +9,25 @@ from pathlib import Path
 
 import pytest
 
-from petcd.cluster import MemberInfo
-from petcd.cluster.v2_store import MemberRecords
-from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, PUT, V2
-from petcd.member.meta import (
+from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, PUT, V2
+from petcd.core.member.meta import (
     load_applied,
     load_conf_state,
     load_wal_start,
     save_applied,
     save_conf_state,
 )
-from petcd.raft.types import ConfState, Entry, EntryType, HardState
+from petcd.core.raft.types import ConfState, Entry, EntryType, HardState
 from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
-from petcd.storage.bbolt_writer import write_bolt
+from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import DataDirForeign, WalExists
-from petcd.storage.lmdb_backend import LmdbBackend
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import Replay, read_wal
-from petcd.wire.hot import internal_request
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import Replay, read_wal
+from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Metadata
 from petcd.wire.membership import Attributes, ClusterMemberAttrSetRequest
 from petcd.wire.v2request import Request

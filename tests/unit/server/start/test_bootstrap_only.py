@@ -8,15 +8,15 @@ import pytest
 from bench.ports import free_port
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
-from petcd.server.data_on_disk import DataOnDisk
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 from petcd.server.start.bootstrap import restart
+from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 from petcd.server.start.opening import Opening
 from petcd.storage.datadir import UNFINISHED, DataDir
 from petcd.storage.errors import DataDirLocked
 from petcd.storage.memory import MemoryBackend, MemoryStore
-from petcd.storage.memory_wal import MemoryWal
+from petcd.storage.wal.memory import MemoryWal
 
 LOG = Logger(level="fatal", style="json", outputs=())
 

@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 from stored_data import unpack
 
-from petcd.go_text.json_strings import replace_surrogates
+from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.server.start.etcd_v2_keys import tree_of
 from petcd.server.start.etcd_v2_tree import KEYS, Rejected, Tree
 from petcd.storage.errors import WalCorrupt
-from petcd.storage.wal_reader import valid_snapshots
-from petcd.storage.wal_segment import SegmentWalk
+from petcd.storage.wal.reader import valid_snapshots
+from petcd.storage.wal.segment import SegmentWalk
 from petcd.wire.v2request import Request
 
 ETCDS = (

@@ -7,13 +7,13 @@ import pytest
 from peer_endpoints import Lines
 from peer_fakes import FakeClient, response
 
-from petcd.cluster import MemberInfo, format_id, is_promotion
-from petcd.peer.remote_requests import RemoteCluster, Versions
-from petcd.raft.changes import decode_conf_change, encode_conf_change
-from petcd.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
+from petcd.core.cluster import MemberInfo, format_id, is_promotion
+from petcd.core.raft.changes import decode_conf_change, encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
+from petcd.server.peers.rafthttp.remote_requests import RemoteCluster, Versions
 from petcd.server.start.discovery import discovered
 from petcd.server.start.first_start import (
     check_versions,

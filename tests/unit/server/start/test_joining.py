@@ -6,11 +6,11 @@ import json
 import pytest
 
 from petcd.client import errors, methods
-from petcd.cluster import MemberInfo
-from petcd.cluster.joining import marked_for_promotion
+from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.joining import marked_for_promotion
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
-from petcd.server.log import Logger
+from petcd.server.observability.log import Logger
 from petcd.server.start.join_link import open_channel, read_record
 from petcd.server.start.joining import Joining, JoinRecord
 from petcd.wire.cluster import Member, MemberAddResponse, MemberListResponse

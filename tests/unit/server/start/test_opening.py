@@ -2,13 +2,13 @@
 
 import pytest
 
-from petcd.cluster import MemberInfo, cluster_id, member_id
-from petcd.raft.types import Entry, EntryType, HardState
+from petcd.core.cluster import MemberInfo, cluster_id, member_id
+from petcd.core.raft.types import Entry, EntryType, HardState
 from petcd.server.config.settings import default_config
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend
-from petcd.storage.wal_reader import Replay
+from petcd.storage.wal.reader import Replay
 from petcd.wire.internal import Metadata
 
 

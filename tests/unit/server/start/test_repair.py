@@ -9,13 +9,13 @@ import pytest
 from peer_endpoints import Lines
 from peer_fakes import FakeClient, response
 
-from petcd.cluster import MemberInfo, Membership
-from petcd.member.alarms import AlarmStore
-from petcd.member.meta import load_applied, load_wal_start, save_applied, save_conf_state
-from petcd.peer.remote_requests import RemoteCluster
-from petcd.raft.changes import encode_conf_change
-from petcd.raft.types import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.meta import load_applied, load_wal_start, save_applied, save_conf_state
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState
 from petcd.server.config.settings import default_config
+from petcd.server.peers.rafthttp.remote_requests import RemoteCluster
 from petcd.server.start import repair
 from petcd.server.start.bootstrap import restart
 from petcd.server.start.repair import (
@@ -29,10 +29,10 @@ from petcd.server.start.repair import (
 )
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, StorageFailed
-from petcd.storage.lmdb_backend import LOCK, LmdbBackend
-from petcd.storage.snapshot_store import SnapshotFiles
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import read_wal
+from petcd.storage.lmdb.backend import LOCK, LmdbBackend
+from petcd.storage.snapshots.store import SnapshotFiles
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import read_wal
 from petcd.transport.http1.client import Unreachable
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType

@@ -17,14 +17,14 @@ import petcd.cli.etcdctl
 import petcd.cli.etcdutl
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.snapshot import SaveFailed, fetch
-from petcd.member.meta import load_applied, load_conf_state, load_wal_start
-from petcd.raft.types import Entry
+from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
+from petcd.core.raft.types import Entry
 from petcd.server.config.settings import default_config
 from petcd.server.start.restore import restore
-from petcd.storage.bbolt_writer import write_bolt
-from petcd.storage.lmdb_backend import LmdbBackend, write_database
-from petcd.storage.wal import Wal
-from petcd.storage.wal_reader import read_wal
+from petcd.storage.bbolt.writer import write_bolt
+from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import read_wal
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse, SnapshotResponse

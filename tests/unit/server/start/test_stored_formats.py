@@ -10,7 +10,7 @@ from stored_data import unpack, v2_keys
 from petcd.client import methods
 from petcd.storage.data_format import FORMAT
 from petcd.storage.files import OsFiles
-from petcd.storage.wal_segment import list_segments
+from petcd.storage.wal.segment import list_segments
 from petcd.wire.kv import PutRequest, PutResponse
 from tests.support.member_content import describe
 

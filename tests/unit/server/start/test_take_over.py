@@ -15,16 +15,16 @@ from stored_data import unpack, v2_keys
 
 import petcd.cli.etcdctl
 import petcd.cli.etcdutl
-from petcd.member.meta import load_applied
+from petcd.core.member.meta import load_applied
 from petcd.server.start import take_over as module
 from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.take_over import ETCD_ORIGINAL, needs_take_over, plan, take_over
-from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.bbolt_writer import write_bolt
+from petcd.storage.bbolt.reader import BoltFile
+from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import DataDirError, DataDirForeign
-from petcd.storage.lmdb_reader import LmdbReader
+from petcd.storage.lmdb.reader import LmdbReader
 from tests.support.member_content import describe
 
 ETCDS = ("etcd-3.4.13", "etcd-3.5.1")

@@ -1,0 +1,270 @@
+"""Forwards the calls that `petcd console` receives to a remote cluster.
+
+These are the v3 calls that arrive through the JSON gateway, and the console-only methods, such as
+key search. All calls go to the same member for as long as that member responds, so users see their
+own writes. The console-only methods are not part of the v3 API and etcd members do not have them,
+so this module implements them with standard v3 calls, mostly sequences of Range requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from petcd.api.console.audit_page import AUDIT_LOG
+from petcd.api.console.lookups import CHILDREN, SEARCH
+from petcd.api.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
+from petcd.api.console.usage import register_usage
+from petcd.api.console.walks import Read, Walk, children, search
+from petcd.api.json_gateway.routes import TABLE
+from petcd.api.v3.inner_calls import CallError, InnerCall, Resume, Waits, handler_of, inner_call
+from petcd.proxy.grpc.forwarding import GrpcForwarding
+from petcd.transport.grpc_status import CANCELLED, OK, UNAVAILABLE
+from petcd.transport.hpack import Field
+from petcd.transport.router import BIDI, SERVER_STREAM, UNARY, Method, Router
+from petcd.wire.codec import DecodeError
+from petcd.wire.console import (
+    AuditLogResponse,
+    ChildrenRequest,
+    DefragmentMemberRequest,
+    MembersRequest,
+    MembersResponse,
+    SearchRequest,
+)
+from petcd.wire.kv import RangeResponse
+from petcd.wire.maintenance import (
+    DefragmentRequest,
+    DefragmentResponse,
+    MoveLeaderRequest,
+    MoveLeaderResponse,
+    StatusRequest,
+    StatusResponse,
+)
+
+_RANGE: Final = b"/etcdserverpb.KV/Range"
+_STATUS: Final = b"/etcdserverpb.Maintenance/Status"
+_DEFRAGMENT: Final = b"/etcdserverpb.Maintenance/Defragment"
+_MOVE_LEADER: Final = b"/etcdserverpb.Maintenance/MoveLeader"
+STATUS_TIMEOUT_S: Final = 4.0
+"""How long a member has to accept a connection and return its status. This is slightly longer than
+the console's dial timeout (`standalone.DIAL_TIMEOUT_S`)."""
+_STREAMS: Final = {
+    **dict.fromkeys(("Watch", "LeaseKeepAlive"), BIDI),
+    **dict.fromkeys(("Snapshot", "Observe"), SERVER_STREAM),
+}
+
+
+def forwarded(forwarding: GrpcForwarding) -> Router:
+    """Return a router that forwards every method that the JSON gateway exposes."""
+    router = Router()
+    entries = {(service, entry[0]) for service, paths in TABLE.items() for entry in paths.values()}
+    for service, name in sorted(entries):
+        path, kind = f"/{service}/{name}".encode(), _STREAMS.get(name, UNARY)
+        pass_on = _pass_on if kind == UNARY else _pass_stream_on
+        router.add(Method(path, kind, partial(pass_on, forwarding, path)))
+    return router
+
+
+def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Router:
+    """Return a router for the console-only methods, which are not part of the v3 API.
+
+    `forwarding` sends calls to any available member, and serves key listings and searches. `each`
+    holds one forwarder per member, for requests to a particular member.
+    """
+    read = partial(_pass_on, forwarding, _RANGE)
+    router = Router()
+    for path, kind, walk in (
+        (CHILDREN, ChildrenRequest, children),
+        (SEARCH, SearchRequest, search),
+    ):
+        steps = partial(_read_all, read, walk)
+        router.add(Method(path, UNARY, handler_of(kind, steps)))
+    register_usage(router, partial(_pass_on, forwarding))
+    router.add(Method(AUDIT_LOG, UNARY, _has_no_audit_log))
+    router.add(Method(MEMBERS, UNARY, handler_of(MembersRequest, partial(_show_members, each))))
+    move_leader = handler_of(MoveLeaderRequest, partial(_move_leader, each))
+    router.add(Method(MOVE_LEADER, UNARY, move_leader))
+    defragment = handler_of(DefragmentMemberRequest, partial(_defragment, each))
+    router.add(Method(DEFRAGMENT, UNARY, defragment))
+    return router
+
+
+def _has_no_audit_log(call: Any, _: bytes) -> None:
+    """Report that the audit log is unavailable here.
+
+    The audit log can be viewed only in the console that a member serves itself, not through `petcd
+    console`.
+    """
+    call.reply(AuditLogResponse(place="elsewhere").encode())
+
+
+def _read_all(
+    read: Callable[..., None], begin: Callable[[Any], Walk[Any]], call: Any, request: Any
+) -> Waits:
+    walk = begin(request)
+    wanted, header = next(walk), None
+    while True:
+        if call.has_ended:
+            raise CallError(CANCELLED, "the client disconnected")
+        body = yield inner_call(call, read, wanted)
+        found = RangeResponse.decode(body)
+        # Return the header of the first Range response. Later responses may have higher revisions,
+        # and a watch that started from one of those could miss changes to the keys that were read
+        # first.
+        header = header or found.header
+        try:
+            wanted = walk.send(Read(found.kvs, found.count))
+        except StopIteration as end:
+            end.value.header = header
+            return end.value
+
+
+def _show_members(each: Sequence[GrpcForwarding], call: Any, _: MembersRequest) -> Waits:
+    found = yield partial(_query_statuses, each, call)
+    return MembersResponse(takes_work=True, statuses=[status for _, status in found])
+
+
+def _move_leader(each: Sequence[GrpcForwarding], call: Any, wanted: MoveLeaderRequest) -> Waits:
+    found = yield partial(_query_statuses, each, call)
+    # A partitioned member may still believe that it leads, so prefer the highest term.
+    for forwarder, status in sorted(found, key=lambda pair: -pair[1].raftTerm):
+        if status.header is not None and status.header.member_id == status.leader:
+            yield inner_call(call, partial(_pass_on, forwarder, _MOVE_LEADER), wanted)
+            return MoveLeaderResponse()
+    raise CallError(
+        UNAVAILABLE,
+        "cannot transfer leadership: no member in --endpoints is the leader; "
+        "restart petcd console with the endpoints of all members",
+    )
+
+
+def _defragment(
+    each: Sequence[GrpcForwarding], call: Any, wanted: DefragmentMemberRequest
+) -> Waits:
+    for forwarder, status in (yield partial(_query_statuses, each, call)):
+        if status.header is not None and status.header.member_id == wanted.ID:
+            yield inner_call(call, partial(_pass_on, forwarder, _DEFRAGMENT), DefragmentRequest())
+            return DefragmentResponse()
+    raise CallError(UNAVAILABLE, "the member does not respond or is not listed in --endpoints")
+
+
+def _query_statuses(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None:
+    """Request every member's status, and pass a list of (forwarder, status) pairs to `resume`.
+
+    The list omits members that are down, do not respond in time, or deny the request.
+    """
+    found: list[tuple[GrpcForwarding, StatusResponse]] = []
+    left: dict[GrpcForwarding, Any] = dict.fromkeys(each)
+
+    def received(forwarder: GrpcForwarding, outcome: object) -> None:
+        if forwarder not in left:
+            return
+        del left[forwarder]
+        if isinstance(outcome, bytes):
+            with suppress(DecodeError):
+                found.append((forwarder, StatusResponse.decode(outcome)))
+        if not left:
+            timer.cancel()
+            resume(found)
+
+    def give_up() -> None:
+        late = list(left.values())
+        left.clear()
+        for one in late:
+            if one is not None:
+                one.on_cancel()
+        resume(found)
+
+    timer = asyncio.get_running_loop().call_later(STATUS_TIMEOUT_S, give_up)
+    for forwarder in each:
+        inner = InnerCall(call, partial(received, forwarder))
+        one = _pass_on(forwarder, _STATUS, inner, StatusRequest().encode())
+        if forwarder in left:
+            left[forwarder] = one
+
+
+class _UnaryAsStream:
+    """Wraps a unary call so that it looks like a streaming call. `GrpcForwarding`, which forwards
+    calls to a member, expects the streaming interface."""
+
+    peer = "console"
+    deadline = None
+    queued_bytes = 0
+
+    def __init__(self, call: Any) -> None:
+        self.head = call.head
+        self.on_message: Callable[[bytes], None] | None = None
+        self.on_half_close: Callable[[], None] | None = None
+        self.on_drain: Callable[[], None] | None = None
+        self.trailers: list[Field] | None = None
+        self._call = call
+        self._response = b""
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        """Set an attribute. `on_cancel` is also set on the wrapped call, so that a blocking call
+        such as Lock ends when the client disconnects."""
+        if name == "on_cancel" and not isinstance(self._call, InnerCall):
+            self._call.on_cancel = value
+        object.__setattr__(self, name, value)
+
+    def begin(self, metadata: list[Field]) -> None:
+        """Ignore the response metadata, which a JSON response does not carry."""
+
+    def pause_reading(self) -> None:
+        """Do nothing: the only request message has already been read."""
+
+    def resume_reading(self) -> None:
+        """Do nothing: reading is never paused."""
+
+    def send(self, message: bytes) -> None:
+        """Store the response message until `finish`."""
+        self._response = message
+
+    def finish(self, code: int = OK, message: str = "") -> None:
+        """Complete the wrapped call with the stored response, or with an error status."""
+        if code == OK:
+            self._call.reply(self._response)
+        else:
+            self._call.fail(code, message)
+
+    fail = finish
+
+
+def _pass_on(forwarding: GrpcForwarding, path: bytes, call: Any, body: bytes) -> Any:
+    one: Any = _UnaryAsStream(call)
+    forwarding.pass_on(one, path)
+    one.on_message(body)
+    one.on_half_close()
+    return one
+
+
+class _Stream:
+    """Wraps a streaming call from the JSON gateway, and adds the attributes that `GrpcForwarding`
+    needs to forward the call to a member, such as `peer` and `deadline`."""
+
+    peer = "console"
+    deadline = None
+
+    def __init__(self, call: Any) -> None:
+        object.__setattr__(self, "_call", call)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._call, "finish" if name == "fail" else name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        """Set an attribute on the wrapped call, but ignore the `on_half_close` callback of a Watch
+        call.
+
+        That callback would tell the member that the client has sent its last watch request. The
+        member must not be told, because the watch has to keep delivering events.
+        """
+        if name != "on_half_close" or self._call.method.name != "Watch":
+            setattr(self._call, name, value)
+
+
+def _pass_stream_on(forwarding: GrpcForwarding, path: bytes, call: Any) -> None:
+    stream: Any = _Stream(call)
+    forwarding.pass_on(stream, path)

@@ -1,0 +1,209 @@
+"""Serves the console's Children and Search requests from a member's local store.
+
+The user needs read permission for the whole requested range. Both requests are serializable reads,
+so the console also works on a member that has lost quorum.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Generator
+from math import inf
+from typing import Any, Final
+
+from petcd.api.console.walks import SCANNED_KEYS_MAX, Read, Search, children
+from petcd.api.errors import status_of
+from petcd.api.service_host import Host
+from petcd.api.v3.header import header_message
+from petcd.base.slices import SLICE_BYTES
+from petcd.client.ranges import FROM_KEY
+from petcd.core.auth import Identity
+from petcd.transport.grpc_status import CANCELLED
+from petcd.transport.http2.call import CancellableCall
+from petcd.transport.router import UNARY, Method, Router
+from petcd.wire.codec import DecodeError
+from petcd.wire.console import ChildrenRequest, ChildrenResponse, SearchRequest, SearchResponse
+from petcd.wire.fast.hot import kv_value
+from petcd.wire.kv import KeyValue
+
+CHILDREN: Final = b"/petcd.Console/Children"
+SEARCH: Final = b"/petcd.Console/Search"
+CHILDREN_PER_SLICE: Final = 50
+KEYS_PER_READ: Final = 2_000
+"""How many keys a search of key names reads at a time. The search makes two passes over each batch,
+first to read the keys and then to match them. A batch of this size is small enough to stay in the
+CPU cache between the passes."""
+READS_PER_SLICE: Final = 5
+KEYS_PER_SLICE: Final = 5_000
+"""How many keys `_search_unordered` scans before it lets other requests run. A smaller number would
+make the search yield more often, and therefore take longer on a busy member."""
+VALUES_PER_SLICE: Final = 500
+
+Request = ChildrenRequest | SearchRequest
+Response = ChildrenResponse | SearchResponse
+Slice = tuple[list[tuple[bytes, bytes]], int, bytes]
+"""The result of one read in a search: the key-value pairs to examine, the number of keys scanned,
+and the next key (empty at the end of the range)."""
+
+
+class Lookups:
+    """Handlers of the console's methods."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._store = host.member.store
+
+    def register(self, router: Router) -> None:
+        """Add the methods to the router."""
+        router.add(Method(CHILDREN, UNARY, self.children))
+        router.add(Method(SEARCH, UNARY, self.search))
+
+    def children(self, call: CancellableCall, body: bytes) -> None:
+        """Handle Children, which lists one level of the key tree."""
+        self._begin(call, ChildrenRequest, body, self.list_children)
+
+    def search(self, call: CancellableCall, body: bytes) -> None:
+        """Handle Search, which finds keys whose name or value contains a text."""
+        self._begin(call, SearchRequest, body, self.search_range)
+
+    def _begin(
+        self,
+        call: CancellableCall,
+        kind: type[Any],
+        body: bytes,
+        steps: Callable[[Any], Generator[None, None, Response]],
+    ) -> None:
+        try:
+            request = kind.decode(body)
+        except DecodeError as error:
+            call.fail(*status_of(error))
+            return
+
+        def proceed() -> None:
+            work = steps(request)
+            call.on_cancel = work.close
+            # Put the store's current revision, taken before the lookup starts, in the response
+            # header. The lookup may miss changes that are made while it runs. The console's web
+            # page receives those changes by starting a watch at the revision in the header.
+            context = (call, request, self._store.revision)
+            self._host.scheduler.run(work, self._respond, context, name="console", caller=call)
+
+        if self._host.callers.are_checked:
+            self._host.callers.admit(
+                call,
+                lambda who: self._check(who, request),
+                proceed,
+                lambda rejection: call.fail(*status_of(rejection)),
+            )
+        else:
+            proceed()
+
+    def _check(self, who: Identity, request: Request) -> None:
+        key = request.key or FROM_KEY
+        self._host.member.applier.access.check_range(who, key, request.range_end)
+
+    def _respond(self, asked: tuple[CancellableCall, Request, int], outcome: object) -> None:
+        call, request, revision = asked
+        if outcome is None:
+            call.fail(CANCELLED, "the client disconnected")
+            return
+        callers = self._host.callers
+        if callers.are_checked:  # check again: permission may have been revoked meanwhile
+            outcome = callers.denial(call, self._check, request) or outcome
+        if isinstance(outcome, ChildrenResponse | SearchResponse):
+            outcome.header = header_message(self._host, revision)
+            call.reply(outcome.encode())
+        else:
+            assert isinstance(outcome, Exception), outcome
+            call.fail(*status_of(outcome))
+
+    def list_children(self, request: ChildrenRequest) -> Generator[None, None, ChildrenResponse]:
+        """Return one page of the children of a prefix in the key tree. Each child costs one index
+        lookup, regardless of how many keys are under that child."""
+        walk = children(request)
+        try:
+            wanted = next(walk)
+            for count in itertools.count(1):
+                result = self._store.range(wanted)
+                kvs = [KeyValue.decode(kv) for kv in result.kvs]
+                wanted = walk.send(Read(kvs, result.count))
+                if count % CHILDREN_PER_SLICE == 0:
+                    yield
+        except StopIteration as end:
+            response: ChildrenResponse = end.value
+        return response
+
+    def search_range(self, request: SearchRequest) -> Generator[None, None, SearchResponse]:
+        """Search a key range for the request's text. Values are read from the backend only if the
+        request searches in values rather than in key names."""
+        key = request.key or FROM_KEY
+        if not request.in_values and key == request.range_end == FROM_KEY:
+            response = yield from self._search_unordered(request)
+            if response is not None:
+                return response
+        search = Search(request)
+        end = b"" if request.range_end == FROM_KEY else request.range_end or key + b"\0"
+        read, looked_at_max = self._keys_with, inf
+        if request.in_values:
+            read, looked_at_max = self._values, SCANNED_KEYS_MAX
+        reads = itertools.count(1)
+        while search.response.looked_at < looked_at_max:
+            pairs, looked_at, key = read(search, key, end)
+            is_enough = search.scan(pairs)
+            search.response.looked_at += looked_at - len(pairs)
+            if is_enough or not key:
+                return search.response
+            if request.in_values or next(reads) % READS_PER_SLICE == 0:
+                yield
+        search.response.next_key = key
+        return search.response
+
+    def _search_unordered(
+        self, request: SearchRequest
+    ) -> Generator[None, None, SearchResponse | None]:
+        """Search the names of all keys in the order in which they are stored in memory, which is
+        faster than key order.
+
+        Returns None if the number of matches reaches the search's limit, because the first page of
+        matches in key order is then unknown. Also returns None if keys are created or deleted
+        during the scan. In both cases the caller must search again in key order.
+        """
+        search, looked_at, hits = Search(request), 0, []
+        for keys in self._store.keys_in_memory(KEYS_PER_SLICE):
+            if keys is None:
+                return None
+            looked_at += len(keys)
+            hits += self._hits(search, keys)
+            if len(hits) >= search.limit:
+                return None
+            yield
+        search.scan((key, b"") for key in sorted(hits))
+        search.response.looked_at = looked_at
+        return search.response
+
+    def _hits(self, search: Search, keys: list[bytes]) -> list[bytes]:
+        if search.find_in(b"\n".join(keys)) < 0:
+            return []
+        return [key for key in keys if search.find_in(key) >= 0 and not self._store.hides(key)]
+
+    def _keys_with(self, search: Search, key: bytes, end: bytes) -> Slice:
+        keys = self._store.keys_from(key, end, KEYS_PER_READ)
+        next_key = keys[-1] + b"\0" if len(keys) == KEYS_PER_READ else b""
+        return [(hit, b"") for hit in self._hits(search, keys)], len(keys), next_key
+
+    def _values(self, search: Search, key: bytes, end: bytes) -> Slice:
+        store, pairs, left = self._store, [], SLICE_BYTES
+        keys = store.keys_from(key, end, VALUES_PER_SLICE)
+        next_key = keys[-1] + b"\0" if len(keys) == VALUES_PER_SLICE else b""
+        looked_at = len(keys)
+        for count, each in enumerate(keys, 1):
+            pair = None if store.hides(each) else store.get(each)
+            if pair is not None:
+                pairs.append((each, pair))
+                left -= len(pair)
+                if left <= 0:
+                    looked_at, next_key = count, each + b"\0"
+                    break
+        if search.find_in(b"".join([pair for _, pair in pairs])) < 0:  # usually, nothing matches
+            return [], looked_at, next_key
+        return [(each, kv_value(pair)) for each, pair in pairs], looked_at, next_key

@@ -1,0 +1,139 @@
+"""The HTTP routes under /console: static files and the console's own API.
+
+    GET  /console/               the page; /console redirects here
+    GET  /console/NAME           JavaScript modules and style sheets
+    POST /console/api/children   lists one level of the key tree
+    POST /console/api/search     searches keys or values for a text
+    POST /console/api/members    returns the status of all members
+    POST /console/api/move-leader transfers leadership, also through a follower
+    POST /console/api/samples    returns the last hour of samples for the charts (members only)
+    POST /console/api/defragment defragments one member (`petcd console` only)
+    POST /console/api/doctor     returns the findings of `petcd doctor`
+    POST /console/api/usage      returns the figures of `petcd usage`
+    POST /console/api/top        returns the figures of `petcd top`
+    POST /console/api/audit-log  returns the latest audit records
+
+Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` header must name
+this server by one of its own host names (`json_gateway.origin_policy`).
+"""
+
+from __future__ import annotations
+
+from asyncio import AbstractEventLoop
+from typing import Final
+
+from petcd.api.console.audit_page import AUDIT_LOG
+from petcd.api.console.doctor import DOCTOR
+from petcd.api.console.files import INDEX, PROTECTION, READ_ONLY_INDEX, files
+from petcd.api.console.lookups import CHILDREN, SEARCH
+from petcd.api.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
+from petcd.api.console.samples import SAMPLES
+from petcd.api.json_gateway.calls import JsonCall
+from petcd.api.json_gateway.origin_policy import OriginError, OriginPolicy
+from petcd.api.json_gateway.responses import JSON, error_body, send_status
+from petcd.api.json_gateway.routes import Route
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.transport.grpc_status import PERMISSION_DENIED
+from petcd.transport.http import HttpRequest, HttpResponder
+from petcd.transport.http1.responder import Http1Responder
+from petcd.transport.router import Router
+from petcd.wire.codec import Message
+from petcd.wire.console import (
+    AuditLogRequest,
+    AuditLogResponse,
+    ChildrenRequest,
+    ChildrenResponse,
+    DefragmentMemberRequest,
+    MembersRequest,
+    MembersResponse,
+    SamplesRequest,
+    SamplesResponse,
+    SearchRequest,
+    SearchResponse,
+)
+from petcd.wire.doctor import DoctorRequest, DoctorResponse
+from petcd.wire.maintenance import DefragmentResponse, MoveLeaderRequest, MoveLeaderResponse
+from petcd.wire.usage import TOP, USAGE, TopRequest, TopResponse, UsageRequest, UsageResponse
+
+PREFIX: Final = "/console"
+_PAGE: Final = PREFIX + "/"
+_OWN_REQUESTS: Final[dict[str, tuple[bytes, type[Message], type[Message]]]] = {
+    PREFIX + "/api/children": (CHILDREN, ChildrenRequest, ChildrenResponse),
+    PREFIX + "/api/search": (SEARCH, SearchRequest, SearchResponse),
+    PREFIX + "/api/members": (MEMBERS, MembersRequest, MembersResponse),
+    PREFIX + "/api/move-leader": (MOVE_LEADER, MoveLeaderRequest, MoveLeaderResponse),
+    PREFIX + "/api/samples": (SAMPLES, SamplesRequest, SamplesResponse),
+    PREFIX + "/api/defragment": (DEFRAGMENT, DefragmentMemberRequest, DefragmentResponse),
+    PREFIX + "/api/doctor": (DOCTOR, DoctorRequest, DoctorResponse),
+    PREFIX + "/api/usage": (USAGE, UsageRequest, UsageResponse),
+    PREFIX + "/api/top": (TOP, TopRequest, TopResponse),
+    PREFIX + "/api/audit-log": (AUDIT_LOG, AuditLogRequest, AuditLogResponse),
+}
+ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at its own URL"
+
+
+class ConsoleRoutes:
+    """Handles requests under /console.
+
+    `router` provides the console's methods, and `pages` is the policy that checks the Host and
+    Origin headers. If `is_read_only` is true, the web page hides all controls that write.
+    """
+
+    def __init__(
+        self,
+        router: Router,
+        loop: AbstractEventLoop,
+        message_bytes_max: int,
+        pages: OriginPolicy,
+        *,
+        is_read_only: bool = False,
+    ) -> None:
+        self._index = READ_ONLY_INDEX if is_read_only else INDEX
+        self._loop = loop
+        self._pages = pages
+        self._message_bytes_max = message_bytes_max
+        self._routes: dict[str, Route] = {}
+        for path, (name, request, response) in _OWN_REQUESTS.items():
+            method = router.find(name)
+            if method is not None:
+                self._routes[path] = Route(method, shape_of(request), shape_of(response))
+
+    def paths(self) -> list[str]:
+        """Return the paths that are served, except for the static files."""
+        return [_PAGE, *self._routes]
+
+    def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Handle one request."""
+        path = request.target.partition("?")[0]
+        route = self._routes.get(path)
+        try:
+            self._pages.admit(request, ())
+        except OriginError as refused:
+            text = ELSEWHERE if refused.status == 403 else str(refused)
+            respond.send(refused.status, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, text))
+            return
+        if route is None:
+            _send_file(request, respond, path, self._index)
+        elif request.method != "POST":
+            send_status(respond, 405, [*PROTECTION, (b"allow", b"POST")])
+        else:
+            if isinstance(respond, Http1Responder):
+                # Cancel the call if the client disconnects. The web page aborts a search request
+                # when it no longer needs the result.
+                respond.is_endless = True
+            call = JsonCall(request, respond, route, more=PROTECTION, loop=self._loop)
+            call.serve(request.body, self._message_bytes_max)
+
+
+def _send_file(request: HttpRequest, respond: HttpResponder, path: str, index: str) -> None:
+    file = files().get(path.removeprefix(_PAGE) or index)
+    if path == PREFIX:
+        respond.send(308, [*PROTECTION, (b"location", _PAGE.encode())], b"")
+    elif file is None:
+        send_status(respond, 404, PROTECTION)
+    elif request.method not in ("GET", "HEAD"):
+        send_status(respond, 405, [*PROTECTION, (b"allow", b"GET, HEAD")])
+    elif request.header(b"if-none-match") == file.tag:
+        respond.send(304, [*PROTECTION, *file.headers], b"")
+    else:
+        respond.send(200, [*PROTECTION, *file.headers], file.body)

@@ -1,0 +1,152 @@
+"""The server of `petcd console`: serves the web console locally and forwards requests to members.
+
+If a client certificate is configured, this server presents it to the members, so anyone who can use
+this server gets that certificate's permissions. Requests to this server therefore need an access
+key, which is generated at startup and included in the URL that the command prints. Other users of
+the machine and pages from other sites do not know the access key. The access key is in the URL
+fragment, which browsers do not send, so it does not appear in request logs. If the cluster requires
+a password, the user logs in on the console's web page.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import secrets
+from collections.abc import Sequence
+from ipaddress import ip_address
+from typing import Final
+from urllib.parse import urlsplit
+
+from petcd.api.console.doctor import remote_doctor
+from petcd.api.console.files import PROTECTION
+from petcd.api.console.forwarding import forwarded, forwarded_lookups
+from petcd.api.console.read_only import reading_only
+from petcd.api.console.routes import PREFIX, ConsoleRoutes
+from petcd.api.json_gateway.calls import json_bytes_max
+from petcd.api.json_gateway.endpoints import JsonGateway
+from petcd.api.json_gateway.origin_policy import OriginPolicy, is_same_origin
+from petcd.api.json_gateway.plain_mode import PlainMode
+from petcd.api.json_gateway.responses import JSON, error_body, send_status
+from petcd.client.endpoint import Endpoint
+from petcd.client.tls import ClientTls
+from petcd.proxy.grpc.forwarding import GrpcForwarding
+from petcd.proxy.log import Log
+from petcd.proxy.member_connections import DialSettings, MemberConnections
+from petcd.proxy.upstreams import Upstreams
+from petcd.transport.grpc_status import PERMISSION_DENIED
+from petcd.transport.http import HttpRequest, HttpResponder
+from petcd.transport.listener import Listener
+from petcd.transport.options import TransportLimits
+from petcd.transport.router import Router
+
+KEY_HEADER: Final = b"x-console-key"
+KEY_BYTES: Final = 18
+MESSAGE_BYTES_MAX: Final = 16 << 20
+"""The largest message that the `petcd console` server accepts. The members that it forwards
+requests to also enforce their own limits."""
+DIAL_TIMEOUT_S: Final = 3.0
+FAILURE_WAIT_S: Final = 1.0
+STOP_GRACE_S: Final = 0.2
+NO_KEY: Final = "the access key is missing or wrong; open the URL that petcd console printed"
+
+
+class Standalone:
+    """A console server that listens on one address. Call `start` and `stop` once each."""
+
+    def __init__(
+        self,
+        *,
+        endpoints: Sequence[Endpoint],
+        tls: ClientTls | None,
+        host: str,
+        port: int,
+        log: Log,
+        is_read_only: bool = False,
+        dial_timeout_s: float = DIAL_TIMEOUT_S,
+    ) -> None:
+        self._dial_timeout_s = dial_timeout_s
+        self._is_read_only = is_read_only
+        self._urls = [
+            one.text if "://" in one.text else f"http{'s' * one.tls}://{one.address}"
+            for one in endpoints
+        ]
+        self._endpoints = endpoints
+        self._tls = tls
+        self._host, self._port = host, port
+        self._log = log
+        self._key = secrets.token_urlsafe(KEY_BYTES)
+        self._listener: Listener | None = None
+
+    @property
+    def address(self) -> str:
+        """The URL to open in a browser, including the access key."""
+        host = f"[{self._host}]" if ":" in self._host else self._host
+        return f"http://{host}:{self._port}{PREFIX}/#key={self._key}"
+
+    async def start(self) -> None:
+        """Start listening. Raises OSError."""
+        loop = asyncio.get_running_loop()
+        self._connections = MemberConnections(DialSettings(self._dial_timeout_s), self._tls)
+        forwarding = self._forwarding_to(self._urls)
+        router = forwarded(forwarding)
+        if self._is_read_only:
+            router = reading_only(router)
+        self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
+        pages = OriginPolicy(hosts=(self._host,))
+        self._plain = PlainMode(self._gateway, router, pages)
+        lookups = forwarded_lookups(forwarding, [self._forwarding_to([url]) for url in self._urls])
+        lookups.add(remote_doctor(self._endpoints, self._tls))
+        if self._is_read_only:
+            lookups = reading_only(lookups)
+        self._routes = ConsoleRoutes(
+            lookups, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
+        )
+        limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))
+        self._listener = Listener(Router(), self.handle, limits)
+        _, self._port = await self._listener.start(self._host, self._port)
+
+    def _forwarding_to(self, urls: Sequence[str]) -> GrpcForwarding:
+        upstreams = Upstreams(FAILURE_WAIT_S, asyncio.get_running_loop().time, self._log)
+        upstreams.replace(urls)
+        return GrpcForwarding(upstreams, self._connections)
+
+    async def stop(self) -> None:
+        """Stop serving."""
+        if self._listener is None:
+            return
+        self._gateway.close("the console is stopping")
+        await self._listener.stop(STOP_GRACE_S)
+        await self._connections.stop()
+
+    def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Handle one request. Static files are public; other requests need the access key."""
+        path = urlsplit(request.target).path
+        if not self._has_trusted_host(request):
+            send_status(respond, 421, PROTECTION)
+        elif request.method == "GET" and path == "/":
+            respond.send(307, [*PROTECTION, (b"location", PREFIX.encode() + b"/")], b"")
+        elif request.method == "GET" and path.startswith(PREFIX):
+            self._routes.handle(request, respond)
+        elif not is_same_origin(request) or not self._has_key(request):
+            respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, NO_KEY))
+        elif path.startswith(PREFIX):
+            self._routes.handle(request, respond)
+        else:
+            self._plain.handle(request, respond, PROTECTION)
+
+    def _has_key(self, request: HttpRequest) -> bool:
+        return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
+
+    def _has_trusted_host(self, request: HttpRequest) -> bool:
+        """Return whether the Host header is an IP address, localhost or the host that this server
+        listens on.
+
+        Rejecting all other names prevents DNS rebinding.
+        """
+        text = (request.header(b"host") or b"").decode("latin-1")
+        try:
+            host = urlsplit(f"//{text}").hostname or ""
+            return host in ("localhost", self._host.lower()) or bool(ip_address(host))
+        except ValueError:
+            return False

@@ -1,0 +1,306 @@
+"""Surveys a petcd or etcd cluster through its client URLs. All requests are read-only.
+
+The source connects to the given endpoints, and to the advertised client URLs as soon as any
+endpoint returns the member list. All members are queried concurrently, so frozen members cost one
+dial timeout in total. The source bypasses the client's `Channel`, whose retries and failover would
+hide the failures that the checks look for.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple, TypeVar
+
+from petcd.api.doctor import pages
+from petcd.api.doctor.survey import KeyHash, NotCheckable, Survey, Surveyed
+from petcd.client import errors as e
+from petcd.client import methods
+from petcd.client.aio.connection import Connection
+from petcd.client.aio.io import Io
+from petcd.client.dialing import DialError, DialTimeout
+from petcd.client.endpoint import Endpoint, parse_endpoint
+from petcd.client.methods import Metadata
+from petcd.client.tls import ClientTls
+from petcd.wire.auth import (
+    AuthenticateRequest,
+    AuthenticateResponse,
+    AuthStatusRequest,
+    AuthStatusResponse,
+)
+from petcd.wire.cluster import Member, MemberListRequest, MemberListResponse
+from petcd.wire.codec import DecodeError, Message
+from petcd.wire.doctor import MemberFacts
+from petcd.wire.maintenance import HashKVRequest, HashKVResponse, StatusRequest, StatusResponse
+
+_Response = TypeVar("_Response", bound=Message)
+_DENIALS = (*e.STALE_TOKEN, e.PERMISSION_DENIED)
+_TRANSIENT = (e.Unavailable, e.DeadlineExceeded, e.Cancelled)
+
+
+class Timeouts(NamedTuple):
+    """How long a member may take to accept a connection, to respond, and to hash its keys."""
+
+    dial_s: float
+    request_s: float
+    hash_s: float = 60.0
+
+
+@dataclass(slots=True, eq=False)
+class _Contact:
+    """One URL. If no member responds there, `facts` is None and `error` says why."""
+
+    endpoint: Endpoint
+    connection: Connection | None = None
+    facts: MemberFacts | None = None
+    error: str = ""
+
+    @property
+    def member_id(self) -> int:
+        return _id_of(self.facts.status if self.facts else None)
+
+
+def _id_of(status: StatusResponse | None) -> int:
+    return status.header.member_id if status and status.header else 0
+
+
+class ClientSource:
+    """A `survey.Source` for one examination. Call `aclose` afterwards.
+
+    `tls` is for gRPC, and `page_tls` for HTTP/1.1. `metadata` is sent with every call, and may hold
+    a token. With `login`, which is a user name and a password, the source gets a token itself.
+    """
+
+    def __init__(
+        self,
+        *,
+        endpoints: Sequence[Endpoint],
+        tls: ClientTls | None,
+        page_tls: ClientTls | None,
+        timeouts: Timeouts,
+        metadata: Metadata = (),
+        login: tuple[str, str] | None = None,
+    ) -> None:
+        self._endpoints = endpoints
+        self._io = Io(tls=tls)
+        self._page_tls = page_tls
+        self._timeouts = timeouts
+        self._metadata = metadata
+        self._login = login
+        self._logging_in = asyncio.Lock()
+        self._contacts: dict[str, _Contact] = {}  # by address
+        self._visits: list[asyncio.Task[None]] = []
+        self._members: list[Member] = []
+        self._rejection: e.ClientError | None = None
+
+    async def aclose(self) -> None:
+        """Cancel all requests, and close the connections."""
+        for visit in self._visits:
+            visit.cancel()
+        connections = [each.connection for each in self._contacts.values() if each.connection]
+        await asyncio.gather(*(connection.end() for connection in connections))
+
+    async def survey(self) -> Survey:
+        """Return the members with their facts.
+
+        Raises ClientError if the cluster rejects the credentials, or requires a login.
+        """
+        for endpoint in self._endpoints:
+            self._add(endpoint)
+        for visit in self._visits:  # A visit may append further visits.
+            await visit
+        if self._members:
+            return Survey([self._surveyed(member) for member in self._members])
+        if self._rejection is not None:
+            raise self._rejection
+        found = [
+            Surveyed(Member(ID=each.member_id, name=each.endpoint.text), each.facts, each.error)
+            for each in self._contacts.values()
+        ]
+        return Survey(found, is_listed=False)
+
+    def _surveyed(self, member: Member) -> Surveyed:
+        if (contact := self._contact_of(member.ID)) is not None:
+            return Surveyed(member, contact.facts)
+        reasons = []
+        for url in member.clientURLs:
+            contact = self._contacts.get(parse_endpoint(url).address)
+            reason = "not tried, because only some of the URLs use TLS; add it to --endpoints"
+            if contact is not None:
+                reason = contact.error or "another member responds there"
+            reasons.append(f"{url}: {reason}")
+        return Surveyed(member, error="; ".join(reasons) or "it has no client URL")
+
+    def _contact_of(self, member_id: int) -> _Contact | None:
+        """Prefer a member's advertised URL, because an endpoint may be a load balancer."""
+        contacts = reversed(self._contacts.values())
+        return next((one for one in contacts if one.member_id == member_id), None)
+
+    def _add(self, endpoint: Endpoint) -> None:
+        if endpoint.address not in self._contacts:
+            contact = self._contacts[endpoint.address] = _Contact(endpoint)
+            self._visits.append(asyncio.create_task(self._visit(contact)))
+
+    async def _visit(self, contact: _Contact) -> None:
+        dial_s = self._timeouts.dial_s
+        try:
+            until = self._io.now() + dial_s
+            contact.connection = await self._io.connect([contact.endpoint], until, lambda: True)
+        except DialTimeout:
+            contact.error = f"no response within {dial_s:g}s"
+            return
+        except DialError as error:
+            contact.error = str(error).rpartition(": connect: ")[2]
+            return
+        try:
+            await self._log_in(contact)
+            if not self._members:
+                await self._list_members(contact)
+        except e.ClientError as error:
+            if not isinstance(error, _TRANSIENT) and error.message != e.NOT_SUPPORTED_FOR_LEARNER:
+                self._rejection = self._rejection or error
+        await self._read_facts(contact)
+
+    async def _log_in(self, contact: _Contact) -> None:
+        """Get a token from this member, unless another member has already issued one."""
+        async with self._logging_in:
+            if self._login is None:
+                return
+            if self._rejection is not None:
+                raise self._rejection
+            request = AuthenticateRequest(name=self._login[0], password=self._login[1])
+            try:
+                response = await self._call(
+                    contact, methods.AUTHENTICATE, request, AuthenticateResponse, needs_leader=True
+                )
+                self._metadata = (*self._metadata, (b"token", response.token.encode()))
+            except e.ClientError as error:
+                if error.message != e.AUTH_NOT_ENABLED:
+                    raise
+            self._login = None
+
+    async def _list_members(self, contact: _Contact) -> None:
+        listed = await self._call(
+            contact, methods.MEMBER_LIST, MemberListRequest(), MemberListResponse
+        )
+        self._members = self._members or listed.members
+        # The token must not be sent in plaintext if the user has asked for TLS.
+        schemes = {endpoint.tls for endpoint in self._endpoints}
+        for url in (url for member in self._members for url in member.clientURLs):
+            if (endpoint := parse_endpoint(url)).tls in schemes:
+                self._add(endpoint)
+
+    async def _read_facts(self, contact: _Contact) -> None:
+        status, version, text = await asyncio.gather(
+            self._status(contact), self._page(contact, "/version"), self._page(contact, "/metrics")
+        )
+        metrics = pages.Metrics(text.text)
+        derived = pages.status_of(metrics)
+        status = status or derived
+        if status is None:
+            return
+        if derived is not None and _id_of(derived) != _id_of(status):  # behind a load balancer
+            version, metrics = pages.Page(), pages.Metrics("")
+        is_etcd = not pages.versions_of(version.text).petcd_version
+        variables = await self._page(contact, "/debug/vars") if is_etcd else pages.Page()
+        contact.facts, contact.error = pages.facts_of(version, metrics, variables), ""
+        contact.facts.status = status
+        status.dbSizeQuota = status.dbSizeQuota or metrics.integer(
+            "etcd_server_quota_backend_bytes"
+        )
+
+    async def _page(self, contact: _Contact, path: str) -> pages.Page:
+        return await pages.fetch(contact.endpoint, self._page_tls, path, self._timeouts.request_s)
+
+    async def _status(self, contact: _Contact) -> StatusResponse | None:
+        try:
+            return await self._call(contact, methods.STATUS, StatusRequest(), StatusResponse)
+        except e.ClientError as error:
+            contact.error = error.message
+            return None
+
+    async def _call(
+        self,
+        contact: _Contact | None,
+        path: bytes,
+        request: Message,
+        response: type[_Response],
+        *,
+        needs_leader: bool = False,
+        timeout_s: float | None = None,
+    ) -> _Response:
+        """Send one request without retries. Raises ClientError."""
+        if contact is None or contact.connection is None or not contact.connection.usable:
+            raise e.Unavailable("the connection was closed")
+        metadata = (*self._metadata, *(methods.REQUIRE_LEADER if needs_leader else ()))
+        timeout_s = timeout_s or self._timeouts.request_s
+        body = await contact.connection.unary(path, request.encode(), timeout_s, metadata)
+        try:
+            return response.decode(body)
+        except DecodeError as error:
+            raise e.Internal(f"malformed response: {error}") from None
+
+    def _follower(self) -> _Contact | None:
+        """Return the voter with the highest term among the voters that know a leader."""
+        terms = {
+            each: status.raftTerm
+            for each in self._contacts.values()
+            if each.facts and (status := each.facts.status)
+            if status.leader and not status.isLearner
+        }
+        return max(terms, key=terms.__getitem__, default=None)
+
+    async def status(self, each: Surveyed) -> StatusResponse | None:
+        """Return the current status of a member that has responded, or None on failure."""
+        contact, before = self._contact_of(each.member.ID), each.status
+        if contact is None or before is None:
+            return None
+        if before.raftTerm:
+            status = await self._status(contact)
+        else:
+            status = pages.status_of(pages.Metrics((await self._page(contact, "/metrics")).text))
+        if status is not None:
+            status.dbSizeQuota = before.dbSizeQuota
+        return status
+
+    async def confirm_quorum(self) -> bool:
+        """Return whether a linearizable read succeeds."""
+        with suppress(e.ClientError):
+            await self._call(
+                self._follower(),
+                methods.MEMBER_LIST,
+                MemberListRequest(linearizable=True),
+                MemberListResponse,
+                needs_leader=True,
+                timeout_s=self._timeouts.dial_s,
+            )
+            return True
+        return False
+
+    async def has_auth(self) -> bool | None:
+        """Return whether authentication is enabled, or None on failure."""
+        try:
+            response = await self._call(
+                self._follower(), methods.AUTH_STATUS, AuthStatusRequest(), AuthStatusResponse
+            )
+        except e.ClientError as error:
+            return True if error.message in _DENIALS else None
+        return response.enabled
+
+    async def hash(self, each: Surveyed, revision: int) -> KeyHash | None:
+        """Return a member's hash, or None if the member lacks `revision`. Raises NotCheckable."""
+        try:
+            found = await self._call(
+                self._contact_of(each.member.ID),
+                methods.HASH_KV,
+                HashKVRequest(revision=revision),
+                HashKVResponse,
+                timeout_s=self._timeouts.hash_s,
+            )
+        except e.OutOfRange:
+            return None
+        except e.ClientError as error:
+            is_denied = e.PERMISSION_DENIED.partition(": ")[2] in error.message
+            raise NotCheckable("needs_root" if is_denied else "failed") from None
+        current = 0 if found.header is None else found.header.revision
+        return KeyHash(revision or current, found.compact_revision, found.hash)

@@ -1,0 +1,182 @@
+"""Collects the facts about a cluster from a source, and builds the report.
+
+Members respond at slightly different times, and the cluster keeps writing and compacting meanwhile.
+A member that seems to lag, and hashes that seem to differ, are therefore queried again.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Sequence
+
+from petcd.api.doctor.checks import CHECKS, CRITICAL, WARNING, Options, unchecked
+from petcd.api.doctor.survey import (
+    HEALTHY,
+    LAGGING,
+    NO_LEADER,
+    KeyHash,
+    NotCheckable,
+    Source,
+    Survey,
+    Surveyed,
+)
+from petcd.wire.doctor import DoctorResponse, Finding, MemberFacts, MemberHealth, Unchecked
+from petcd.wire.maintenance import StatusResponse
+
+CATCH_UP_S = 0.25
+"""How long a member that seems to lag gets to catch up before it is queried again."""
+HASH_ROUNDS_MAX = 6
+"""A round fails only if a compaction interferes, but each round reads the whole key history."""
+
+
+async def examine(source: Source, options: Options) -> DoctorResponse:
+    """Run the checks on the cluster behind `source`. Raises the errors of `source.survey`."""
+    survey = await source.survey()
+    survey.members.sort(key=lambda each: (each.name, each.member.ID))
+    statuses = [each.status for each in survey.members if each.status is not None]
+    survey.committed_index = max((status.raftIndex for status in statuses), default=0)
+    healths = {survey.health(each) for each in survey.members}
+    if survey.is_listed and (healths & {LAGGING, NO_LEADER} or survey.leader is None):
+        await asyncio.sleep(CATCH_UP_S)
+        await _refresh(source, survey.members)
+    if survey.is_listed and not survey.has_quorum:
+        # Members that do not respond here may still be reachable for the leader.
+        survey.is_quorum_confirmed = await source.confirm_quorum()
+    complete = [each.facts for each in survey.members if each.facts and each.facts.is_complete]
+    if complete:
+        survey.has_auth = all(facts.has_auth for facts in complete)
+    elif survey.has_quorum and "auth" not in options.skipped:
+        survey.has_auth = await source.has_auth()
+    # Hashing refreshes the statuses, which would hide a lag, so the other checks run first.
+    report = _begin_report(survey, options)
+    if options.compares_hashes and survey.is_listed and "hashes" not in options.skipped:
+        try:
+            survey.hashes = await _compare_hashes(source, survey.voters)
+        except NotCheckable as error:
+            survey.hashes = str(error)
+    _add_check(report, "hashes", survey, options)
+    report.findings.sort(key=lambda finding: finding.severity != CRITICAL)
+    severities = {finding.severity for finding in report.findings}
+    report.status = next((one for one in (CRITICAL, WARNING) if one in severities), HEALTHY)
+    return report
+
+
+async def _refresh(source: Source, members: Sequence[Surveyed]) -> None:
+    """Replace the status of each member that has one. A member that fails keeps its old status."""
+
+    async def refresh(each: Surveyed) -> None:
+        if each.facts is not None and each.status is not None:
+            each.facts.status = await source.status(each) or each.status
+
+    await asyncio.gather(*map(refresh, members))
+
+
+async def _compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveyed, KeyHash]:
+    """Return the hashes of the largest group of voters that have comparable hashes.
+
+    Hashes that differ are returned only if they differed in two rounds. Raises NotCheckable.
+    """
+    responding = [each for each in voters if each.facts is not None]
+    if len(responding) < 2:
+        return {}
+    best: dict[Surveyed, KeyHash] = {}
+    has_differed = False
+    for round_ in range(HASH_ROUNDS_MAX):
+        revision = _revision_for(round_, responding)
+        group = await _hash_round(source, responding, revision)
+        if _differ(group):
+            has_differed = True
+            if _differ(group := await _hash_round(source, responding, revision)):
+                return group
+        if len(group) == len(responding):
+            return group
+        best = max(best, group, key=len)
+        await _refresh(source, responding)
+    if has_differed or len(best) < 2:
+        raise NotCheckable("no_common_revision")
+    return best
+
+
+def _differ(group: dict[Surveyed, KeyHash]) -> bool:
+    return len(set(group.values())) > 1
+
+
+def _revision_for(round_: int, members: Sequence[Surveyed]) -> int:
+    """Return the revision to hash at: usually the newest revision that all members have."""
+    headers = [each.status.header for each in members if each.status is not None]
+    revisions = sorted(header.revision for header in headers if header is not None)
+    # An idle cluster that was compacted at its current revision accepts only revision 0.
+    if not revisions or round_ % 2:
+        return 0
+    # The others may have compacted the revisions of a member that is far behind.
+    return revisions[len(revisions) // 2 if round_ >= HASH_ROUNDS_MAX // 2 else 0]
+
+
+async def _hash_round(
+    source: Source, members: Sequence[Surveyed], revision: int
+) -> dict[Surveyed, KeyHash]:
+    """Return the comparable hashes that differ if there are any, or else the largest group."""
+    results = await asyncio.gather(
+        *(source.hash(each, revision) for each in members), return_exceptions=True
+    )
+    groups: dict[tuple[int, int], dict[Surveyed, KeyHash]] = defaultdict(dict)
+    for each, result in zip(members, results, strict=True):
+        if isinstance(result, BaseException):
+            raise result
+        if result is not None:
+            groups[result.revision, result.compact_revision][each] = result
+    return max(groups.values(), key=lambda group: (_differ(group), len(group)), default={})
+
+
+def _begin_report(survey: Survey, options: Options) -> DoctorResponse:
+    report = DoctorResponse(
+        has_quorum=survey.has_quorum,
+        voters=len(survey.voters),
+        healthy_voters=survey.count_voters(HEALTHY),
+        failure_tolerance=survey.failure_tolerance,
+        members=[_member_health(survey, each) for each in survey.members],
+    )
+    for name in CHECKS:
+        if name != "hashes":
+            _add_check(report, name, survey, options)
+    return report
+
+
+def _add_check(report: DoctorResponse, name: str, survey: Survey, options: Options) -> None:
+    results: list[Finding | Unchecked]
+    if name in options.skipped:
+        results = [unchecked("skipped")]
+    elif survey.is_listed or name in ("quorum", "members"):
+        results = list(CHECKS[name](survey, options))
+    else:
+        results = [unchecked("no_member_list")]
+    if not results:
+        report.passed.append(name)
+    for result in results:
+        result.check = name
+        if isinstance(result, Finding):
+            report.findings.append(result)
+        else:
+            report.unchecked.append(result)
+
+
+def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
+    facts, status = each.facts or MemberFacts(), each.status or StatusResponse()
+    lag = survey.lag(each)
+    return MemberHealth(
+        ID=each.member.ID,
+        name=each.member.name,
+        is_leader=each is survey.leader,
+        is_learner=each.member.isLearner,
+        health=survey.health(each),
+        lag=-1 if lag is None else lag,
+        petcd_version=facts.petcd_version,
+        etcd_version=facts.etcd_version,
+        db_bytes=status.dbSize,
+        db_in_use_bytes=status.dbSizeInUse,
+        quota_bytes=status.dbSizeQuota,
+        sync_us=facts.sync_us or 0,
+        round_trip_us=max((trip.time_us for trip in facts.round_trips), default=0),
+        heartbeat_ms=facts.heartbeat_ms,
+        election_ms=facts.election_ms,
+        backup=facts.backup,
+    )

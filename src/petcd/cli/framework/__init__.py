@@ -1,0 +1,1 @@
+"""What all commands share: command tables, flag parsing, help, completion and tables."""

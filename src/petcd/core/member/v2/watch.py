@@ -1,0 +1,399 @@
+"""v2 watchers: derives events from the store's changes, live or from any retained revision.
+
+    changes of one revision + its v2 metadata --> one Event --> the watchers of the event's path
+    lagging watcher --(reads history in batches until it has caught up)--> live watcher
+
+An event goes to:
+
+* watchers of its path,
+* recursive watchers of an ancestor, unless a path component below that ancestor begins with an
+  underscore,
+* all watchers of paths under a directory, if the event removed that directory.
+
+A v3 put is reported as `set` and a v3 delete as `delete`. A change to the key `<path>/`, which
+represents a directory, produces an event only if the revision's note (its v2 metadata) names that
+directory. TTL refreshes produce no events.
+
+Past events are rebuilt from the store's history, whereas etcd retains only the last 1000 events. A
+watcher can therefore start at any revision above the compacted revision. It cannot start at the
+compacted revision itself, because events include the previous values, which compaction removed.
+
+Invariants: a watcher receives every event from its start index exactly once, complete and in order.
+If that is impossible, the watcher is closed. Each `catch_up_step` reads a bounded number of
+changes.
+
+This module does not handle HTTP and stores no events. Source: etcd's v2 store (watcher hub, event
+history).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator
+from itertools import chain, groupby, islice
+from operator import attrgetter
+from typing import Final
+
+from petcd.core.auth.identity import NOBODY
+from petcd.core.member.v2 import nodes, paths
+from petcd.core.member.v2.errors import HistoryCleared
+from petcd.core.member.v2.nodes import Event, Node
+from petcd.core.member.v2.notes import REMOVALS, Note
+from petcd.core.member.v2.view import V2View
+from petcd.core.mvcc.revision import DELETE, Change, LargeRevision
+from petcd.wire.fast.hot import decode_kv
+from petcd.wire.stepwise import ITEM_BYTES, STEP_ITEMS, Pace
+
+# The number of past changes that one `catch_up_step` reads for a lagging watcher. Each change takes
+# 10 to 20 us.
+SLICE_CHANGES: Final = 150
+_CHANGE_ITEMS: Final = STEP_ITEMS // SLICE_CHANGES + 1
+
+_revision_of: Final = attrgetter("revision")
+
+# Called with each event, or with None if the watch closes without an event.
+Deliver = Callable[[Event | None], None]
+
+
+class V2Watch:
+    """One v2 watcher.
+
+    It closes after its first event, unless the client requested a stream of events (`stream=true`).
+    """
+
+    __slots__ = (
+        *("deliver", "ended", "history", "next_revision"),
+        *("path", "recursive", "stream", "told", "who"),
+    )
+
+    def __init__(
+        self,
+        path: bytes,
+        recursive: bool,
+        stream: bool,
+        since: int,
+        deliver: Deliver,
+        told: int = 0,
+    ) -> None:
+        self.path = path
+        self.recursive = recursive
+        self.stream = stream
+        self.deliver = deliver
+        self.ended = False
+        # Events below this revision were not requested or have been delivered.
+        self.next_revision = since
+        # A v3 transaction can produce several events in one revision, but a long poll returns only
+        # one event. Until the watcher delivers an event, `told` is the number of events of
+        # `next_revision` to skip because the client already has them. After a long poll has
+        # received its event, `told` is the number of events that the client now has from that
+        # event's revision, so that its next poll can skip them. It is 0 if that revision cannot
+        # have more events for this watcher.
+        self.told = told
+        self.history: Iterator[None] | None = None  # The catch-up that is in progress.
+        self.who = NOBODY  # The user whose permissions apply.
+
+    def wants(self, path: bytes, directory_gone: bool) -> bool:
+        """Return whether this watcher should receive an event on `path`.
+
+        `directory_gone` is true if the event removed a directory.
+        """
+        watched = self.path
+        if path == watched:
+            return True
+        if self.recursive and paths.is_below(path, watched):
+            return not paths.is_hidden_from(watched, path)
+        return directory_gone and paths.is_below(watched, path)
+
+
+class V2Watchers:
+    """All v2 watchers of a member. Create it after the store is loaded."""
+
+    def __init__(self, view: V2View, behind: Callable[[], None]) -> None:
+        """Create an empty set of watchers.
+
+        The callback `behind` is called when a watcher lags behind the store. The caller must then
+        call `catch_up_step` until it returns False.
+        """
+        self._view = view
+        self._store = view.store
+        self._signal = behind
+        self._notified = view.store.revision
+        self._live: dict[bytes, dict[V2Watch, None]] = {}
+        self._behind: dict[V2Watch, None] = {}
+        view.store.retain_for(self._oldest_needed)
+
+    def _oldest_needed(self) -> int:
+        live = self._notified if self._live else self._store.revision
+        return min([live, *[watch.next_revision - 1 for watch in self._behind]])
+
+    def add(
+        self,
+        path: bytes,
+        recursive: bool,
+        stream: bool,
+        since: int,
+        deliver: Deliver,
+        told: int = 0,
+    ) -> V2Watch:
+        """Watch `path` from index `since`, or from now if `since` is 0. Raises HistoryCleared.
+
+        `told` is the number of events of revision `since` to skip, because the client received them
+        from an earlier watch. Take that number from the earlier watch's `V2Watch.told`. No event is
+        delivered before this method returns.
+        """
+        store = self._store
+        oldest = max(store.compact_revision, 0) + 1
+        if 0 < since < oldest:
+            cause = f"the requested history has been cleared [{oldest}/{since}]"
+            raise HistoryCleared(cause, store.revision)
+        watch = V2Watch(path, recursive, stream, since or store.revision + 1, deliver, told)
+        self._view.stats.watchers += 1
+        if watch.next_revision > self._notified:
+            self._live.setdefault(path, {})[watch] = None
+        else:
+            self._behind[watch] = None
+            self._signal()
+        return watch
+
+    def remove(self, watch: V2Watch) -> None:
+        """Remove a watch without calling its `deliver` callback, unless it is already closed."""
+        if watch.ended:
+            return
+        watch.ended = True
+        watch.deliver, watch.history = _discard, None  # Both refer back to the watch.
+        self._view.stats.watchers -= 1
+        if watch in self._behind:
+            del self._behind[watch]
+            return
+        there = self._live[watch.path]
+        del there[watch]
+        if not there:
+            del self._live[watch.path]
+
+    def open(self) -> list[V2Watch]:
+        """Return all open watches."""
+        return [*self._behind, *(w for there in self._live.values() for w in there)]
+
+    def close(self) -> None:
+        """Close all watches without an event, when the member shuts down."""
+        for watch in self.open():
+            self.end(watch)
+
+    def end(self, watch: V2Watch) -> None:
+        """Close a watch by delivering None, unless it is already closed."""
+        if not watch.ended:
+            self._deliver(watch, None)
+
+    def _deliver(self, watch: V2Watch, event: Event | None) -> None:
+        deliver = watch.deliver
+        if event is None or not watch.stream:
+            self.remove(watch)
+        deliver(event)
+
+    # -- live events -------------------------------------------------------------------------------
+
+    def notify(self, changes: list[Change]) -> None:
+        """Deliver newly applied changes, which must be complete revisions in order."""
+        self._notified = changes[-1].revision
+        if not self._live:
+            return
+        for revision, group in groupby(changes, _revision_of):
+            of_revision = list(group)
+            several = len(of_revision) > 1
+            note = self._view.notes.get(revision)
+            if note is not None:
+                if not note.refresh:
+                    self._notify_one(note.path, of_revision[0], note, False)
+                continue
+            for change in of_revision:
+                if paths.is_shown(change.key):
+                    self._notify_one(change.key, change, None, several)
+
+    def _notify_one(self, path: bytes, change: Change, note: Note | None, several: bool) -> None:
+        """Deliver one event to the caught-up watchers. `several`: the revision may have more."""
+        watches = self._watching(path, _directory_gone(note))
+        wanting = [watch for watch in watches if watch.next_revision <= change.revision]
+        if not wanting:
+            return
+        event = self._noted_event(change.revision, note) if note else self._plain_event(change)
+        for watch in wanting:
+            if not watch.ended:
+                watch.told = int(several and watch.recursive and not watch.stream)
+                self._deliver(watch, event)
+
+    def notify_large(self, large: LargeRevision) -> None:
+        """Handle a revision that has too many changes for `notify`.
+
+        The watchers whose keys the revision may have changed read its events from history.
+        """
+        note = self._view.notes.get(large.revision)
+        if note is None:
+            for path in list(self._live):
+                if path <= large.last_key and large.first_key[: len(path)] <= path:
+                    self._fall_behind(path)
+        self._notified = large.revision
+        if note is not None and not note.refresh:
+            self._notify_one(note.path, large, note, False)
+        if self._behind:
+            self._signal()
+
+    def skip_to(self, revision: int) -> None:
+        """Handle a snapshot installation, which moved the store to `revision` without calling
+        `notify`.
+
+        All watchers catch up from history. A watcher whose revisions were compacted is closed.
+        """
+        for path in list(self._live):
+            self._fall_behind(path)
+        for watch in self._behind:
+            watch.history = None
+        self._notified = max(self._notified, revision)
+        if self._behind:
+            self._signal()
+
+    def _fall_behind(self, path: bytes) -> None:
+        """Make the caught-up watchers of `path` read all later revisions from history."""
+        for watch in self._live.pop(path):
+            if watch.next_revision <= self._notified:
+                watch.next_revision, watch.told = self._notified + 1, 0
+            self._behind[watch] = None
+
+    def _watching(self, path: bytes, directory_gone: bool) -> list[V2Watch]:
+        """Return the caught-up watches that should receive an event on `path`."""
+        live = self._live
+        found = [
+            watch
+            for above in (paths.ROOT, *paths.ancestors(path), path)
+            for watch in live.get(above, ())
+            if watch.wants(path, False)
+        ]
+        if directory_gone:
+            found += [
+                watch
+                for watched, there in live.items()
+                if paths.is_below(watched, path)
+                for watch in there
+            ]
+        return found
+
+    # -- catching up from history ------------------------------------------------------------------
+
+    def catch_up_step(self) -> bool:
+        """Read part of the history for one lagging watcher. Return whether work remains.
+
+        The lagging watchers are served round-robin.
+        """
+        if self._behind:
+            watch = next(iter(self._behind))
+            del self._behind[watch]
+            self._behind[watch] = None
+            if watch.next_revision <= self._store.retained_revision():
+                self.end(watch)
+            else:
+                self._read(watch)
+        return bool(self._behind)
+
+    def _read(self, watch: V2Watch) -> None:
+        history = watch.history
+        if history is None:
+            history = watch.history = self._history_steps(watch)
+        for _ in history:
+            return
+        watch.history = None
+        if not watch.ended and watch.next_revision > self._notified:
+            del self._behind[watch]
+            self._live.setdefault(watch.path, {})[watch] = None
+
+    def _history_steps(self, watch: V2Watch) -> Generator[None, None, None]:
+        """Deliver a watcher's events up to the last notified revision, or until it closes.
+
+        The watcher's `next_revision` and `told` are accurate at every yield, so the generator can
+        be replaced with a new one at any time.
+        """
+        end, pace = self._notified + 1, Pace()
+        while watch.next_revision < end:
+            history = self._store.history(watch.next_revision, end, False)
+            for revision, group in groupby(history, _revision_of):
+                if revision > watch.next_revision:
+                    watch.next_revision, watch.told = revision, 0
+                is_read = yield from self._offer_steps(watch, revision, group, pace)
+                if watch.ended:
+                    return
+                watch.next_revision, watch.told = revision + 1, 0
+                if not is_read:
+                    break
+            else:
+                # Never move `next_revision` back: the watch may be for a future revision.
+                watch.next_revision = max(watch.next_revision, end)
+
+    def _offer_steps(
+        self, watch: V2Watch, revision: int, group: Iterator[Change], pace: Pace
+    ) -> Generator[None, None, bool]:
+        """Deliver the events of one revision. Return False if some changes were left unread."""
+        head = list(islice(group, 2))
+        several, note = len(head) > 1, self._view.notes.get(revision)
+        known, count = watch.told, 0
+        if note is not None:
+            # The revision has one event, however many keys were deleted with a directory.
+            head += islice(group, SLICE_CHANGES)
+            if not note.refresh and not known and watch.wants(note.path, _directory_gone(note)):
+                watch.told = int(watch.stream)
+                self._deliver(watch, self._noted_event(revision, note))
+            if pace.is_due(_CHANGE_ITEMS * len(head) + len(head[-1].kv) // ITEM_BYTES):
+                yield
+            return len(head) <= SLICE_CHANGES
+        for change in chain(head, group):
+            key = change.key
+            if key.startswith(watch.path) and paths.is_shown(key) and watch.wants(key, False):
+                count += 1
+                if count > known:
+                    watch.told = count if watch.stream or (several and watch.recursive) else 0
+                    self._deliver(watch, self._plain_event(change))
+            if watch.ended:
+                break
+            if pace.is_due(_CHANGE_ITEMS + len(change.kv) // ITEM_BYTES):
+                yield
+        return True
+
+    # -- events -------------------------------------------------------------------------------
+
+    def _plain_event(self, change: Change) -> Event:
+        """Return the event of a change in a revision without v2 metadata."""
+        path, revision = change.key, change.revision
+        prev = self._node_at(change.prev_revision or self._store.row_of(path, revision - 1))
+        if change.kind == DELETE:
+            node = Node(path, None, False, revision, prev.created if prev is not None else 0)
+            return Event(nodes.DELETE, node, prev, revision)
+        value = decode_kv(change.kv)[4]
+        return Event(nodes.SET, Node(path, value, False, revision, revision), prev, revision)
+
+    def _noted_event(self, revision: int, note: Note) -> Event:
+        """Return the only event of a revision with the v2 metadata `note`."""
+        path, store = note.path, self._store
+        prev = None
+        if note.action != nodes.CREATE:
+            prev = self._node_at(store.row_of(note.key, revision - 1))
+        if prev is None and note.is_dir and note.action == nodes.SET:
+            prev = self._node_at(store.row_of(path, revision - 1))
+        elif prev is None and note.is_dir and note.action != nodes.CREATE:
+            prev = Node(path, None, True, 0, 0)
+        if note.action in REMOVALS:
+            node = Node(path, None, note.is_dir, revision, note.created)
+            return Event(note.action, node, prev, revision)
+        row = None if note.is_dir else store.row_of(path, revision)
+        kv = None if row is None else store.kv_at(*row)
+        put = None if kv is None else decode_kv(kv)[4]
+        node = Node(path, put, note.is_dir, revision, note.created or revision, note.expiration_ns)
+        return Event(note.action, node, prev, revision)
+
+    def _node_at(self, row: tuple[int, int] | None) -> Node | None:
+        """Return the node that was put at the (main, sub) revision `row`, if there is one."""
+        kv = None if row is None else self._store.kv_at(*row)
+        return None if kv is None else self._view.node_of(kv)
+
+
+def _discard(event: Event | None) -> None:
+    """The `deliver` callback of a closed watch."""
+
+
+def _directory_gone(note: Note | None) -> bool:
+    return note is not None and note.is_dir and note.action in REMOVALS

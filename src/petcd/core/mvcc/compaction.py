@@ -1,0 +1,212 @@
+"""Compaction: discards the history that no read at or above the compact revision C can see.
+
+For each key, the newest revision at or below C is retained, unless it is a tombstone below C. All
+older rows and index records are deleted::
+
+    C = 7      2 put   4 put   7 put   9 put          keeps 7, 9
+               2 put   5 tombstone                    keeps nothing
+               2 put   7 tombstone                    keeps the tombstone, until the next compaction
+               3 put   4 tombstone   9 put            keeps 9
+
+Reads below C are rejected as soon as the compaction is applied. The rows are deleted afterwards, in
+time slices of a few milliseconds. Two keys in the meta bucket record the progress:
+``scheduledCompactRev`` is written when the compaction is applied, and ``finishedCompactRev`` when
+the last row is deleted. If the two differ after a crash, the compaction resumes at the next start.
+If a new compaction is applied while an earlier one is still deleting rows, the earlier one
+finishes its pass, and a second pass deletes the rows up to the new revision.
+
+A compaction makes one pass over the keys that have history, so its cost does not depend on the
+number of other keys. A key's rows are deleted oldest first, so a crash never leaves an old value
+without its tombstone, which would bring a deleted key back.
+
+Before it deletes rows, a compaction hashes the history between the previous compact revision and C.
+The hash is skipped if the previous compaction is still running. etcd members compute this hash too,
+to compare their data with each other. ``Compactor.hashes`` holds the last ten hashes. Hashing reads
+every row up to C once; ``hash_compactions=False`` disables it.
+
+Invariant: a compaction never deletes a row that a read in progress still needs. Such a read pins
+its revision, and rows are deleted only up to ``space.trim_revision()``, which is at most the lowest
+pinned revision. The compaction continues when the reader releases the pin. Rows are also retained
+for watchers that wait for the member to send their events (``KeySpace.advance_retained``).
+
+A failed call of ``Compactor.step`` leaves rows in the backend that are no longer in the index. The
+compactor therefore remembers the error and raises it again on every later call. If it did not, only
+the caller that happened to run the failing step, such as a HashKV request, would see the error, and
+the member would keep running with the leftover rows.
+
+The caller decides when to call ``step``. Compaction does not return disk space to the file system.
+
+Source: etcd's server/mvcc/kvstore_compaction.go and key_index.go (3.5.33). etcd 3.5.15 and older
+also delete a tombstone exactly at C. HashKV excludes that tombstone, so petcd's hashes match both
+older and newer etcd versions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from typing import Final
+
+from petcd.core.mvcc.errors import Compacted, FutureRevision
+from petcd.core.mvcc.hashing import SLICE_ROWS, HashJob, HashKV, hash_steps
+from petcd.core.mvcc.index import Dropped
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
+from petcd.core.mvcc.range import walk
+from petcd.core.mvcc.revision import (
+    KEY_BUCKET,
+    META_BUCKET,
+    ROW_BYTES,
+    TOMBSTONE,
+    main_bound,
+    row_key,
+)
+
+# Limits the work of one `Compactor.step`: the number of keys that it looks at plus the rows that it
+# deletes. Each key or row costs 1 to 3 us.
+SLICE_WORK: Final = 400
+# The maximum number of rows of a single key that compaction deletes before it checks `SLICE_WORK`.
+KEY_ROWS_MAX: Final = 64
+# The number of compaction hashes to retain, as in etcd.
+HASHES_MAX: Final = 10
+
+
+class Compactor:
+    """Runs compactions: records their progress, deletes old rows and computes their hashes."""
+
+    __slots__ = (
+        "_failure", "_hashes_on", "_hashing", "_space", "_trimmed", "_trimming", "_until",
+        "finished", "hashes", "rows_dropped",
+    )  # fmt: skip
+
+    def __init__(self, space: KeySpace, hash_compactions: bool) -> None:
+        self._space = space
+        self._hashes_on = hash_compactions
+        self._hashing: Generator[None, None, HashKV] | None = None
+        self._failure: Exception | None = None
+        # The revision of the last finished compaction. A compaction is running while this is below
+        # compact_revision.
+        self.finished = read_mark(space.backend, FINISHED_COMPACT)
+        # The current pass over the keys, its revision, and the revision of the last complete pass.
+        self._trimming: Iterator[tuple[bytes, list[Dropped]]] | None = None
+        self._until = self._trimmed = self.finished
+        self.hashes: list[HashKV] = []  # ascending by revision
+        self.rows_dropped = 0
+
+    @property
+    def running(self) -> bool:
+        """Whether an applied compaction still has rows to delete."""
+        return self.finished < self._space.compact_revision
+
+    def schedule(self, revision: int) -> None:
+        """Apply a compaction, making ``revision`` the oldest readable revision.
+
+        Raises Compacted if ``revision`` is not above the last compact revision, and FutureRevision
+        if it is above the current revision.
+        """
+        space = self._space
+        before = space.compact_revision
+        if revision <= before:
+            raise Compacted(revision, before)
+        if revision > space.revision:
+            raise FutureRevision(revision, space.revision)
+        if self._hashes_on and not self.running:
+            self._hashing = _hash_steps(space, before, revision)
+        space.backend.put(META_BUCKET, SCHEDULED_COMPACT, row_key(revision, 0))
+        space.compact_revision = revision
+        space.advance_retained()
+        space.index.turnover.forget(revision)
+
+    def step(self) -> bool:
+        """Run the compaction for about 2 ms. Return False if no work is left.
+
+        While a read in progress still needs the rows to be deleted, or while a revision is partly
+        written, this returns True without making progress. If the backend raises an exception,
+        every later call raises that exception again. The compaction is then retried only after the
+        member restarts.
+        """
+        if self._failure is not None:
+            raise self._failure
+        try:
+            return self._slice()
+        except Exception as error:
+            self._failure = error
+            raise
+
+    def _slice(self) -> bool:
+        if not self.running:
+            return False
+        if self._space.sub:
+            return True  # The backend cannot commit now, so deletes would only fill its buffer.
+        if self._hashing is not None:
+            self._hash_slice(self._hashing)
+            return True
+        self._trim_slice()
+        space = self._space
+        if not self.is_trimmed(space.compact_revision):
+            return True
+        space.backend.put(META_BUCKET, FINISHED_COMPACT, row_key(space.compact_revision, 0))
+        self.finished = space.compact_revision
+        return False
+
+    def is_trimmed(self, revision: int) -> bool:
+        """Return whether all rows that a compaction at ``revision`` deletes are gone."""
+        return revision <= self._trimmed
+
+    def _hash_slice(self, hashing: Generator[None, None, HashKV]) -> None:
+        try:
+            next(hashing)
+        except StopIteration as done:
+            self._hashing = None
+            found: HashKV = done.value
+            if found.revision > 0:
+                self.hashes = [*self.hashes, found][-HASHES_MAX:]
+
+    def _trim_slice(self) -> None:
+        trimming = self._trimming
+        if trimming is None:
+            self._until = self._space.trim_revision()
+            if self._until <= self._trimmed:
+                return
+            trimming = self._trimming = self._space.index.trim_steps(self._until, KEY_ROWS_MAX)
+        work = 0
+        for key, dropped in trimming:
+            if dropped:
+                self._drop(key, dropped)
+            work += 1 + len(dropped)
+            if work >= SLICE_WORK:
+                return
+        self._trimming, self._trimmed = None, self._until
+
+    def _drop(self, key: bytes, dropped: list[Dropped]) -> None:
+        """Delete the rows of the records that were removed from the key's history."""
+        delete = self._space.backend.delete
+        for main, sub, is_tombstone in dropped:
+            row = row_key(main, sub)
+            delete(KEY_BUCKET, row + TOMBSTONE if is_tombstone else row)
+        if self._space.hidden.revisions:
+            self._space.hidden.forget(key, [main for main, _, _ in dropped])
+        self.rows_dropped += len(dropped)
+
+
+def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, None, HashKV]:
+    """Compute the HashKV result to record for a compaction at ``revision``.
+
+    ``before`` is the revision of the previous compaction.
+    """
+    keeps_any = yield from exists_any_steps(space, revision)
+    if not keeps_any:
+        low, high = main_bound(revision), main_bound(revision + 1)
+        for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, SLICE_ROWS):
+            keeps_any = keeps_any or any(len(row) > ROW_BYTES for row, _ in rows)
+            yield
+    job = HashJob(before, revision, keeps_any)
+    return HashKV((yield from hash_steps(space.backend, job)), before, revision)
+
+
+def exists_any_steps(space: KeySpace, revision: int) -> Generator[None, None, bool]:
+    """Return whether any key exists at ``revision``."""
+    for entries in walk(space, b"", b"", revision):
+        if entries:
+            return True
+        yield
+    return False

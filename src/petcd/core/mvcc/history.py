@@ -1,0 +1,65 @@
+"""Reads past changes from the key bucket, and the previous value of a changed key.
+
+Rows are append-only, so a scan may pause for any length of time and resume after the last row it
+read. A scan does not notice when a compaction deletes rows that it has not reached yet. A caller
+that needs the complete history must therefore check, after each pause, that its next revision is
+not below ``compact_revision``.
+
+The watch modules decide which changes a watcher receives.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.revision import (
+    DELETE,
+    KEY_BUCKET,
+    PUT,
+    Change,
+    main_bound,
+    mod_revision_field,
+    parse_row_key,
+    row_key,
+)
+from petcd.wire.fast.hot import decode_kv_key_meta
+
+# Rows per backend read.
+CHUNK_ROWS: Final = 300
+
+
+def read_history(
+    space: KeySpace, start: int, start_sub: int, end: int, with_prev: bool
+) -> Iterator[Change]:
+    """Yield the changes of completed revisions from (start, start_sub) to before ``end``."""
+    low, high = row_key(max(start, 0), start_sub), main_bound(min(end, space.revision + 1))
+    for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, CHUNK_ROWS):
+        for row, kv in rows:
+            if kv:  # skip the empty row that `snapshot restore --bump-revision` writes
+                yield _change(space, row, kv, with_prev)
+
+
+def _change(space: KeySpace, row: bytes, kv: bytes, with_prev: bool) -> Change:
+    main, sub, is_tombstone = parse_row_key(row)
+    key, create, _, _, _ = decode_kv_key_meta(kv)
+    prev = None
+    if with_prev and create != main:
+        prev = space.index.at(key, main - 1)
+    if is_tombstone:
+        return Change(main, sub, DELETE, key, kv + mod_revision_field(main), prev)
+    return Change(main, sub, PUT, key, kv, prev)
+
+
+def prev_kv(space: KeySpace, change: Change) -> bytes | None:
+    """Return the encoded KeyValue that a changed key had before the change.
+
+    Returns None if the key did not exist, or if that value is compacted or hidden from v3 clients.
+    """
+    prev = change.prev_revision
+    if prev is None or change.revision - 1 < space.retained:
+        return None
+    if space.hidden.revisions and space.hidden.has(change.key, prev[0]):
+        return None
+    return space.backend.get(KEY_BUCKET, row_key(prev[0], prev[1]))

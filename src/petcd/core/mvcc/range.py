@@ -1,0 +1,547 @@
+"""Range requests: selects, filters and sorts the keys, and reads large ranges incrementally.
+
+======================  ===================================================================
+request                 strategy
+======================  ===================================================================
+one key                 one index lookup and one row
+current revision        count by rank difference; take the keys from the sorted list
+... sorted or filtered  scan the range's index entries; read rows only for the result
+a recent revision       current keys, minus those created since, plus those deleted since
+any other revision      look up every live or deleted key of the range at that revision
+======================  ===================================================================
+
+``range_steps`` is a generator that returns the result. It yields after every ``SLICE_KEYS`` keys (1
+to 2 ms of work), or after fewer keys if the values are large. Keys may be written, deleted or
+compacted while the generator is paused. The result is still consistent, because:
+
+1. The revision R is fixed before the first yield and stays pinned until the end, so compaction does
+   not remove the index records or rows that R needs.
+2. Rows are immutable, and each key's (main, sub) comes from an index lookup at R, whose result does
+   not change while R is pinned.
+3. The scan resumes after the last key it saw, and covers the index's lists of both live and deleted
+   keys. A key that exists at R stays in one of those two lists until R is unpinned.
+
+A generator that is closed before the end releases its pin.
+
+Limit, filter and sort are applied in the same order as in etcd. With a sort order or a filter, the
+limit applies to the filtered and sorted result. With a sort target but no sort order or filter,
+only the first ``limit + 1`` keys in key order are sorted, and the result is then truncated to
+``limit``. Ties stay in key order (etcd leaves their order unspecified).
+
+Linearizability, permissions, request validation (``validation``) and response headers are handled
+elsewhere.
+
+Source: etcd's server/etcdserver/apply.go (Range) and server/mvcc/kvstore_txn.go (rangeKeys).
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Generator, Iterator
+from heapq import merge
+from itertools import islice
+from operator import itemgetter
+from typing import Final
+
+from petcd.base.slices import SLICE_BYTES
+from petcd.base.untracked import untracked
+from petcd.core.mvcc.entry import Entry, unpack_entry
+from petcd.core.mvcc.errors import Compacted, FutureRevision
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.revision import SUB_END
+from petcd.core.mvcc.validation import has_filters
+from petcd.core.mvcc.value_order import sort_by_value
+from petcd.wire.fast.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
+from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
+from petcd.wire.varint import uvarint
+
+# The number of keys to read between two yields. Reading one key takes 2 to 4 us.
+SLICE_KEYS: Final = 350
+# The memory that sorting or filtering holds for each selected key.
+_PICKED_BYTES: Final = 20
+# The protobuf tag of RangeResponse.kvs.
+RANGE_KVS: Final = b"\x12"
+
+
+class RangeResult:
+    """The result of a range request.
+
+    Attributes:
+        kvs: The encoded KeyValues, one per element. If the caller passed ``framed=True``, each
+            element instead holds several KeyValues, each prefixed with its protobuf tag and length,
+            so that the elements can be copied directly into a RangeResponse.
+        more: Whether the limit truncated the result.
+        count: The number of keys in the whole range.
+        revision: The store's current revision.
+    """
+
+    __slots__ = ("count", "kvs", "more", "revision")
+
+    def __init__(self, kvs: list[bytes], more: bool, count: int, revision: int) -> None:
+        self.kvs = kvs
+        self.more = more
+        self.count = count
+        self.revision = revision
+
+    def __repr__(self) -> str:
+        tail = f"more={self.more}, count={self.count}, revision={self.revision}"
+        return f"RangeResult({len(self.kvs)} kvs, {tail})"
+
+
+Steps = Generator[None, None, RangeResult]
+
+# The position in an index entry of the number that each numeric sort target sorts by.
+_RANK_FIELDS: Final[dict[int, int]] = {
+    SortTarget.CREATE: 0,
+    SortTarget.VERSION: 1,
+    SortTarget.MOD: 2,
+}
+
+
+def resolve_revision(requested: int, current: int, compacted: int) -> int:
+    """Return the revision to read at. Raises FutureRevision or Compacted if it is unavailable."""
+    if requested > current:
+        raise FutureRevision(requested, current)
+    revision = requested if requested > 0 else current
+    if revision < compacted:
+        raise Compacted(requested, compacted)
+    return revision
+
+
+def open_end(range_end: bytes) -> bytes:
+    r"""Convert a request's range end for the index: ``\0`` (no upper bound) becomes empty."""
+    return b"" if range_end == b"\0" else range_end
+
+
+def range_now(space: KeySpace, request: RangeRequest, current: int) -> RangeResult:
+    """Read a whole range without yielding. ``current`` is treated as the store's revision."""
+    steps = range_steps(space, request, current, False)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as done:
+            result: RangeResult = done.value
+            return result
+
+
+def range_steps(space: KeySpace, request: RangeRequest, current: int, framed: bool) -> Steps:
+    """Read a range in time slices. FutureRevision or Compacted is raised before the first yield."""
+    revision = resolve_revision(request.revision, current, space.compact_revision)
+    space.pin(revision)
+    try:
+        return (yield from pinned_range_steps(space, request, revision, current, framed))
+    finally:
+        space.unpin(revision)
+
+
+def steps_within_revision(
+    space: KeySpace, request: RangeRequest, revision: int, sub_end: int, tag: bytes
+) -> Steps:
+    """Read a range as it was before the change (revision, sub_end), in time slices.
+
+    Each KeyValue is prefixed with ``tag`` and its length. The caller must protect the state before
+    ``revision`` from compaction until the read ends.
+    """
+    return _Reader(space, request, revision, revision, tag, sub_end).steps()
+
+
+def pinned_range_steps(
+    space: KeySpace, request: RangeRequest, revision: int, current: int, framed: bool
+) -> Steps:
+    """Read a range at ``revision`` in time slices.
+
+    The caller must have checked that ``revision`` is readable, and must protect it from compaction
+    with ``space.pin`` until the read ends.
+    """
+    return _Reader(space, request, revision, current, RANGE_KVS if framed else b"").steps()
+
+
+def walk(
+    space: KeySpace, start: bytes, end: bytes, revision: int, sub_end: int = SUB_END
+) -> Iterator[list[Entry]]:
+    """Yield the index entries in [start, end) at ``revision``, ``SLICE_KEYS`` keys at a time.
+
+    The caller must keep ``revision`` pinned against compaction. If a key was overwritten or deleted
+    after ``revision``, its entry has 0 as create revision and version, because the index stores
+    these fields only for current values.
+    """
+    while True:
+        if space.is_newest(revision, sub_end):
+            keys = space.index.ordered.first(start, end, SLICE_KEYS)
+        else:
+            keys = space.index.known_keys(start, end, SLICE_KEYS, False)
+        yield entries_at(space, keys, revision, sub_end)
+        if len(keys) < SLICE_KEYS:
+            return
+        start = keys[-1] + b"\0"
+
+
+def entries_at(
+    space: KeySpace, keys: list[bytes], revision: int, sub_end: int = SUB_END
+) -> list[Entry]:
+    """Return the index entries of the given keys that exist at ``revision``.
+
+    If a key was overwritten or deleted after ``revision``, its entry has 0 as create revision and
+    version, because the index stores these fields only for current values.
+    """
+    index = space.index
+    live = index.live
+    entries: list[Entry] = []
+    for key in keys:
+        packed = live.get(key)
+        if packed is not None:
+            entry = unpack_entry(packed, key)
+            if entry[2] < revision or (entry[2] == revision and entry[3] < sub_end):
+                entries.append(entry)
+                continue
+        found = index.in_history(key, revision, sub_end)
+        if found is not None:
+            entries.append((0, 0, found[0], found[1], key))
+    return entries
+
+
+def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
+    """Encode an index entry as a KeyValue without a value, without reading the backend.
+
+    Returns b"" if the entry is not the key's current version, because the index then lacks some
+    fields.
+    """
+    create, version, main, _, key = entry
+    if not space.is_current(entry):
+        return b""
+    return encode_kv(key, create, main, version, b"", space.lease_of.get(key) or 0)
+
+
+class _Reader:
+    """Executes one range request.
+
+    ``_kvs`` collects the encoded result, and ``_read`` counts the KeyValues in it. For a read at
+    the latest revision, the constructor sets ``_count`` to the number of keys in the range. For an
+    older revision or a single key, ``_count`` is -1. ``_hides`` is true if the constructor counted
+    the range and found keys in it that are hidden from v3 clients.
+    """
+
+    __slots__ = (
+        "_count",
+        "_current",
+        "_filtered",
+        "_hides",
+        "_kvs",
+        "_read",
+        "_request",
+        "_revision",
+        "_space",
+        "_sub_end",
+        "_tag",
+    )
+
+    def __init__(
+        self,
+        space: KeySpace,
+        request: RangeRequest,
+        revision: int,
+        current: int,
+        tag: bytes,
+        sub_end: int = SUB_END,
+    ) -> None:
+        """`tag` is the protobuf tag to write, with a length, before each KeyValue in the result.
+
+        If `tag` is empty, the KeyValues get no tag or length. The read sees only those changes of
+        `revision` whose sub revision is below `sub_end`.
+        """
+        self._space = space
+        self._request = request
+        self._revision = revision
+        self._sub_end = sub_end
+        self._current = current
+        self._tag = tag
+        self._filtered = has_filters(request)
+        self._kvs: list[bytes] = []
+        self._read = 0  # the number of KeyValues in _kvs
+        self._count = -1
+        self._hides = False
+        if request.range_end and self._is_newest():
+            low, high = self._ranks()
+            self._count = high - low
+            if space.hidden.live:
+                hidden = space.hidden.count(request.key, open_end(request.range_end))
+                self._hides = hidden > 0
+                self._count -= hidden
+
+    def _is_newest(self) -> bool:
+        """Return whether the read is at the store's latest revision.
+
+        Such a read can use the index's list of current keys and needs no history.
+        """
+        return self._space.is_newest(self._revision, self._sub_end)
+
+    def _ranks(self) -> tuple[int, int]:
+        request = self._request
+        return self._space.index.ranks(request.key, open_end(request.range_end))
+
+    def _result(self, more: bool, count: int) -> RangeResult:
+        return RangeResult(self._kvs, more, count, self._current)
+
+    def steps(self) -> Steps:
+        """Choose the cheapest read strategy (listed in the module docstring) and run it."""
+        request = self._request
+        if not request.range_end:
+            return self._one_key()
+        by_key = request.sort_target == SortTarget.KEY and not self._filtered
+        count = self._count
+        if count >= 0:
+            wanted = min(request.limit, count) if request.limit > 0 else count
+            if request.count_only:
+                return self._result(False, count)
+            if by_key and wanted <= SLICE_KEYS and not self._hides and self._is_newest():
+                yield from self._emit(self._by_rank(*self._ranks(), wanted))
+                return self._result(wanted < count, count)
+            if by_key and request.sort_order != SortOrder.DESCEND:
+                yield from self._in_key_order(wanted)
+                return self._result(wanted < count, count)
+        elif by_key and request.sort_order != SortOrder.DESCEND and self._sub_end == SUB_END:
+            recent = yield from self._by_turnover()
+            if recent is not None:
+                return recent
+        return (yield from self._by_walk())
+
+    def _by_turnover(self) -> Generator[None, None, RangeResult | None]:
+        """Read a range at a recent revision, in key order.
+
+        The keys at that revision are the current keys, minus those created since, plus those
+        deleted since. Returns None without yielding if ``index.turnover``, which records these
+        creations and deletions, does not reach back to the revision, or if any rows are hidden from
+        v3 clients.
+        """
+        request, index = self._request, self._space.index
+        start, end = request.key, open_end(request.range_end)
+        changed = index.turnover.since(self._revision, start, end)
+        if changed is None or self._space.hidden.revisions:
+            return None
+        created, deleted = changed
+        count = index.count(start, end) - len(created) + len(deleted)
+        if request.count_only:
+            return self._result(False, count)
+        wanted = min(request.limit, count) if request.limit > 0 else count
+        if wanted <= SLICE_KEYS:
+            live = index.ordered.first(start, end, wanted + len(created))
+            keys = sorted([*[key for key in live if key not in created], *deleted])
+            yield from self._emit(entries_at(self._space, keys[:wanted], self._revision))
+        else:
+            yield from self._in_key_order(wanted)
+        return self._result(wanted < count, count)
+
+    def _entries(self, keys: list[bytes]) -> list[Entry]:
+        return entries_at(self._space, keys, self._revision, self._sub_end)
+
+    def _one_key(self) -> RangeResult:
+        request, space = self._request, self._space
+        entries = self._entries([request.key])
+        hidden = space.hidden
+        if not entries or (hidden.revisions and hidden.has(request.key, entries[0][2])):
+            return self._result(False, 0)
+        if request.count_only:
+            return self._result(False, 1)
+        entry = entries[0]
+        kv = kv_from_memory(space, entry) if request.keys_only else b""
+        if not kv:
+            kv = space.row(entry[2], entry[3])
+            if request.keys_only:
+                kv = kv_without_value(kv)
+        if not self._filtered or self._passes(_completed(entry, kv)):
+            self._append([kv])
+        return self._result(False, 1)
+
+    def _by_rank(self, low: int, high: int, wanted: int) -> list[Entry]:
+        """Return the index entries of the first ``wanted`` keys in a slice of the sorted live keys.
+
+        The slice is [low, high). For a descending sort, return the entries of the slice's last
+        ``wanted`` keys instead, in reverse order.
+        """
+        index = self._space.index
+        if self._request.sort_order == SortOrder.DESCEND:
+            keys = index.ordered.by_rank(high - wanted, high)[::-1]
+        else:
+            keys = index.ordered.by_rank(low, low + wanted)
+        return [index.entry(key) for key in keys]
+
+    def _in_key_order(self, wanted: int) -> Generator[None, None, None]:
+        """Append the KeyValues of the range's first ``wanted`` keys to the result.
+
+        The range must contain at least ``wanted`` keys.
+        """
+        for entries in self._walk():
+            yield from self._emit(entries[: wanted - self._read])
+            if self._read == wanted:
+                return
+            yield
+
+    def _by_walk(self) -> Steps:
+        """Serve the request by scanning the index entries of the whole range.
+
+        The scan counts the keys and applies the filters. The selected keys are then sorted, and
+        rows are read from the backend for the keys within the request's limit.
+        """
+        request = self._request
+        limit = max(request.limit, 0)
+        early = limit and request.sort_order == SortOrder.NONE and not self._filtered
+        picked: list[bytes] = []
+        ranks = array("q")
+        count = yield from self._pick(limit + 1 if early else 0, picked, ranks)
+        if not request.count_only:
+            keys = yield from self._sort(picked, ranks)
+            wanted = islice(keys, limit or None)
+            while chunk := list(islice(wanted, SLICE_KEYS)):
+                if self._read:
+                    yield
+                yield from self._emit(self._entries(chunk))
+        return self._result(0 < limit < len(picked), count)
+
+    def _walk(self) -> Iterator[list[Entry]]:
+        """Yield the range's visible entries, ``SLICE_KEYS`` keys at a time."""
+        request, hidden = self._request, self._space.hidden
+        end = open_end(request.range_end)
+        for entries in walk(self._space, request.key, end, self._revision, self._sub_end):
+            if hidden.revisions:
+                yield [entry for entry in entries if not hidden.has(entry[4], entry[2])]
+            else:
+                yield entries
+
+    def _pick(
+        self, keep: int, picked: list[bytes], ranks: array[int]
+    ) -> Generator[None, None, int]:
+        """Add the keys that pass the filters to ``picked``, and count the keys of the whole range.
+
+        If ``keep`` is not 0, at most that many keys are added. For a numeric sort target, the
+        number by which each of these keys is sorted is added to ``ranks``.
+        """
+        request = self._request
+        field = _RANK_FIELDS.get(request.sort_target)
+        count = 0
+        complete = self._filtered or request.sort_target != SortTarget.KEY
+        for number, entries in enumerate(self._walk()):
+            if number:
+                untracked(picked)
+                yield
+            count += len(entries)
+            if request.count_only or (keep and len(picked) >= keep):
+                continue
+            if complete:
+                entries = yield from self._complete(entries)
+            if self._filtered:
+                entries = [entry for entry in entries if self._passes(entry)]
+            if keep:
+                del entries[keep - len(picked) :]
+            picked += [entry[4] for entry in entries]
+            if field is not None:
+                ranks.extend(map(itemgetter(field), entries))
+            self._space.counts.read_bytes += _PICKED_BYTES * len(entries)
+        return count
+
+    def _complete(self, entries: list[Entry]) -> Generator[None, None, list[Entry]]:
+        """Return the index entries with any missing create revision and version filled in.
+
+        The index has these two fields only for current values. For an older value, they are read
+        from the value's row in the backend.
+        """
+        completed: list[Entry] = []
+        left = SLICE_BYTES
+        for entry in entries:
+            if not entry[1]:
+                if left <= 0:
+                    yield
+                    left = SLICE_BYTES
+                kv = self._space.row(entry[2], entry[3])
+                left -= len(kv)
+                entry = _completed(entry, kv)
+            completed.append(entry)
+        return completed
+
+    def _passes(self, entry: Entry) -> bool:
+        """Return whether an entry passes the revision filters. A filter of 0 is unset.
+
+        The entry's create revision must already be filled in.
+        """
+        request = self._request
+        create, mod = entry[0], entry[2]
+        return not (
+            (request.max_mod_revision and mod > request.max_mod_revision)
+            or (request.min_mod_revision and mod < request.min_mod_revision)
+            or (request.max_create_revision and create > request.max_create_revision)
+            or (request.min_create_revision and create < request.min_create_revision)
+        )
+
+    def _sort(self, keys: list[bytes], ranks: array[int]) -> Generator[None, None, Iterator[bytes]]:
+        """Sort the result of `_pick` by the request's sort target, and iterate over the keys.
+
+        Ties stay in key order. For a numeric sort target, the keys are sorted in chunks, and the
+        iterator merges the chunks as it is consumed.
+        """
+        target = self._request.sort_target
+        descending = self._request.sort_order == SortOrder.DESCEND
+        if target == SortTarget.KEY:
+            return reversed(keys) if descending else iter(keys)
+        if target == SortTarget.VALUE:
+            limit = max(self._request.limit, 0)
+            return iter((yield from sort_by_value(keys, self._value_of, limit, descending)))
+        rank = ranks.__getitem__
+        runs: list[array[int]] = []  # positions in `keys`
+        for i in range(0, len(keys), SLICE_KEYS):
+            if i:
+                yield
+            positions = range(i, min(i + SLICE_KEYS, len(keys)))
+            runs.append(array("I", sorted(positions, key=rank, reverse=descending)))
+        merged = runs[0] if len(runs) == 1 else merge(*runs, key=rank, reverse=descending)
+        return map(keys.__getitem__, merged)
+
+    def _value_of(self, key: bytes) -> bytes:
+        entry = self._entries([key])[0]
+        value = kv_value(self._space.row(entry[2], entry[3]))
+        # The sort retains one value for each `SLICE_BYTES` of values that it reads.
+        self._space.counts.read_bytes += len(value) * min(len(value), SLICE_BYTES) // SLICE_BYTES
+        return value
+
+    def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
+        """Append each entry's encoded KeyValue to the result.
+
+        Yield each time another ``SLICE_BYTES`` bytes have been read from the backend.
+        """
+        space = self._space
+        keys_only = self._request.keys_only
+        kvs: list[bytes] = []
+        left = SLICE_BYTES
+        for entry in entries:
+            if left <= 0:
+                self._append(kvs)
+                yield
+                kvs, left = [], SLICE_BYTES
+            kv = kv_from_memory(space, entry) if keys_only else b""
+            if not kv:
+                kv = space.row(entry[2], entry[3])
+                left -= len(kv)
+                if keys_only:
+                    kv = kv_without_value(kv)
+            kvs.append(kv)
+        self._append(kvs)
+
+    def _append(self, kvs: list[bytes]) -> None:
+        self._read += len(kvs)
+        tag = self._tag
+        if tag:
+            parts: list[bytes] = []
+            for kv in kvs:
+                parts.append(tag)
+                parts.append(uvarint(len(kv)))
+                parts.append(kv)
+            kvs = [b"".join(parts)]
+        self._kvs += kvs
+        self._space.counts.read_bytes += sum([len(kv) for kv in kvs])
+
+
+def _completed(entry: Entry, kv: bytes) -> Entry:
+    """Return a copy of an index entry, with the create revision and version taken from ``kv``.
+
+    ``kv`` is the encoded KeyValue that the entry refers to.
+    """
+    create, _, version, _ = decode_kv_meta(kv)
+    return create, version, entry[2], entry[3], entry[4]

@@ -1,0 +1,209 @@
+"""Evaluates a transaction's comparisons, and checks the operations that the comparisons select.
+
+Both phases only read, and run in bounded steps. Their result is a plan: the selected operations in
+execution order. A nested transaction appears in the plan as NESTED_SUCCEEDED or NESTED_FAILED,
+followed by its selected operations and by NESTED_END. The ``txn`` module executes the plan.
+
+Source: etcd's server/etcdserver/apply.go (compareToPath, checkRequests).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Final
+
+from petcd.core.mvcc.entry import Entry
+from petcd.core.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.range import SLICE_KEYS, entries_at, open_end, walk
+from petcd.core.mvcc.sorted_keys import SortedKeys
+from petcd.core.mvcc.step_budget import UNIT_BYTES, StepBudget
+from petcd.wire.fast.hot import decode_kv_meta, kv_value
+from petcd.wire.kv import Compare, CompareResult, CompareTarget, RangeRequest, RequestOp, TxnRequest
+
+NESTED_SUCCEEDED: Final = RequestOp()
+NESTED_FAILED: Final = RequestOp()
+NESTED_END: Final = RequestOp()
+
+
+class Planner:
+    """Builds and checks the plan ``ops`` for the store's revision at the time of construction.
+
+    If other writes can run between the steps, the caller must protect that revision from
+    compaction. ``count`` is the number of operations in the plan, without the nesting markers.
+    """
+
+    __slots__ = ("_budget", "_revision", "_space", "count", "ops")
+
+    def __init__(self, space: KeySpace, budget: StepBudget) -> None:
+        self._space = space
+        self._revision = space.revision
+        self._budget = budget
+        self.ops: list[RequestOp] = []
+        self.count = 0
+
+    def decide(self, request: TxnRequest) -> Generator[None, None, bool]:
+        """Add the operations that ``request`` selects, and return whether its comparisons hold."""
+        space, budget, ops = self._space, self._budget, self.ops
+        succeeded = True
+        for compare in request.compare:
+            if compare.range_end:
+                succeeded = yield from self._holds_for_range(compare)
+            else:
+                entries = entries_at(space, [compare.key], self._revision)
+                succeeded, cost = self._holds(compare, entries[0] if entries else None)
+                if budget.spend(cost):
+                    yield
+            if not succeeded:
+                break
+        for op in request.success if succeeded else request.failure:
+            if budget.spend(1):
+                yield
+            if op.request_txn is None:
+                ops.append(op)
+                self.count += 1
+                continue
+            position = len(ops)
+            ops.append(NESTED_FAILED)
+            if (yield from self.decide(op.request_txn)):
+                ops[position] = NESTED_SUCCEEDED
+            ops.append(NESTED_END)
+        return succeeded
+
+    def _holds_for_range(self, compare: Compare) -> Generator[None, None, bool]:
+        """Return whether a comparison holds for every key in its range."""
+        budget, is_empty = self._budget, True
+        end = open_end(compare.range_end)
+        for number, entries in enumerate(walk(self._space, compare.key, end, self._revision)):
+            # A chunk may be empty although many deleted keys were looked up for it.
+            if budget.spend(SLICE_KEYS // 4 if number else 1 + len(entries) // 4):
+                yield
+            for entry in entries:
+                is_empty = False
+                holds, cost = self._holds(compare, entry)
+                if budget.spend(cost):
+                    yield
+                if not holds:
+                    return False
+        return self._holds(compare, None)[0] if is_empty else True
+
+    def _holds(self, compare: Compare, entry: Entry | None) -> tuple[bool, int]:
+        """Return whether a comparison holds for one key, and the work units that this took."""
+        target, space = compare.target, self._space
+        if entry is None:
+            # For a missing key, all numeric targets are 0 and every value comparison fails.
+            holds = _relates(compare.result, 0, _operand(compare))
+            return holds and target != CompareTarget.VALUE, 1
+        create, version, main, sub, key = entry
+        lease, cost = 0, 1
+        # The index has the version and the create revision only of a value that was current when
+        # the entry was read, and the lease only of a value that is current now.
+        is_in_index = version > 0 and target != CompareTarget.VALUE
+        if target == CompareTarget.LEASE:
+            lease, is_in_index = space.lease_of.get(key) or 0, space.is_current(entry)
+        if not is_in_index:
+            kv = space.row(main, sub)
+            cost += len(kv) // UNIT_BYTES
+            if target == CompareTarget.VALUE:
+                value, operand = kv_value(kv), compare.value or b""
+                return _relates(compare.result, (value > operand) - (value < operand), 0), cost
+            create, _, version, lease = decode_kv_meta(kv)
+        number = 0
+        if target == CompareTarget.VERSION:
+            number = version
+        elif target == CompareTarget.CREATE:
+            number = create
+        elif target == CompareTarget.MOD:
+            number = main
+        elif target == CompareTarget.LEASE:
+            number = lease
+        return _relates(compare.result, number, _operand(compare)), cost
+
+    def check(self) -> Generator[None, None, None]:
+        """Raise the error of the first put that would fail, or else that of the first range.
+
+        The errors are KeyNotFound and LeaseNotFound, and then FutureRevision and Compacted.
+        """
+        space, budget = self._space, self._budget
+        # The existing keys that a put with `ignore_value` or `ignore_lease` needs.
+        needed: set[bytes] = set()
+        has_deletes = False
+        for op in self.ops:
+            put = op.request_put
+            has_deletes = has_deletes or op.request_delete_range is not None
+            if put and (put.ignore_value or put.ignore_lease) and put.key in space.index.live:
+                needed.add(put.key)
+            if budget.spend(1):
+                yield
+        surviving = SortedKeys() if needed and has_deletes else None
+        if surviving is not None:
+            for key in needed:
+                surviving.add(key)
+                if budget.spend(1):
+                    yield
+        bad_range: RangeRequest | None = None
+        for op in self.ops:
+            cost, put, delete = 1, op.request_put, op.request_delete_range
+            if put is not None:
+                if (put.ignore_value or put.ignore_lease) and put.key not in needed:
+                    raise KeyNotFound(put.key)
+                if put.lease and not space.leases.exists(put.lease):
+                    raise LeaseNotFound(put.lease)
+            elif delete is not None and surviving is not None:
+                end = open_end(delete.range_end or delete.key + b"\0")
+                deleted = surviving.first(delete.key, end, len(surviving))
+                surviving.remove_all(deleted)
+                needed.difference_update(deleted)
+                cost += len(deleted)
+            elif bad_range is None and op.request_range is not None:
+                revision = op.request_range.revision
+                if revision and not space.compact_revision <= revision <= space.revision:
+                    bad_range = op.request_range
+            if budget.spend(cost):
+                yield
+        if bad_range is not None:
+            check_revision(bad_range.revision, space.revision, space.compact_revision)
+
+
+def check_revision(revision: int, current: int, compacted: int) -> None:
+    """Raise FutureRevision or Compacted if a range in a transaction cannot read ``revision``.
+
+    Outside a transaction, a negative revision means the current revision. Inside a transaction, a
+    negative revision is compared with the compact revision like any other revision, and Compacted
+    is raised if it is lower. The compact revision is -1 until the first compaction.
+    """
+    if revision > current:
+        raise FutureRevision(revision, current)
+    if revision and revision < compacted:
+        raise Compacted(revision, compacted)
+
+
+def _operand(compare: Compare) -> int:
+    """Return the version, revision or lease ID that a comparison expects.
+
+    `compare.target` selects which field of `compare` holds that number. Returns 0 if that field is
+    not set.
+    """
+    number: int | None = None
+    if compare.target == CompareTarget.VERSION:
+        number = compare.version
+    elif compare.target == CompareTarget.CREATE:
+        number = compare.create_revision
+    elif compare.target == CompareTarget.MOD:
+        number = compare.mod_revision
+    elif compare.target == CompareTarget.LEASE:
+        number = compare.lease
+    return number or 0
+
+
+def _relates(result: int, left: int, right: int) -> bool:
+    """Evaluate ``left <result> right``. An unknown operator is always true, as in etcd."""
+    if result == CompareResult.EQUAL:
+        return left == right
+    if result == CompareResult.NOT_EQUAL:
+        return left != right
+    if result == CompareResult.GREATER:
+        return left > right
+    if result == CompareResult.LESS:
+        return left < right
+    return True

@@ -1,9 +1,0 @@
-"""The deterministic core of a member: the Raft node and the replicated state machines.
-
-The core performs no I/O. `member.py` describes how the server's event loop drives the core.
-"""
-
-from petcd.member.apply import Applier, Outcome
-from petcd.member.member import Member
-
-__all__ = ["Applier", "Member", "Outcome"]

@@ -1,1 +1,0 @@
-"""The certificate authority (CA) behind `petcd init`, built on the `cryptography` package."""

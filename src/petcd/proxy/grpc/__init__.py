@@ -1,0 +1,1 @@
+"""Proxying of gRPC calls: forwarding, caching, shared watches and namespaces."""

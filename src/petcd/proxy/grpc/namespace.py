@@ -1,0 +1,268 @@
+"""Namespacing (`--namespace`): stores the keys of a proxy's clients under a prefix in the cluster.
+
+    client  get k  --> get nsk    member
+    client  k = v  <-- nsk = v    member
+
+The proxy rewrites every message that contains keys: the requests and responses of KV, Watch, Lock
+and Election. LeaseTimeToLive lists only the keys inside the namespace. An empty key is left
+unchanged, so that the member rejects it with its usual error.
+
+As in etcd, the methods in `_WITHOUT_KEYS` are not namespaced and apply to the whole cluster. The
+proxy rejects all other methods, because they could return keys from outside the namespace.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from petcd.client.ranges import prefix_end
+from petcd.proxy.grpc.rewriting import Rewriting, unchanged, unchanged_methods
+from petcd.wire.election import (
+    CampaignRequest,
+    CampaignResponse,
+    LeaderKey,
+    LeaderRequest,
+    LeaderResponse,
+    ProclaimRequest,
+    ResignRequest,
+)
+from petcd.wire.kv import (
+    Compare,
+    DeleteRangeRequest,
+    DeleteRangeResponse,
+    KeyValue,
+    PutRequest,
+    PutResponse,
+    RangeRequest,
+    RangeResponse,
+    RangeStreamResponse,
+    RequestOp,
+    ResponseOp,
+    TxnRequest,
+    TxnResponse,
+)
+from petcd.wire.lease import LeaseTimeToLiveResponse
+from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
+from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+
+EVERYTHING = b"\0"
+"""As a range end, this value means "no upper bound". As a key, it is the smallest possible key."""
+NAMESPACE_REJECTION = (
+    "grpcproxy: this method cannot be restricted to the proxy's namespace; call it on a member"
+)
+_WITHOUT_KEYS = {
+    "etcdserverpb.KV": "Compact",
+    "etcdserverpb.Lease": "LeaseGrant LeaseRevoke LeaseKeepAlive LeaseLeases",
+    "etcdserverpb.Cluster": "MemberList MemberAdd MemberRemove MemberUpdate MemberPromote",
+    "etcdserverpb.Maintenance": "Status Alarm Hash HashKV Defragment MoveLeader Downgrade",
+    "etcdserverpb.Auth": (
+        "Authenticate AuthStatus AuthEnable AuthDisable "
+        "UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole "
+        "RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission"
+    ),
+    "grpc.health.v1.Health": "Check Watch",
+}
+"""The methods whose messages contain no stored keys or values, by service."""
+
+
+class Namespace:
+    """Adds a non-empty prefix to the keys in requests and removes it from the keys in responses."""
+
+    def __init__(self, prefix: bytes) -> None:
+        assert prefix
+        self._prefix = prefix
+        self._end = prefix_end(prefix)
+        kv, lock, election = b"/etcdserverpb.KV/", b"/v3lockpb.Lock/", b"/v3electionpb.Election/"
+        self.methods = {
+            **unchanged_methods(_WITHOUT_KEYS),
+            kv + b"Range": Rewriting(self._range, self._range_response),
+            kv + b"RangeStream": Rewriting(self._range, self._range_stream_response),
+            kv + b"Put": Rewriting(self._put, self._put_response),
+            kv + b"DeleteRange": Rewriting(self._delete, self._delete_response),
+            kv + b"Txn": Rewriting(self._txn, self._txn_response),
+            b"/etcdserverpb.Watch/Watch": Rewriting(self._watch, self._watch_response),
+            b"/etcdserverpb.Lease/LeaseTimeToLive": Rewriting(unchanged, self._lease_response),
+            lock + b"Lock": Rewriting(self._lock, self._lock_response),
+            lock + b"Unlock": Rewriting(self._unlock, unchanged),
+            election + b"Campaign": Rewriting(self._campaign, self._campaign_response),
+            election + b"Leader": Rewriting(self._leader, self._leader_response),
+            election + b"Observe": Rewriting(self._leader, self._leader_response),
+            election + b"Proclaim": Rewriting(self._proclaim, unchanged),
+            election + b"Resign": Rewriting(self._resign, unchanged),
+        }
+        """The rewriters by method path. Other methods must be rejected."""
+
+    # -- keys ------------------------------------------------------------------------------------
+
+    def inner(self, key: bytes) -> bytes:
+        """Add the prefix to a client's key, unless the key is empty."""
+        return self._prefix + key if key else key
+
+    def outer(self, key: bytes) -> bytes:
+        """Remove the prefix from a member's key."""
+        return key[len(self._prefix) :]
+
+    def _enclose(
+        self, request: RangeRequest | DeleteRangeRequest | Compare | WatchCreateRequest
+    ) -> None:
+        request.key = self.inner(request.key)
+        if request.range_end == EVERYTHING:
+            request.range_end = self._end
+        else:
+            request.range_end = self.inner(request.range_end)
+
+    def _strip(self, pairs: Sequence[KeyValue | None]) -> None:
+        for pair in pairs:
+            if pair is not None:
+                pair.key = self.outer(pair.key)
+
+    # -- KV --------------------------------------------------------------------------------------
+
+    def _range(self, message: bytes) -> bytes:
+        request = RangeRequest.decode(message)
+        self._enclose(request)
+        return request.encode()
+
+    def _put(self, message: bytes) -> bytes:
+        request = PutRequest.decode(message)
+        request.key = self.inner(request.key)
+        return request.encode()
+
+    def _delete(self, message: bytes) -> bytes:
+        request = DeleteRangeRequest.decode(message)
+        self._enclose(request)
+        return request.encode()
+
+    def _txn(self, message: bytes) -> bytes:
+        request = TxnRequest.decode(message)
+        self._enclose_txn(request)
+        return request.encode()
+
+    def _enclose_txn(self, request: TxnRequest) -> None:
+        for compare in request.compare:
+            self._enclose(compare)
+        for op in (*request.success, *request.failure):
+            self._enclose_op(op)
+
+    def _enclose_op(self, op: RequestOp) -> None:
+        ranged = op.request_range or op.request_delete_range
+        if ranged is not None:
+            self._enclose(ranged)
+        elif op.request_put is not None:
+            op.request_put.key = self.inner(op.request_put.key)
+        elif op.request_txn is not None:
+            self._enclose_txn(op.request_txn)
+
+    def _range_response(self, message: bytes) -> bytes:
+        response = RangeResponse.decode(message)
+        self._strip(response.kvs)
+        return response.encode()
+
+    def _range_stream_response(self, message: bytes) -> bytes:
+        response = RangeStreamResponse.decode(message)
+        if response.range_response is not None:
+            self._strip(response.range_response.kvs)
+        return response.encode()
+
+    def _put_response(self, message: bytes) -> bytes:
+        response = PutResponse.decode(message)
+        self._strip([response.prev_kv])
+        return response.encode()
+
+    def _delete_response(self, message: bytes) -> bytes:
+        response = DeleteRangeResponse.decode(message)
+        self._strip(response.prev_kvs)
+        return response.encode()
+
+    def _txn_response(self, message: bytes) -> bytes:
+        response = TxnResponse.decode(message)
+        self._strip_txn(response)
+        return response.encode()
+
+    def _strip_txn(self, response: TxnResponse) -> None:
+        for result in response.responses:
+            self._strip_op(result)
+
+    def _strip_op(self, response: ResponseOp) -> None:
+        if response.response_range is not None:
+            self._strip(response.response_range.kvs)
+        elif response.response_put is not None:
+            self._strip([response.response_put.prev_kv])
+        elif response.response_delete_range is not None:
+            self._strip(response.response_delete_range.prev_kvs)
+        elif response.response_txn is not None:
+            self._strip_txn(response.response_txn)
+
+    # -- watches and leases ----------------------------------------------------------------------
+
+    def _watch(self, message: bytes) -> bytes:
+        request = WatchRequest.decode(message)
+        if request.create_request is not None:
+            request.create_request.key = request.create_request.key or EVERYTHING
+            self._enclose(request.create_request)
+        return request.encode()
+
+    def _watch_response(self, message: bytes) -> bytes:
+        response = WatchResponse.decode(message)
+        for event in response.events:
+            self._strip([event.kv, event.prev_kv])
+        return response.encode()
+
+    def _lease_response(self, message: bytes) -> bytes:
+        response = LeaseTimeToLiveResponse.decode(message)
+        response.keys = [self.outer(key) for key in response.keys if key.startswith(self._prefix)]
+        return response.encode()
+
+    # -- locks and elections ---------------------------------------------------------------------
+
+    def _lock(self, message: bytes) -> bytes:
+        request = LockRequest.decode(message)
+        request.name = self._prefix + request.name
+        return request.encode()
+
+    def _lock_response(self, message: bytes) -> bytes:
+        response = LockResponse.decode(message)
+        response.key = self.outer(response.key)
+        return response.encode()
+
+    def _unlock(self, message: bytes) -> bytes:
+        request = UnlockRequest.decode(message)
+        request.key = self.inner(request.key)
+        return request.encode()
+
+    def _campaign(self, message: bytes) -> bytes:
+        request = CampaignRequest.decode(message)
+        request.name = self._prefix + request.name
+        return request.encode()
+
+    def _campaign_response(self, message: bytes) -> bytes:
+        response = CampaignResponse.decode(message)
+        if response.leader is not None:
+            response.leader.name = self.outer(response.leader.name)
+            response.leader.key = self.outer(response.leader.key)
+        return response.encode()
+
+    def _leader(self, message: bytes) -> bytes:
+        request = LeaderRequest.decode(message)
+        request.name = self._prefix + request.name
+        return request.encode()
+
+    def _leader_response(self, message: bytes) -> bytes:
+        response = LeaderResponse.decode(message)
+        self._strip([response.kv])
+        return response.encode()
+
+    def _enclose_leader(self, leader: LeaderKey | None) -> None:
+        if leader is not None:
+            leader.name = self._prefix + leader.name
+            leader.key = self.inner(leader.key)
+
+    def _proclaim(self, message: bytes) -> bytes:
+        request = ProclaimRequest.decode(message)
+        self._enclose_leader(request.leader)
+        return request.encode()
+
+    def _resign(self, message: bytes) -> bytes:
+        request = ResignRequest.decode(message)
+        self._enclose_leader(request.leader)
+        return request.encode()

@@ -1,0 +1,1 @@
+"""The Raft cycle: proposals, messages, applying entries and linearizable reads."""

@@ -1,0 +1,227 @@
+"""Linearizable reads with ReadIndex, batched into rounds that share one leadership confirmation.
+
+    next round --ReadIndex request--> asking --confirmed--> waiting for its index --> served
+
+Reads that arrive while a round is asking join the next round, because the current round's index may
+be older than a write that they must see. A confirmed round does not delay the next round, so lease
+renewals, which need only the confirmation, never wait for entries to be applied.
+
+Each ReadIndex request, including each retry, has its own ID, so that a late response cannot confirm
+a later round. When the leader changes, the request is resent to the new leader immediately, and
+clients see no error. `read_serving` calls the callbacks.
+
+No read relies on the age of a confirmation, because `fast_failover` can replace a running leader at
+any moment.
+
+Source: Raft dissertation, section 6.4. The batching into rounds follows etcd.
+"""
+
+from collections import deque
+from itertools import chain, islice
+from typing import Final
+
+from petcd.api.service_host import ContextT, Done
+from petcd.base.scheduler import CLIENT, URGENT
+from petcd.core.member import Member
+from petcd.core.member.errors import Stopped, TimedOut
+from petcd.server.cycle.cycle_trigger import CycleTrigger
+from petcd.server.cycle.read_serving import ByConnection, Read, ReadServing, add_by_connection
+from petcd.server.cycle.request_ids import RequestIds
+from petcd.server.observability.slow_requests import SlowRequests
+
+RETRY_S: Final = 0.5
+# While reads wait for entries to be applied, the leader reconfirms its leadership at this interval,
+# so that the time of the last confirmation (`LinearReads.led_s`) stays recent.
+CONFIRM_AGAIN_S: Final = 0.1
+# The most reads of one round that are examined for the warning about a slow round.
+REPORTED_MAX: Final = 1_000
+
+
+class _Round:
+    """Reads that share one read index.
+
+    Attributes:
+        confirmations: Reads that need only the leadership confirmation.
+        of_clients: Reads with a caller.
+        of_member: Reads without a caller.
+        index: The read index, or -1 until the round is confirmed.
+    """
+
+    __slots__ = ("confirmations", "index", "of_clients", "of_member", "started_s")
+
+    def __init__(self) -> None:
+        self.confirmations: ByConnection = {}
+        self.of_clients: ByConnection = {}
+        self.of_member: list[Read] = []
+        self.index = -1
+        self.started_s = 0.0
+
+
+class LinearReads:
+    """The reads on one member that are waiting for a read index, or for entries to be applied."""
+
+    def __init__(
+        self,
+        *,
+        member: Member,
+        trigger: CycleTrigger,
+        ids: RequestIds,
+        serving: ReadServing,
+        request_timeout_s: float,
+        slow_requests: SlowRequests,
+    ) -> None:
+        self.failed_total = 0  # rounds that timed out without a read index
+        # The number of read rounds that timed out, plus the number of ReadIndex responses that
+        # arrived after their round had ended.
+        self.slow_total = 0
+        # Send time of the latest confirmed ReadIndex request. The member that confirmed the request
+        # was the leader at this time or later.
+        self.led_s = 0.0
+        self._member = member
+        self._trigger = trigger
+        self._ids = ids
+        self._serving = serving
+        self._timeout_s = request_timeout_s
+        self._slow_requests = slow_requests
+        self._next: _Round | None = None
+        self._asking: _Round | None = None
+        self._confirmed: deque[_Round] = deque()
+        # The ID and send time of each ReadIndex request that was sent for the round that is asking.
+        self._round_ids: dict[bytes, float] = {}
+        self._asked_s = 0.0
+        self._asked_id = 0
+        self._leader_id = 0
+
+    def read(
+        self,
+        serve: Done[ContextT, None],
+        context: ContextT,
+        caller: object = None,
+    ) -> None:
+        """Call `serve` once a linearizable read may be served. See `Host.read`."""
+        if self._member.read_is_confirmed():
+            serve(context, None)
+        elif self._trigger.is_stopped:
+            serve(context, Stopped())
+        elif caller is None:
+            self._join().of_member.append(Read(serve, context, caller=None))
+        else:
+            add_by_connection(self._join().of_clients, Read(serve, context, caller=caller))
+
+    def confirm(
+        self,
+        serve: Done[ContextT, None],
+        context: ContextT,
+        caller: object = None,
+    ) -> None:
+        """Like `read`, but wait only for a leadership confirmation, and not for any entry."""
+        if self._trigger.is_stopped:
+            serve(context, Stopped())
+        elif self._member.is_primary and self._member.is_sole_voter:
+            serve(context, None)
+        else:
+            add_by_connection(self._join().confirmations, Read(serve, context, caller=caller))
+
+    def _join(self) -> _Round:
+        joined = self._next
+        if joined is None:
+            joined = self._next = _Round()
+            self._trigger.request()
+        return joined
+
+    @property
+    def has_work(self) -> bool:
+        """Whether `advance` would make progress without any new event."""
+        asking = self._asking
+        can_move = self._next is not None if asking is None else asking.index >= 0
+        return can_move or self._serving.has_work
+
+    def confirmed(self, context: bytes, index: int) -> None:
+        """Record a read index that Raft confirmed. Responses to earlier rounds are ignored."""
+        asking = self._asking
+        if asking is None:
+            return
+        asked_s = self._round_ids.get(context)
+        if asked_s is None:
+            self.slow_total += 1
+            return
+        if asking.index < 0:  # keep the first read index that this round receives
+            asking.index = index
+        self.led_s = max(self.led_s, asked_s)
+
+    def advance(self, now_s: float) -> None:
+        """Serve, retry or time out the rounds in progress, and start the next round if possible."""
+        if self._asking is not None:
+            self._continue_asking(self._asking, now_s)
+        confirmed = self._confirmed
+        while confirmed and self._release(confirmed[0], now_s):
+            confirmed.popleft()
+        if confirmed and self._member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
+            self._join()
+        self._serving.serve_between_entries()
+        starting = self._next
+        if self._asking is None and starting is not None:
+            self._asking, self._next = starting, None
+            starting.started_s = now_s
+            self._ask(now_s)
+
+    def fail_if_disk_hangs(self, busy_s: float, now_s: float) -> None:
+        """Fail the unconfirmed reads if a WAL write has run for longer than the request timeout.
+
+        The clients can then fail over to another member.
+        """
+        if busy_s <= self._timeout_s:
+            return
+        rounds, self._next = (self._asking, self._next), None
+        for failed in rounds:
+            if failed is not None:
+                failed.started_s = failed.started_s or now_s
+                self._stop_asking(failed, TimedOut())
+                self._serve(failed, now_s, TimedOut())
+
+    def _ask(self, now_s: float) -> None:
+        self._asked_id = self._ids.take()
+        request = self._asked_id.to_bytes(8, "big")
+        self._round_ids[request] = self._asked_s = now_s
+        self._leader_id = self._member.leader_id
+        self._member.node.read_index(request)
+
+    def _continue_asking(self, asking: _Round, now_s: float) -> None:
+        if asking.index >= 0:
+            self._stop_asking(asking, None)
+            if asking.of_clients or asking.of_member:
+                self._confirmed.append(asking)
+        elif now_s - asking.started_s > self._timeout_s:
+            self.failed_total += 1
+            self.slow_total += 1
+            self._slow_requests.read_index_failed(self._timeout_s)
+            self._stop_asking(asking, TimedOut())
+            self._serve(asking, now_s, TimedOut())
+        elif now_s - self._asked_s >= RETRY_S:
+            self._slow_requests.read_index_retried(self._asked_id, RETRY_S)
+            self._ask(now_s)
+        elif self._member.leader_id not in (0, self._leader_id):
+            self._ask(now_s)  # Raft drops the request when the leader changes
+
+    def _stop_asking(self, asking: _Round, error: Exception | None) -> None:
+        self._asking = None
+        self._round_ids.clear()
+        self._serving.schedule(asking.confirmations, error, URGENT)
+
+    def _release(self, confirmed: _Round, now_s: float) -> bool:
+        """Serve a confirmed round, or time it out. Returns False if the round must keep waiting."""
+        if self._member.applied_index >= confirmed.index:
+            self._serve(confirmed, now_s, None)
+        elif now_s - confirmed.started_s > self._timeout_s:
+            self._serve(confirmed, now_s, TimedOut())
+        else:
+            return False
+        return True
+
+    def _serve(self, ended: _Round, now_s: float, error: Exception | None) -> None:
+        took_s = now_s - ended.started_s
+        if took_s > self._slow_requests.apply_s:
+            reads = islice(chain(*ended.of_clients.values(), ended.of_member), REPORTED_MAX)
+            self._slow_requests.read_index_late(took_s, [read.context for read in reads], error)
+        self._serving.queue_between_entries(ended.of_member, error)
+        self._serving.schedule(ended.of_clients, error, CLIENT)

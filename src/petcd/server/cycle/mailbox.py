@@ -1,0 +1,320 @@
+"""Queues incoming Raft messages, and sends outgoing messages in a safe order.
+
+Incoming messages wait for the next Raft cycle (one batch of messages, proposals and reads).
+
+    Network --received--> inbox --next cycle: step each--> Raft
+    Raft --Ready.messages--> before the fsync: a leader's messages, except append and vote responses
+                             after the fsync:  all other messages
+
+The network may deliver a late duplicate of a message. Raft tolerates duplicates, except that a
+forwarded proposal would be applied twice. Forwarded proposals are therefore deduplicated by the
+sender and the ID of the first request in the message.
+
+This module does not schedule cycles and has no sockets. Source: Raft dissertation, sections 3.8
+(what must be durable) and 10.2.1 (a leader may replicate in parallel with its own write).
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable
+from typing import Any, Final
+
+from petcd.core.cluster import format_id
+from petcd.core.member import Member
+from petcd.core.member.bare_requests import request_id_of
+from petcd.core.raft.changes import decode_conf_change
+from petcd.core.raft.errors import (
+    ConfChangeCorrupt,
+    ProposalDropped,
+    StepLocalMessage,
+    StepPeerNotFound,
+)
+from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES, EntryType, MessageType, SnapshotStatus
+from petcd.core.raft.ready import Ready
+from petcd.core.raft.types import ConfChange, Message
+from petcd.server.autopilot.fast_failover import FastFailover
+from petcd.server.membership.leadership_transfer import LeadershipTransfer
+from petcd.server.membership.v2_entries import Withholding
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.network import Network
+from petcd.server.snapshots.receiver import SnapshotReceiver
+from petcd.server.snapshots.sender import SnapshotSender
+from petcd.wire.codec import DecodeError
+
+# The maximum number of incoming Raft messages that wait in the inbox. The inbox fills only if this
+# member stalls. Further messages are then dropped, and the sender's Raft resends them.
+INBOX_MAX: Final = 10_000
+# How many forwarded proposal batches are remembered for deduplication.
+FORWARDED_MAX: Final = 4_096
+_PROMISES: Final = frozenset(
+    (MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
+)
+_SNAP: Final = MessageType.SNAP
+_PROP: Final = MessageType.PROP
+_APP: Final = MessageType.APP
+_PRE_VOTE: Final = MessageType.PRE_VOTE
+_HEARTBEAT: Final = MessageType.HEARTBEAT
+_OF_TRANSFERS: Final = (MessageType.TIMEOUT_NOW, MessageType.VOTE)
+
+
+class Mailbox:
+    """The incoming and outgoing Raft messages of one member. Implements `PeerEvents`."""
+
+    def __init__(
+        self,
+        *,
+        member: Member,
+        network: Network,
+        snapshot_sender: SnapshotSender,
+        snapshot_receiver: SnapshotReceiver,
+        withholding: Withholding,
+        failover: FastFailover,
+        schedule_cycle: Callable[[], None],
+        log: LogLines,
+        heartbeat_sent: Callable[[int, int], None],
+    ) -> None:
+        """`heartbeat_sent` is called with the peer ID and the term for each outgoing heartbeat."""
+        self._snapshot_sender = snapshot_sender
+        self._snapshot_receiver = snapshot_receiver
+        self._member = member
+        self._network = network
+        self._schedule_cycle = schedule_cycle
+        self._log = log
+        self._heartbeat_sent = heartbeat_sent
+        self._withholding = withholding
+        self._failover = failover
+        self._refused_id = 0  # the leader, if its port has refused since the last cycle
+        self.transfer = LeadershipTransfer(member)
+        self._inbox: list[Message] = []
+        self._held: list[Message] = []
+        self._reports: list[tuple[int, int | None]] = []
+        self._forwarded: OrderedDict[tuple[int, int], None] = OrderedDict()
+
+    # -- network events ---------------------------------------------------------------------------
+
+    def received(self, message: Message) -> None:
+        """Queue a message for the next Raft cycle.
+
+        A snapshot message is ignored here, because it has no database copy with it. Snapshots
+        arrive through `snapshot_received`.
+        """
+        if message.type == _SNAP:
+            return
+        if len(self._inbox) < INBOX_MAX and not self.is_removed(message.from_):
+            self._inbox.append(message)
+            self._schedule_cycle()
+
+    def unreachable(self, member_id: int) -> None:
+        """Queue a report for Raft that a message to this peer could not be sent."""
+        self._reports.append((member_id, None))
+        self._schedule_cycle()
+
+    def refused(self, member_id: int) -> None:
+        """If this peer is the leader, queue the hint that its process has exited."""
+        if member_id == self._member.leader_id:
+            self._refused_id = member_id
+            self._schedule_cycle()
+
+    def snapshot_sent(self, member_id: int, ok: bool) -> None:
+        """Record that sending a snapshot to this peer succeeded or failed."""
+        self._snapshot_sender.ended(member_id, ok)
+        self._reports.append((member_id, SnapshotStatus.FINISH if ok else SnapshotStatus.FAILURE))
+        self._schedule_cycle()
+
+    def snapshot_failed(self, member_id: int) -> None:
+        """Report to Raft that the snapshot it last requested for this peer was not sent."""
+        self._reports.append((member_id, SnapshotStatus.FAILURE))
+        self._schedule_cycle()
+
+    def snapshot_received(self, message: Message, snapshot: Any) -> None:
+        """Pass an incoming snapshot message and its body to the snapshot receiver."""
+        self._snapshot_receiver.received(message, snapshot)
+
+    def is_removed(self, member_id: int) -> bool:
+        """Whether `member_id` has been removed from the cluster."""
+        return self._member.membership.is_removed(member_id)
+
+    # -- Raft cycles -------------------------------------------------------------------------------
+
+    @property
+    def expects_leader(self) -> bool:
+        """Whether a leadership transfer or a fast failover is about to produce a new leader."""
+        return self.transfer.is_under_way or self._failover.is_under_way
+
+    @property
+    def has_received(self) -> bool:
+        """Whether messages are waiting for the next Raft cycle."""
+        return bool(self._inbox)
+
+    def step_received(self, may_install: bool) -> None:
+        """Pass all queued messages and delivery reports to Raft.
+
+        `may_install` is whether a snapshot could replace the member's state now.
+        """
+        if self._snapshot_receiver.has_offer:
+            self._snapshot_receiver.offer(self._step_snapshot, may_install)
+        if self._reports:
+            reports, self._reports = self._reports, []
+            node = self._member.node
+            for peer, status in reports:
+                if status is None:
+                    node.report_unreachable(peer)
+                else:
+                    node.report_snapshot(peer, status)
+        if self._inbox:
+            messages, self._inbox = self._inbox, []
+            for message in messages:
+                self._step(message)
+        if self._refused_id:  # after the inbox, because the leader's last messages would undo it
+            refused_id, self._refused_id = self._refused_id, 0
+            self._failover.refused(refused_id)
+        for message in self.transfer.take():
+            self._give(message)
+
+    def _step_snapshot(self, message: Message) -> None:
+        if not self.is_removed(message.from_):
+            self._step(message)
+
+    def _step(self, message: Message) -> None:
+        kind = message.type
+        if message.to != self._member.id or (kind == _PROP and self._is_copy(message)):
+            return
+        if kind == _PROP and not self._member.membership.is_all_petcd:
+            self._withholding.hear(message)
+        if kind == _APP and self._snapshot_receiver.is_coming(message.index):
+            # Drop this append, because it depends on a snapshot that is still being prepared. Raft
+            # would reject it, and the rejection would make the leader send another snapshot.
+            return
+        if kind == _PRE_VOTE and not self._failover.admits(message):
+            return
+        if kind in _OF_TRANSFERS:
+            self.transfer.hear(message)
+        self._give(message)
+
+    def _give(self, message: Message) -> None:
+        """Pass a message to Raft, which may drop it."""
+        try:
+            self._member.step(message)
+        except (ProposalDropped, ConfChangeCorrupt, StepPeerNotFound, StepLocalMessage) as error:
+            if message.type == _PROP and self.transfer.keep(message):
+                return
+            # Nothing else needs to be done. If the message was a proposal, the proposer retries it
+            # or its request times out. If the message came from an unknown peer, it needs no
+            # response.
+            self._log.debug(
+                "dropped a raft message",
+                type=MESSAGE_TYPE_NAMES[message.type],
+                from_member=format_id(message.from_),
+                reason=type(error).__name__,
+            )
+
+    def _is_copy(self, message: Message) -> bool:
+        """Whether this batch of forwarded proposals is a duplicate."""
+        request_id = _request_id(message)
+        name = (message.from_, request_id)
+        if not request_id:
+            return False
+        if name in self._forwarded:
+            return True
+        self._forwarded[name] = None
+        if len(self._forwarded) > FORWARDED_MAX:
+            self._forwarded.popitem(last=False)
+        return False
+
+    # -- sending ------------------------------------------------------------------------------
+
+    def send_before_sync(self, ready: Ready) -> None:
+        """Send the messages that need not wait for the fsync; leave the rest in `ready.messages`.
+
+        Only a leader sends messages early. If `ready` needs no fsync, the messages only announce
+        the commit index and are not urgent. They are then deferred until other messages are sent or
+        until the Raft cycle ends, so that the responses to clients go out first.
+        """
+        if not self._member.is_leader:
+            return
+        messages = ready.messages
+        ready.messages = [m for m in messages if m.type in _PROMISES]
+        self._held += self._for_members([m for m in messages if m.type not in _PROMISES])
+        if ready.must_sync:
+            self.send_held()
+
+    def send_held(self) -> None:
+        """Send the deferred messages, even to a member whose removal was just applied.
+
+        The removed member thereby learns that its removal is committed.
+        """
+        if self._held:
+            messages, self._held = self._held, []
+            self._send(messages)
+
+    def send_after_sync(self, ready: Ready) -> None:
+        """Send the messages that had to wait for the fsync."""
+        self.send_held()
+        self._send(self._for_members(latest_acknowledgements(ready.messages)))
+
+    def send_while_syncing(self) -> None:
+        """Send the leader's urgent messages, such as heartbeats, during a background fsync."""
+        self.send_held()
+        messages = self._member.take_urgent()
+        if messages:
+            self._send(self._for_members(messages))
+
+    def _for_members(self, messages: list[Message]) -> list[Message]:
+        """Drop messages to removed members, and withhold v2 entries from possible etcd members.
+
+        A member that has not yet published which implementation it runs may be etcd, which would
+        apply petcd's v2 API log entries differently.
+
+        Snapshot messages pass through unfiltered, because the snapshot sender checks their
+        recipients.
+        """
+        membership = self._member.membership
+        removed = membership.is_removed
+        messages = [m for m in messages if m.type == _SNAP or not removed(m.to)]
+        if membership.is_all_petcd:
+            return messages
+        shortened = self._withholding.shortened
+        parted = [shortened(m) if m.type == _APP else m for m in messages]
+        return [m for m in parted if m is not None]
+
+    def _send(self, messages: list[Message]) -> None:
+        ordinary = []
+        for message in messages:
+            if message.type == _SNAP:
+                self._snapshot_sender.send(message)
+            else:
+                ordinary.append(message)
+                if message.type == _HEARTBEAT:
+                    self._heartbeat_sent(message.to, message.term)
+        if ordinary:
+            self._network.send(ordinary)
+
+
+def latest_acknowledgements(messages: list[Message]) -> list[Message]:
+    """Return `messages` without redundant append acknowledgements.
+
+    A successful APP_RESP is redundant if a later one in the list goes to the same peer, in the same
+    term, and acknowledges the same or a higher index.
+    """
+    kept: list[Message] = []
+    told: dict[int, Message] = {}
+    for message in reversed(messages):
+        if message.type == MessageType.APP_RESP and not message.reject:
+            later = told.get(message.to)
+            if later is not None and later.term == message.term and later.index >= message.index:
+                continue
+            told[message.to] = message
+        kept.append(message)
+    kept.reverse()
+    return kept
+
+
+def _request_id(message: Message) -> int:
+    """Return the ID of the first proposal in a batch, which identifies the batch; 0 if unknown."""
+    first = message.entries[0]
+    try:
+        if first.type == EntryType.NORMAL:
+            return request_id_of(first.data)
+        change = decode_conf_change(first)
+    except (DecodeError, ConfChangeCorrupt):
+        return 0
+    return change.id if isinstance(change, ConfChange) else 0

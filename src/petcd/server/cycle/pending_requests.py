@@ -1,0 +1,179 @@
+"""Tracks proposals that are waiting for their outcome, charges their memory and times them out.
+
+Every member applies each request. The member that received the request from the client finds the
+callback here by request ID, and responds. A request that is not applied in time fails, but may
+still be applied later: after a timeout, the client does not know the outcome.
+
+A request that was sent to a previous leader fails with a timeout error as soon as the new leader's
+first entry is applied. If the request has not been applied by then, the new leader did not inherit
+it in its log, so it has almost certainly been lost. After a leadership transfer, this member waits
+up to one election timeout before it fails the request, because the previous leader may still
+forward the request to the new leader (see `LeadershipTransfer`).
+
+Invariant: every request leaves through `forget`, exactly once. Operations on all requests run in
+bounded steps. `proposal_queue` decides the order of the requests.
+"""
+
+from collections.abc import Callable, Generator
+from typing import Final
+
+from petcd.base.memory_budget import ESSENTIAL_BYTES_MAX, Account, holder_of
+from petcd.base.scheduler import RAFT, Scheduler
+from petcd.core.member.apply import Outcome
+from petcd.core.member.errors import Stopped, TimedOutByLeaderFailure, TooManyRequests
+from petcd.server.cycle.essential_requests import is_essential
+from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Lane, Proposal, ProposalQueue
+
+# A connection may have as many pending requests as this limit has free, which is at most half.
+PENDING_MAX: Final = 200_000
+# How many requests one step fails, and how many requests one step examines.
+FAILED_PER_STEP: Final = 128
+EXAMINED_PER_STEP: Final = 4_096
+
+
+class PendingRequests:
+    """The proposals that are waiting for their outcome.
+
+    Attributes:
+        by_id: All pending proposals, in order of arrival.
+        failed_total: The number of proposals that timed out or were lost in a leader change.
+    """
+
+    def __init__(
+        self,
+        *,
+        scheduler: Scheduler,
+        memory: Account,
+        now_s: Callable[[], float],
+        timeout_s: float,
+        late: Callable[[float], Exception],
+        gave_up: Callable[[float, object], None],
+        die: Callable[[BaseException], None],
+    ) -> None:
+        """`late(arrival time)` returns the error for a request that has timed out.
+
+        `gave_up(current time, context)` is called for each such request.
+        """
+        self.by_id: dict[int, Proposal] = {}
+        self.queue = ProposalQueue(now_s)
+        self.failed_total = 0
+        self._scheduler = scheduler
+        self._memory = memory
+        self._now_s = now_s
+        self._timeout_s = timeout_s
+        self._late = late
+        self._gave_up = gave_up
+        self._die = die
+        self._is_expiring = False
+
+    def enqueue(self, proposal: Proposal) -> None:
+        """Queue a proposal in its connection's lane, or fail the proposal if a limit is reached."""
+        lane = self.queue.lane_of(holder_of(proposal.caller))
+        rejection = self._rejection(proposal, lane)
+        if rejection is None:
+            self._memory.charge(lane.share, proposal.size_bytes)
+            self.track(proposal)
+            self.queue.add(proposal, lane)
+        else:
+            proposal.finish(proposal.context, rejection)
+
+    def _rejection(self, proposal: Proposal, lane: Lane) -> Exception | None:
+        """Return the error for a proposal that does not fit."""
+        if lane.count and lane.count >= PENDING_MAX - len(self.by_id):
+            return TooManyRequests()
+        memory = self._memory
+        if not memory.is_full or memory.admits(lane.share, proposal.size_bytes):
+            return None
+        has_room = lane.share is None or memory.held_by(lane.share) < ESSENTIAL_BYTES_MAX
+        return None if has_room and is_essential(proposal.data) else memory.rejection()
+
+    def track(self, proposal: Proposal) -> None:
+        """Wait for the outcome of a proposal, without queueing the proposal."""
+        self.by_id[proposal.id] = proposal
+
+    def forget(self, proposal: Proposal) -> None:
+        """Drop a pending proposal without calling back."""
+        del self.by_id[proposal.id]
+        if proposal.lane is not None:
+            self._memory.charge(proposal.lane.share, -proposal.size_bytes)
+        self.queue.remove(proposal)
+
+    def end(self, proposal: Proposal, outcome: Outcome) -> None:
+        """Drop a pending proposal, and pass `outcome` to its callback."""
+        self.forget(proposal)
+        proposal.finish(proposal.context, outcome)
+
+    def deliver(self, outcomes: list[tuple[int, Outcome]]) -> None:
+        """Pass on the outcomes of applied entries that this member is waiting for."""
+        by_id = self.by_id
+        for request_id, outcome in outcomes:
+            proposal = by_id.get(request_id)
+            if proposal is not None:
+                self.end(proposal, outcome)
+
+    # -- failures ----------------------------------------------------------------------------------
+
+    def expire(self) -> None:
+        """Start failing the requests that have timed out."""
+        if not self._is_expiring and self._oldest(self._now_s() - self._timeout_s):
+            self._is_expiring = True
+            self._run("request timeouts", self._expiry_steps())
+
+    def _oldest(self, until_s: float) -> list[Proposal]:
+        """Return one step's worth of the oldest requests that arrived no later than `until_s`."""
+        oldest: list[Proposal] = []
+        for proposal in self.by_id.values():
+            if proposal.arrived_s > until_s or len(oldest) == FAILED_PER_STEP:
+                break
+            oldest.append(proposal)
+        return oldest
+
+    def _expiry_steps(self) -> Generator[None, None, None]:
+        while self._is_expiring:
+            now_s = self._now_s()
+            late = self._oldest(now_s - self._timeout_s)
+            for proposal in late:
+                if proposal.stage != DONE:  # an earlier callback may have withdrawn the proposal
+                    self.failed_total += 1
+                    self._gave_up(now_s, proposal.context)
+                    self.end(proposal, self._late(proposal.arrived_s))
+            self._is_expiring = len(late) == FAILED_PER_STEP
+            if self._is_expiring:
+                yield
+
+    def fail_orphans(self, leader_number: int) -> None:
+        """Start failing the requests that were sent to a leader before this one."""
+        if self.by_id:
+            self._run("leader change", self._orphan_steps(leader_number))
+
+    def _orphan_steps(self, leader_number: int) -> Generator[None, None, None]:
+        examined = failed = 0
+        for proposal in list(self.by_id.values()):
+            if examined == EXAMINED_PER_STEP or failed == FAILED_PER_STEP:
+                examined = failed = 0
+                yield
+            examined += 1
+            if proposal.stage == PROPOSED and proposal.leader_number < leader_number:
+                failed += 1
+                self.failed_total += 1
+                self.end(proposal, TimedOutByLeaderFailure())
+
+    def stop(self) -> None:
+        """Start failing all requests with Stopped. `by_id` is empty once all have failed."""
+        if self.by_id:
+            self._run("shutdown", self._stop_steps())
+
+    def _stop_steps(self) -> Generator[None, None, None]:
+        while self.by_id:
+            for proposal in self._oldest(float("inf")):
+                if proposal.stage != DONE:
+                    self.end(proposal, Stopped())
+            if self.by_id:
+                yield
+
+    def _run(self, name: str, steps: Generator[None, None, None]) -> None:
+        self._scheduler.run(steps, self._ended, None, name=name, priority=RAFT)
+
+    def _ended(self, context: None, outcome: object) -> None:
+        if isinstance(outcome, Exception):
+            self._die(outcome)

@@ -1,0 +1,1 @@
+"""Writes the WAL, commits the backend, and runs compaction and defragmentation."""

@@ -1,0 +1,254 @@
+"""Truncates the WAL: entries that are durable in the backend are not needed for a restart.
+
+A "cut" is the Raft index at which the WAL is truncated.
+
+    applied - last cut >= --snapshot-count, or SPAN_BYTES written to the WAL since the last cut
+        -> commit the backend and wait until it is synced (index X)
+        -> write and sync a snapshot record for X in the WAL
+        -> record X in the backend as the start of the WAL
+        -> release the segments before the previous cut, and purge those beyond --max-wals
+
+Each truncation also compacts the in-memory Raft log. In a multi-member cluster, up to KEPT_BYTES of
+entries before the cut stay in memory for slow followers. While a follower receives a snapshot and
+catches up, all entries that it needs stay in memory. SPAN_BYTES and KEPT_BYTES bound the log's
+memory use and the replay time at startup. Both shrink if the process has little free memory.
+
+The order of the four steps above makes truncation safe. A segment is deleted only once the backend
+on disk contains the segment's entries and records that the WAL starts after the segment. The third
+step is not synced immediately, but at the latest by the backend commit that begins the next
+truncation. That is why the fourth step releases segments only up to the previous cut.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from petcd.base.buckets import Buckets
+from petcd.base.memory_budget import MemoryBudget
+from petcd.core.member import Member
+from petcd.core.member.meta import load_conf_state, save_wal_start
+from petcd.core.raft.sizes import payloads_size
+from petcd.core.raft.storage import MemoryStorage
+from petcd.core.raft.types import ConfState, Entry, HardState
+from petcd.server.durability.committer import Committer
+from petcd.server.durability.wal_writer import WalWriter
+from petcd.server.membership.v2_entries import Withholding, last_higher_version_entry, last_v2_entry
+
+# The number of WAL bytes after which a truncation starts. This limit matters only for large
+# entries, because small entries reach --snapshot-count first.
+SPAN_BYTES: Final = 16 << 20
+# The most bytes of entries before the truncation index that stay in memory for slow followers. A
+# follower that needs older entries gets a snapshot.
+KEPT_BYTES: Final = 64 << 20
+# Each of the two limits above is lowered to one part in this many of the free memory.
+FREE_MEMORY_PARTS: Final = 8
+# Every truncation syncs the backend and the WAL, so truncations stay at least this far apart.
+SPAN_BYTES_MIN: Final = 1 << 20
+
+
+class WalTruncation:
+    """Decides when to truncate the WAL, and truncates it while no WAL write is in progress."""
+
+    def __init__(
+        self,
+        *,
+        member: Member,
+        wal_writer: WalWriter,
+        backend: Buckets,
+        committer: Committer,
+        memory: MemoryBudget,
+        last_cut: int,
+        entries_between: int,
+        entries_kept: int,
+        segments_max: int,
+        is_wanted: Callable[[int], bool],
+        withholding: Withholding,
+        stopwatch_s: Callable[[], float],
+    ) -> None:
+        """`is_wanted(index)` returns whether a follower still needs the entries up to `index`."""
+        # Callbacks that report metrics: how long a whole truncation took, and how long it took to
+        # sync the truncation's snapshot record.
+        self.durations_s: Callable[[float], None] = lambda duration_s: None
+        self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
+        self._stopwatch_s = stopwatch_s
+        self._member = member
+        self._writer = wal_writer
+        self._wal = wal = wal_writer.wal
+        self._backend = backend
+        self._committer = committer
+        self._memory = memory
+        self._last_cut = last_cut
+        self._entries_between = max(1, entries_between)
+        self._entries_kept = entries_kept
+        self._segments_max = segments_max
+        self._is_wanted = is_wanted
+        self._withholding = withholding
+        self._waiting = False
+        # The value of the WAL's `bytes_written` counter at the last truncation. The size of the
+        # entries replayed at startup is subtracted, so that they count toward the next truncation.
+        self._bytes_at_cut = wal.bytes_written - payloads_size(_entries(member.raft_storage))
+        self._bytes_at_start = 0  # `bytes_written` when the current truncation began
+        self._cut_at = 0
+        self._sync_s = 0.0  # how long the last snapshot record took to sync
+        self._seen_changes = -1
+        self._v2_until = 0
+        self._seen_versions = -1
+        self._higher_version_until = 0
+
+    def maybe_start(self) -> None:
+        """Start a WAL truncation if one is due.
+
+        This only requests a backend commit. `maybe_finish` truncates the WAL after that commit has
+        been synced.
+        """
+        if self._waiting:
+            return
+        gathered = self._member.applied_index - self._last_cut
+        span_bytes = min(SPAN_BYTES, max(SPAN_BYTES_MIN, self._affordable_bytes()))
+        is_due = gathered >= self._entries_between or (
+            gathered > 0 and self._wal.bytes_written - self._bytes_at_cut >= span_bytes
+        )
+        if is_due or self._may_etcd_join() or self._has_higher_version():
+            self._waiting = True
+            self._bytes_at_start = self._wal.bytes_written
+            self._committer.when_synced(self._synced)
+
+    def _affordable_bytes(self) -> int:
+        return max(0, self._memory.free_bytes) // FREE_MEMORY_PARTS
+
+    def _may_etcd_join(self) -> bool:
+        """Whether an etcd member may be joining while the log contains v2 entries.
+
+        An etcd member cannot apply petcd's v2 entries, so it must receive those writes in a
+        snapshot. Truncating the log past the entries makes Raft send a snapshot. If a v2 entry was
+        not yet applied when the member identified itself as etcd, the first snapshot lacks that
+        entry, and a second truncation is needed after the member has installed the first snapshot.
+        """
+        membership = self._member.membership
+        if membership.is_all_petcd:
+            return False
+        if membership.changes == self._seen_changes and not self._is_stuck():
+            return False
+        self._seen_changes = membership.changes
+        self._v2_until = last_v2_entry(self._member.raft_storage, self._member.applied_index)
+        return self._v2_until > 0
+
+    def _has_higher_version(self) -> bool:
+        """Whether the log still has an entry that set the cluster version from before a downgrade.
+
+        Truncating the log past that entry makes Raft send a snapshot to a new member instead.
+        """
+        member, storage = self._member, self._member.raft_storage
+        if member.membership.version_changes != self._seen_versions:
+            self._seen_versions = member.membership.version_changes
+            self._higher_version_until = last_higher_version_entry(
+                storage, member.applied_index, member.membership.etcd_version
+            )
+        index = self._higher_version_until
+        return index > 0 and index >= storage.first_index() and not self._is_wanted(index)
+
+    def _is_stuck(self) -> bool:
+        """Whether an etcd member cannot advance until the log is truncated.
+
+        This is the case if a v2 entry that the leader withholds from that member is still in the
+        Raft log, and no snapshot transfer needs the entry.
+        """
+        index = self._withholding.last_index
+        return index >= self._member.raft_storage.first_index() and not self._is_wanted(index)
+
+    def _synced(self) -> None:
+        self._cut_at = self._committer.synced_index
+
+    def maybe_finish(self) -> None:
+        """Finish the truncation that `maybe_start` began, if its backend commit has been synced.
+
+        The caller must ensure that no WAL write is in progress. Raises StorageFailed.
+        """
+        if not self._cut_at:
+            return
+        index, self._cut_at = self._cut_at, 0
+        storage = self._member.raft_storage
+        if index <= self._last_cut or index < storage.first_index():
+            self._waiting = False
+            self._forget_entries()
+            return
+        term = storage.term(index)
+        # The Raft configuration changes only when an entry is applied, so the configuration in the
+        # backend includes every change up to `index`.
+        conf_state = load_conf_state(self._backend)
+        self._writer.start(
+            partial(self._cut, self._writer.take_hard_state(), index, term, conf_state),
+            partial(self._was_cut, index, term, conf_state, self._stopwatch_s()),
+        )
+
+    def _cut(self, state: HardState | None, index: int, term: int, conf_state: ConfState) -> None:
+        """Write the snapshot record and delete old segments. Runs in the WAL thread."""
+        # Save the commit index first, because WAL readers ignore a snapshot record whose index is
+        # above the commit index stored in the WAL.
+        if state is not None:
+            self._wal.save(state, [])
+        started_s = self._stopwatch_s()
+        self._wal.save_snapshot(index, term, conf_state)
+        self._sync_s = self._stopwatch_s() - started_s
+        # Release segments only up to the previous truncation index, because the backend has not yet
+        # synced the new index as the start of the WAL.
+        self._wal.release_to(self._last_cut)
+        if self._segments_max:
+            self._wal.purge(self._segments_max)
+
+    def _was_cut(self, index: int, term: int, conf_state: ConfState, started_s: float) -> None:
+        save_wal_start(self._backend, index, term)
+        self._last_cut, self._waiting = index, False
+        self._bytes_at_cut = self._bytes_at_start  # later writes count toward the next truncation
+        self._member.raft_storage.create_snapshot(index, conf_state, b"")
+        self._forget_entries()
+        self.sync_durations_s(self._sync_s)
+        self.durations_s(self._stopwatch_s() - started_s)
+
+    def _forget_entries(self) -> None:
+        """Compact the in-memory log, keeping entries for slow followers.
+
+        v2 entries are not kept if the cluster may have an etcd member, and neither are entries
+        that set a higher cluster version than the current version.
+        """
+        storage = self._member.raft_storage
+        cut = self._last_cut
+        has_peers = len(self._member.membership.members()) > 1
+        kept_bytes = min(KEPT_BYTES, self._affordable_bytes()) if has_peers else 0
+        keep_from = min(
+            max(cut - self._entries_kept, self._v2_until, self._higher_version_until), cut
+        )
+        keep_from = _kept_from(storage, keep_from, cut, kept_bytes)
+        if keep_from >= storage.first_index() and not self._is_wanted(keep_from):
+            storage.compact(keep_from)
+
+    def installed(self, index: int) -> None:
+        """Record that a snapshot at `index` from the leader has been durably installed.
+
+        The WAL segments before `index` are released, which allows them to be purged.
+        """
+        self._last_cut = index
+        self._bytes_at_cut = self._wal.bytes_written
+        self._wal.release_to(index)
+
+
+def _entries(storage: MemoryStorage) -> list[Entry]:
+    """Return all entries in the in-memory log."""
+    first, end = storage.first_index(), storage.last_index() + 1
+    return storage.entries(first, end) if first < end else []
+
+
+def _kept_from(storage: MemoryStorage, least: int, index: int, bytes_max: int) -> int:
+    """Return the index up to which to compact the in-memory Raft log, at least `least`.
+
+    The entries after the result, up to and including `index`, have at most `bytes_max` of data.
+    """
+    first = max(storage.first_index(), least + 1)
+    if first > index:
+        return first - 1
+    left = bytes_max
+    for entry in reversed(storage.entries(first, index + 1)):
+        left -= len(entry.data)
+        if left < 0:
+            return entry.index
+    return first - 1

@@ -1,0 +1,1 @@
+"""Detects corrupt members, and serves the data for their repair."""

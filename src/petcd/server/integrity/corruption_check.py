@@ -1,0 +1,292 @@
+"""Detects corrupt members by comparing the hashes of their key histories.
+
+    --initial-corrupt-check   at startup: a member that differs from a peer does not start
+    --corrupt-check-time      periodically, on the leader: a member that differs gets a CORRUPT
+                              alarm, which blocks all writes
+    --compact-hash-check...   see `compaction_check`
+
+A hash covers all revisions from the last compaction up to a given revision, so two hashes are
+comparable only if both bounds match. The leader hashes its own history twice, before and after
+querying its peers. If the two hashes cover the same revisions but differ, the leader's own memory
+is corrupt, and it raises an alarm for itself.
+
+`CorruptionCheck` runs only in a real process. The simulator collects the hashes itself and uses the
+same `compare` function.
+
+Source: etcd's corrupt.go.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple, Protocol
+
+from petcd.base.scheduler import BACKGROUND, Scheduler, created_later
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.member import Member
+from petcd.core.member.apply import ALARM
+from petcd.core.mvcc.errors import MvccError
+from petcd.core.mvcc.hashing import HashKV
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
+from petcd.server.start.opening import DataUnusable
+from petcd.server.start.repair import HASH_TIMEOUT_S
+from petcd.storage.errors import BackendCorrupt, StorageError
+from petcd.transport.http1.client import HttpClient
+from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import internal_request
+from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+
+
+class Host(Protocol):
+    """The subset of `petcd.api.service_host.Host` that the corruption checks need."""
+
+    member: Member
+    scheduler: Scheduler
+
+    def read(self, serve: Any, context: Any) -> None: ...
+
+    def next_request_id(self) -> int: ...
+
+    def propose(self, request_id: int, data: bytes, finish: Any, context: Any) -> None: ...
+
+
+WHOLE_CLUSTER: Final = 0
+"""The member ID in an alarm when the corrupt member cannot be identified."""
+
+
+class Verdict(NamedTuple):
+    """The result of a comparison.
+
+    `corrupt` lists the members to raise an alarm for. `is_complete` is True if all members were
+    compared and have the same hash.
+    """
+
+    corrupt: tuple[int, ...]
+    is_complete: bool
+
+
+def majority_verdict(
+    own_id: int, own: HashKV | PeerHash, said: Mapping[int, PeerHash | None]
+) -> Verdict:
+    """Find the members whose hash differs from the hash of a majority of the cluster.
+
+    `said` maps each peer's ID to its hash, or to None if it supplied none. A hash whose compaction
+    revision differs from that of `own` is ignored. If the hashes differ and none has a majority,
+    the verdict names `WHOLE_CLUSTER`.
+    """
+    by_hash = {own.hash: [own_id]}
+    compared = 0
+    for member_id, other in said.items():
+        if other is not None and other.compact_revision == own.compact_revision:
+            by_hash.setdefault(other.hash, []).append(member_id)
+            compared += 1
+    if len(by_hash) == 1:
+        return Verdict((), compared == len(said))
+    quorum = (len(said) + 1) // 2 + 1
+    if all(len(members) < quorum for members in by_hash.values()):
+        return Verdict((WHOLE_CLUSTER,), False)
+    differing = [one for members in by_hash.values() if len(members) < quorum for one in members]
+    return Verdict(tuple(sorted(differing)), False)
+
+
+class Comparison(NamedTuple):
+    """The hashes that the leader collects in one corruption check.
+
+    They are the peers' hashes and two hashes of the leader's own data, one computed before it
+    queries the peers and one after.
+    """
+
+    before: PeerHash
+    after: PeerHash
+    others: Mapping[int, PeerHash | None]
+
+
+def corrupt_members(own_id: int, found: Comparison) -> list[int]:
+    """Return the IDs of the corrupt members, treating the leader's hash as correct.
+
+    A peer is corrupt if its hash differs from the leader's at the same compaction revision, or if
+    its revision or compaction revision is ahead of the leader's. The leader (`own_id`) is corrupt
+    if its two hashes of the same revisions differ. Peers that did not respond or that lag are not
+    included.
+    """
+    before, after = found.before, found.after
+    corrupt = []
+    same = (before.revision, before.compact_revision) == (after.revision, after.compact_revision)
+    if same and before.hash != after.hash:
+        corrupt.append(own_id)
+    for member_id, said in found.others.items():
+        if said is None:
+            continue
+        ahead = said.revision > after.revision or said.compact_revision > after.compact_revision
+        comparable = said.compact_revision == before.compact_revision
+        if ahead or (comparable and said.hash != before.hash):
+            corrupt.append(member_id)
+    return corrupt
+
+
+def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:
+    """Compare the peers' hashes in `said` with this member's hash, `own`.
+
+    Returns two lists of IDs: the peers that cannot be compared, and the peers whose hash differs. A
+    peer cannot be compared if its entry in `said` is None, or if its compaction revision differs
+    from this member's.
+    """
+    unknown, differing = [], []
+    for member_id, other in said.items():
+        if other is None or other.compact_revision != own.compact_revision:
+            unknown.append(member_id)
+        elif other.hash != own.hash:
+            differing.append(member_id)
+    return unknown, differing
+
+
+def agrees_with_majority(
+    own: PeerHash, said: Mapping[int, PeerHash | None], *, is_voter: bool
+) -> bool | None:
+    """Whether this member's hash equals the hash of a majority of the voters.
+
+    `said` holds the other voters' hashes. Returns None if no hash has a majority, which includes
+    the case that too few members can be compared.
+    """
+    found = Counter(
+        other.hash
+        for other in said.values()
+        if other is not None and other.compact_revision == own.compact_revision
+    )
+    found[own.hash] += is_voter
+    quorum = (len(said) + is_voter) // 2 + 1
+    return next((own.hash == each for each, count in found.items() if count >= quorum), None)
+
+
+def unreadable(error: DecodeError) -> StorageError:
+    """Return the corruption error for a row that cannot be decoded as a key-value pair."""
+    return BackendCorrupt("backend", f"an invalid row: {error}")
+
+
+class CorruptionCheck:
+    """Compares this member's hash with its peers' hashes. Needs a running event loop."""
+
+    def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
+        """`timeout_s` is the timeout of one hash request to one peer URL."""
+        self._host = host
+        self._members = ClusterMembers(client, host.member.membership.cluster_id)
+        self._log = log
+        self._timeout_s = timeout_s
+        self._task: asyncio.Task[None] | None = None
+
+    async def before_serving(self) -> None:
+        """Run the initial corruption check, and log the peers that cannot be compared.
+
+        Raises DataUnusable if a peer with the same compaction revision has a different hash, and
+        StorageError if the local history cannot be read.
+        """
+        own = await self._hash()
+        unknown, differing = compare(own, await self._ask(own))
+        for member_id in unknown:
+            self._log.warn(
+                "could not compare hashes with a member", remote_peer_id=format_id(member_id)
+            )
+        if differing:
+            own_id = format_id(self._host.member.id)
+            raise DataUnusable(f"{own_id} found data inconsistency with peers")
+
+    async def is_sound(self) -> bool | None:
+        """Whether a majority of voters has this member's hash; None if no hash has a majority.
+
+        The call may be slow, because every voter hashes its whole key history.
+
+        Raises StorageError or MvccError if the local history cannot be read.
+        """
+        own_id, own = self._host.member.id, await self._hash()
+        voters = [one for one in self._host.member.membership.members() if not one.is_learner]
+        others = [one for one in voters if one.id != own_id]
+        said = await self._members.comparable_hashes(others, own, HASH_TIMEOUT_S)
+        return agrees_with_majority(own, said, is_voter=len(others) < len(voters))
+
+    def start(self, interval_s: float) -> None:
+        """Run `check` every `interval_s` seconds while this member is the leader; 0 disables it.
+
+        A check can fail because its revision was compacted meanwhile or a page is unreadable. The
+        failure is logged, and the next check runs as scheduled.
+        """
+        if interval_s > 0:
+            self._task = asyncio.get_running_loop().create_task(self._run(interval_s))
+
+    def stop(self) -> None:
+        """Stop the periodic check."""
+        if self._task is not None:
+            self._task.cancel()
+
+    async def _run(self, interval_s: float) -> None:
+        while True:
+            await asyncio.sleep(interval_s)
+            if self._host.member.is_leader:
+                try:
+                    await self.check()
+                except (MvccError, StorageError) as error:
+                    self._log.warn("failed hash check", error=repr(error))
+
+    async def check(self) -> None:
+        """Compare hashes with all peers and raise a CORRUPT alarm for each corrupt member."""
+        before = await self._hash()
+        others = await self._ask(before)
+        if not await self._is_confirmed():
+            return
+        found = Comparison(before, await self._hash(), others)
+        for member_id in corrupt_members(self._host.member.id, found):
+            self._log.error("found hash mismatch", member_id=format_id(member_id))
+            raise_corrupt_alarm(self._host, member_id)
+
+    def _others(self) -> list[MemberInfo]:
+        member = self._host.member
+        return [other for other in member.membership.members() if other.id != member.id]
+
+    async def _ask(self, own: PeerHash) -> dict[int, PeerHash | None]:
+        return await self._members.comparable_hashes(self._others(), own, self._timeout_s)
+
+    async def _hash(self) -> PeerHash:
+        """Hash the local history up to the current revision. Raises StorageError or MvccError."""
+        done: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+        steps = created_later(self._host.member.store.hash_kv_steps, 0)
+        self._host.scheduler.run(steps, _settle, done, name="hash", priority=BACKGROUND)
+        outcome = await done
+        if isinstance(outcome, DecodeError):
+            raise unreadable(outcome) from outcome
+        if isinstance(outcome, Exception):
+            raise outcome
+        assert isinstance(outcome, tuple), outcome
+        found, revision = outcome
+        return PeerHash(revision, found.hash, found.compact_revision)
+
+    async def _is_confirmed(self) -> bool:
+        """Wait for a linearizable read, so that all committed entries are applied.
+
+        Returns False if the read failed.
+        """
+        done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._host.read(lambda _, refusal: _settle(done, refusal is None), None)
+        return await done
+
+
+def raise_corrupt_alarm(host: Host, member_id: int) -> None:
+    """Propose a CORRUPT alarm for `member_id`. The alarm blocks writes in the whole cluster."""
+    _propose_alarm(host, AlarmAction.ACTIVATE, member_id)
+
+
+def clear_corrupt_alarm(host: Host, member_id: int) -> None:
+    """Propose clearing the CORRUPT alarm for `member_id`."""
+    _propose_alarm(host, AlarmAction.DEACTIVATE, member_id)
+
+
+def _propose_alarm(host: Host, action: int, member_id: int) -> None:
+    request = AlarmRequest(action=action, memberID=member_id, alarm=AlarmType.CORRUPT)
+    request_id = host.next_request_id()
+    data = internal_request(request_id, ALARM, request.encode())
+    host.propose(request_id, data, lambda _, outcome: None, None)
+
+
+def _settle(future: asyncio.Future[Any], result: object) -> None:
+    """Set the future's result, unless the future was cancelled because the member is stopping."""
+    if not future.done():
+        future.set_result(result)

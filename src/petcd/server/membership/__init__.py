@@ -1,0 +1,1 @@
+"""Membership changes, leadership transfers and the cluster version."""

@@ -1,0 +1,167 @@
+"""Examines the cluster for this member's console, through the other members' peer ports.
+
+A petcd member returns its `MemberFacts`. petcd 0.1.0 returns only its status and version, and etcd
+only its version. None of these requests needs a quorum.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from petcd.api.console.doctor import DOCTOR, MEMBER_TIMEOUT_S, Examinations
+from petcd.api.console.members import serve_if
+from petcd.api.doctor.checks import Options
+from petcd.api.doctor.examination import examine
+from petcd.api.doctor.pages import versions_of
+from petcd.api.doctor.survey import KeyHash, NotCheckable, Survey, Surveyed
+from petcd.api.service_host import Host
+from petcd.api.v3.callers import allow_all
+from petcd.api.v3.cluster import member_message
+from petcd.api.v3.header import header_message
+from petcd.api.v3.maintenance import status_message
+from petcd.base.scheduler import BACKGROUND, created_later
+from petcd.core.cluster import MemberInfo
+from petcd.core.mvcc.errors import Compacted, FutureRevision
+from petcd.server.observability.member_facts import OwnFacts
+from petcd.server.peers.network import PeerCalls
+from petcd.server.peers.peer_port import PeerPort
+from petcd.server.peers.peer_requests import STATUS_PATH
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.start.repair import HASH_TIMEOUT_S
+from petcd.transport.http1.response import ExchangeFailed
+from petcd.transport.router import UNARY, Method, Router
+from petcd.wire.codec import DecodeError
+from petcd.wire.doctor import DoctorResponse, MemberFacts
+from petcd.wire.maintenance import StatusResponse
+
+FACTS_PATH = "/petcd/facts"
+
+
+class Doctor:
+    """Serves the console's Doctor method, and this member's facts on the peer port."""
+
+    def __init__(self, host: Host, own: OwnFacts, port: PeerPort, calls: PeerCalls) -> None:
+        self._host = host
+        self._own = own
+        self._calls = calls
+        self._peers = ClusterMembers(port.network.client, host.member.membership.cluster_id)
+        self._examinations = Examinations(self._examine)
+        port.reports[FACTS_PATH] = lambda: own.message().encode()
+
+    def register(self, router: Router) -> None:
+        """Add the method to the console's router."""
+        router.add(Method(DOCTOR, UNARY, self._handle))
+
+    def stop(self) -> None:
+        """Cancel the running examinations."""
+        self._examinations.stop()
+
+    def _handle(self, call: Any, body: bytes) -> None:
+        """As with the Status RPC, any authenticated user may call this method."""
+        serve_if(self._host, call, allow_all, lambda: self._examinations.handle(call, body))
+
+    async def _examine(self, call: Any, options: Options) -> DoctorResponse:
+        host = self._host
+        check_root = host.member.applier.access.check_root
+        is_root = not host.callers.are_checked or host.callers.denial(call, check_root) is None
+        source = _PeerSource(host, self._own, self._calls, self._peers, is_root=is_root)
+        report = await examine(source, options)
+        report.header = header_message(host, host.member.store.revision)
+        return report
+
+
+async def _outcome(start: Callable[[Callable[..., None]], object]) -> tuple[Any, ...]:
+    """Call `start(callback)`, and return the arguments that the callback later receives."""
+    future: asyncio.Future[tuple[Any, ...]] = asyncio.get_running_loop().create_future()
+
+    def settle(*arguments: Any) -> None:
+        if not future.done():
+            future.set_result(arguments)
+
+    start(settle)
+    return await future
+
+
+class _PeerSource:
+    """A `doctor.survey.Source` that uses the peer ports."""
+
+    def __init__(
+        self, host: Host, own: OwnFacts, calls: PeerCalls, peers: ClusterMembers, *, is_root: bool
+    ) -> None:
+        self._host = host
+        self._own = own
+        self._calls = calls
+        self._peers = peers
+        self._is_root = is_root
+        self._members = {each.id: each for each in host.member.membership.members()}
+
+    async def survey(self) -> Survey:
+        return Survey(await asyncio.gather(*map(self._surveyed, self._members.values())))
+
+    async def _surveyed(self, info: MemberInfo) -> Surveyed:
+        each = Surveyed(member_message(info))
+        if info.id == self._host.member.id:
+            each.facts = self._own.message()
+            return each
+        code, body = await self._ask(info.id, FACTS_PATH)
+        if code == 200:
+            with suppress(DecodeError):
+                each.facts = MemberFacts.decode(body)
+        elif code:
+            each.facts = await self._versions(info)
+            each.facts.status = await self.status(each) if each.facts.petcd_version else None
+        each.error = ", ".join(info.peer_urls)
+        return each
+
+    async def _ask(self, member_id: int, path: str) -> tuple[Any, ...]:
+        """Return the HTTP status and the body. The status is 0 if the member did not respond."""
+        ask = self._calls.ask
+        return await _outcome(lambda done: ask(member_id, path, b"", MEMBER_TIMEOUT_S, done))
+
+    async def _versions(self, info: MemberInfo) -> MemberFacts:
+        for url in info.peer_urls:
+            with suppress(ExchangeFailed, OSError):
+                response = await self._peers.fetch(url, "/version", timeout_s=MEMBER_TIMEOUT_S)
+                return versions_of(response.body.decode("utf-8", "replace"))
+        return MemberFacts()
+
+    async def status(self, each: Surveyed) -> StatusResponse | None:
+        if self._host.member.id == each.member.ID:
+            return status_message(self._host)
+        code, body = await self._ask(each.member.ID, STATUS_PATH)
+        with suppress(DecodeError):
+            return StatusResponse.decode(body) if code == 200 else None
+        return None
+
+    async def confirm_quorum(self) -> bool:
+        if not self._host.member.leader_id:
+            return False
+        with suppress(TimeoutError):
+            async with asyncio.timeout(MEMBER_TIMEOUT_S):
+                _, failure = await _outcome(lambda done: self._host.read(done, None))
+            return failure is None
+        return False
+
+    async def has_auth(self) -> bool | None:
+        return self._host.callers.are_checked
+
+    async def hash(self, each: Surveyed, revision: int) -> KeyHash | None:
+        if not self._is_root:
+            raise NotCheckable("needs_root")
+        host, member_id = self._host, each.member.ID
+        if member_id != host.member.id:
+            hashes = await self._peers.hashes([self._members[member_id]], revision, HASH_TIMEOUT_S)
+            if (said := hashes[member_id]) is None:
+                return None
+            return KeyHash(revision or said.revision, said.compact_revision, said.hash)
+        steps = created_later(host.member.store.hash_kv_steps, revision)
+        _, outcome = await _outcome(
+            lambda done: host.scheduler.run(steps, done, None, name="hash", priority=BACKGROUND)
+        )
+        if isinstance(outcome, Compacted | FutureRevision):
+            return None
+        if isinstance(outcome, Exception):
+            raise NotCheckable("failed")
+        found, current = outcome
+        return KeyHash(revision or current, found.compact_revision, found.hash)

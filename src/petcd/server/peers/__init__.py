@@ -1,0 +1,1 @@
+"""Communication with the other members."""

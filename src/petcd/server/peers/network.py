@@ -1,0 +1,74 @@
+"""The network interface between a member and its peers.
+
+    runtime --send, add, update, remove--> Network        rafthttp, or the simulated network
+    runtime <--received, unreachable, ...--- Network      through `peer.events`
+
+The network may lose, delay and reorder messages. It never blocks: if a send queue is full, the
+message is dropped and the peer is reported unreachable. All calls run on the loop thread.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol
+
+from petcd.core.raft.types import Message
+
+
+class Network(Protocol):
+    """Connections to the other members."""
+
+    def send(self, messages: Sequence[Message]) -> None:
+        """Send Raft messages other than snapshots. Never blocks and does not guarantee delivery."""
+        ...
+
+    def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
+        """Stream a snapshot. `peer.events.PeerEvents.snapshot_sent` reports the result."""
+        ...
+
+    def add(self, member_id: int, peer_urls: Sequence[str]) -> None:
+        """Add a peer."""
+        ...
+
+    def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
+        """Change a peer's URLs."""
+        ...
+
+    def remove(self, member_id: int) -> None:
+        """Remove a peer. An unknown peer is ignored."""
+        ...
+
+    def active_since_s(self, member_id: int) -> float | None:
+        """Return the loop time at which the peer connected, or None if it is not connected."""
+        ...
+
+
+class PeerCalls(Protocol):
+    """Short requests to the peer port of another member."""
+
+    def ask(
+        self,
+        member_id: int,
+        target: str,
+        body: bytes,
+        timeout_s: float,
+        done: Callable[[int, bytes], None],
+    ) -> None:
+        """Send a POST request to a member and call `done(HTTP status, body)` on the loop.
+
+        Status 0 means that no response arrived. The request may or may not have been executed.
+        """
+        ...
+
+
+class NoCalls:
+    """A `PeerCalls` for a member that cannot contact other members."""
+
+    def ask(
+        self,
+        member_id: int,
+        target: str,
+        body: bytes,
+        timeout_s: float,
+        done: Callable[[int, bytes], None],
+    ) -> None:
+        """Report that no response arrived."""
+        done(0, b"")

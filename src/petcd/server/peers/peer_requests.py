@@ -1,0 +1,122 @@
+"""Handles requests from other members on the peer port, other than Raft messages.
+
+    POST /members/promote/<decimal id>   promote a learner (leader only)
+    POST /leases                         renew a lease (leader only)
+    POST /leases/internal                query a lease's remaining TTL (leader only)
+    POST /petcd/replace                  remove the old ID of a joining member (leader only)
+    POST /petcd/status                   return the StatusResponse, for another member's console
+    POST /petcd/top                      report the recent client requests, for `petcd top`
+    POST /petcd/leadership               report to the leader whether this member could lead
+
+Status codes, error strings and bodies match etcd's, except that etcd has no `/petcd/` paths. This
+module does no HTTP I/O: it takes a request as a URL path and a body, and returns the response as an
+HTTP status and a body. The simulator can therefore use its own transport.
+"""
+
+from collections.abc import Callable
+
+from petcd.api.usage.top import TOP_PATH
+from petcd.server.autopilot.joins import REPLACE_PATH, Joins
+from petcd.server.autopilot.leadership import Leadership
+from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
+from petcd.server.lease_renewal import (
+    RENEW_PATH,
+    TIME_TO_LIVE_PATH,
+    Leases,
+    renewal_response,
+)
+from petcd.server.membership.member_changes import PROMOTE_PATH, MemberChanges, promotion_response
+from petcd.wire.codec import DecodeError
+from petcd.wire.internal import LeaseInternalRequest
+from petcd.wire.lease import LeaseKeepAliveRequest
+
+Respond = Callable[[int, bytes], None]
+
+STATUS_PATH = "/petcd/status"
+PATHS = (
+    *(PROMOTE_PATH, RENEW_PATH, TIME_TO_LIVE_PATH),
+    *(STATUS_PATH, LEADERSHIP_PATH, REPLACE_PATH, TOP_PATH),
+)
+_BAD_REQUEST = (400, b"error unmarshalling request\n")
+
+
+def _not_serving(body: bytes, respond: Respond) -> None:
+    respond(503, b"the member does not serve clients yet\n")
+
+
+class PeerRequests:
+    """Dispatches requests from other members.
+
+    The server sets `report_traffic`, the handler of `TOP_PATH`, when it starts to serve clients.
+    """
+
+    def __init__(
+        self,
+        *,
+        member_changes: MemberChanges,
+        leases: Leases,
+        leadership: Leadership,
+        joins: Joins,
+        status: Callable[[], bytes],
+    ) -> None:
+        self._leadership = leadership
+        self._joins = joins
+        self._status = status
+        self._member_changes = member_changes
+        self._leases = leases
+        self.report_traffic: Callable[[bytes, Respond], None] = _not_serving
+
+    def handle(self, target: str, body: bytes, respond: Respond) -> None:
+        """Handle a POST request. `respond` may be called immediately or later."""
+        if target == RENEW_PATH:
+            self._renew(body, respond)
+        elif target == TIME_TO_LIVE_PATH:
+            self._time_to_live(body, respond)
+        elif target == STATUS_PATH:
+            respond(200, self._status())
+        elif target == TOP_PATH:
+            self.report_traffic(body, respond)
+        elif target == LEADERSHIP_PATH:
+            self._report(body, respond)
+        elif target == REPLACE_PATH:
+            self._joins.serve_replacement(body, respond)
+        elif target.startswith(PROMOTE_PATH):
+            self._promote(target.removeprefix(PROMOTE_PATH), respond)
+        else:
+            respond(404, b"404 page not found\n")
+
+    def _report(self, body: bytes, respond: Respond) -> None:
+        try:
+            report = self._leadership.answer(body)
+        except DecodeError:
+            respond(*_BAD_REQUEST)
+            return
+        respond(200, report)
+
+    def _renew(self, body: bytes, respond: Respond) -> None:
+        try:
+            lease_id = LeaseKeepAliveRequest.decode(body).ID
+        except DecodeError:
+            respond(*_BAD_REQUEST)
+            return
+        self._leases.renew_as_leader(
+            lease_id, lambda _, outcome: respond(*renewal_response(lease_id, outcome)), None
+        )
+
+    def _time_to_live(self, body: bytes, respond: Respond) -> None:
+        try:
+            request = LeaseInternalRequest.decode(body).LeaseTimeToLiveRequest
+        except DecodeError:
+            request = None
+        if request is None:
+            respond(*_BAD_REQUEST)
+            return
+        self._leases.answer_time_to_live(request.ID, request.keys, respond)
+
+    def _promote(self, name: str, respond: Respond) -> None:
+        if not name.isascii() or not name.isdigit():
+            respond(404, f"member {name} not found in cluster\n".encode())
+            return
+        self._member_changes.promote_as_leader(
+            int(name), lambda _, outcome: respond(*promotion_response(outcome)), None
+        )

@@ -1,0 +1,113 @@
+"""The headers that identify the sender of a peer request, and the compatibility checks on them.
+
+    X-Server-From          the sender's member ID
+    X-Server-Version       must not be older than the receiver's minimum cluster version
+    X-Min-Cluster-Version  must not be newer than the receiver's version
+    X-Etcd-Cluster-ID      must equal the receiver's cluster ID
+    X-PeerURLs             the sender's peer URLs
+    X-Raft-To              the intended receiver's member ID (streams only)
+
+IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from petcd.core.cluster import format_id
+from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, IncompatibleVersion
+from petcd.transport.http import Header
+from petcd.version import ETCD_VERSION
+
+CLUSTER_ID = b"x-etcd-cluster-id"
+"""The header that carries the cluster ID in requests and responses."""
+MIN_CLUSTER_VERSION = "3.0.0"
+"""The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
+_DEFAULT_VERSION = b"2.0.0"
+_VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
+
+
+class Headers(Protocol):
+    """The headers of a request or response."""
+
+    def header(self, name: bytes) -> bytes | None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """The IDs, peer URLs and version that this member sends to its peers.
+
+    `version` is a function, because the reported version follows the cluster version.
+    """
+
+    member_id: int
+    cluster_id: int
+    peer_urls: Sequence[str] = ()
+    version: Callable[[], str] = lambda: ETCD_VERSION
+
+    def headers(self, to: int | None = None) -> list[Header]:
+        """Return the headers that identify this member in a request to a peer.
+
+        For a request that opens a stream, pass the peer's member ID as `to`.
+        """
+        headers = [
+            (b"x-server-from", format_id(self.member_id).encode()),
+            (b"x-server-version", self.version().encode()),
+            (b"x-min-cluster-version", MIN_CLUSTER_VERSION.encode()),
+            (CLUSTER_ID, format_id(self.cluster_id).encode()),
+        ]
+        if to is not None:
+            headers.append((b"x-raft-to", format_id(to).encode()))
+        if self.peer_urls:
+            headers.append((b"x-peerurls", ",".join(self.peer_urls).encode()))
+        return headers
+
+    def check(self, other: Headers) -> None:
+        """Check that the sender of a request is compatible with this member.
+
+        `other` holds the request's headers. Raises `IncompatibleVersion` if the version of either
+        member is too old for the other member, and `ClusterIdMismatch` if the cluster ID is missing
+        or differs from this cluster's ID.
+        """
+        theirs = _major_minor(other.header(b"x-server-version"))
+        their_minimum = _major_minor(other.header(b"x-min-cluster-version"))
+        ours = _major_minor(self.version().encode())
+        if theirs < _major_minor(MIN_CLUSTER_VERSION.encode()) or their_minimum > ours:
+            raise IncompatibleVersion
+        if other.header(CLUSTER_ID) != format_id(self.cluster_id).encode():
+            raise ClusterIdMismatch
+
+
+def names_other_cluster(headers: Headers, cluster_id: int) -> bool:
+    """Return whether the headers carry a cluster ID other than `cluster_id`. A missing ID is not a
+    mismatch."""
+    return headers.header(CLUSTER_ID) not in (None, format_id(cluster_id).encode())
+
+
+def sender_of(other: Headers) -> tuple[int, list[str]] | None:
+    """Return the member ID and peer URLs of a request's sender, or None if either is missing."""
+    urls = (other.header(b"x-peerurls") or b"").decode("latin-1")
+    sender = parse_member_id((other.header(b"x-server-from") or b"").decode("latin-1"))
+    if sender is None or not urls:
+        return None
+    return sender, urls.split(",")
+
+
+def parse_member_id(text: str) -> int | None:
+    """Parse an ID of 1 to 16 hexadecimal digits, as etcd does. Return None if it is invalid."""
+    if re.fullmatch("0*[0-9a-fA-F]{1,16}", text) is None:
+        return None
+    return int(text, 16)
+
+
+def _major_minor(version: bytes | None) -> tuple[int, int]:
+    """Parse a version header into (major, minor).
+
+    A missing version yields (2, 0), because etcd before 2.1 did not send a version. An unparsable
+    version yields (0, 0). Both of these fallback values are below `MIN_CLUSTER_VERSION`.
+    """
+    match = _VERSION.fullmatch(version or _DEFAULT_VERSION)
+    return (int(match[1]), int(match[2])) if match is not None else (0, 0)

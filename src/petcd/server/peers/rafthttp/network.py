@@ -1,0 +1,248 @@
+"""A member's connections to all of its peers: the production `server.network.Network`.
+
+```
+  runtime -- send, add, ... --> PeerNetwork --> Peer, one each --> sockets
+  runtime <-- events ------------- Context <--- Peer, PortHandler <------ sockets
+```
+
+Set it up inside a running event loop:
+
+    network = PeerNetwork(Identity(member_id, cluster_id, advertised_peer_urls), events, log,
+                          executor, dial_timeout_s=1 + election_timeout_s)
+    handler = PortHandler(network, snap_directory)  # serves the peer port (`port_handler`)
+    listener = Listener(Router(), handler.handle, peer_limits())
+    listener.open_sink = handler.open_sink
+    network.flush_writes = listener.flush            # flush messages in the same loop iteration
+    network.on_removed = ...                         # a peer reports that this member was removed
+    ...
+    await network.stop()                             # before the listener is closed
+
+Everything runs on the event loop's thread, except file I/O, which runs on the executor. `send`
+never blocks: it encodes the messages and issues one write per open stream. A message to an unknown
+member is ignored.
+
+A "remote" is a member that contacted this member before this member applied the configuration
+change that added it, or before this member has any Raft log. Messages to a remote are sent as
+individual POST requests.
+
+For TLS, pass `tls` for outgoing connections and give the listener its own TLS context.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Executor
+from typing import Any
+
+from petcd.core.cluster import format_id
+from petcd.core.raft.types import Message
+from petcd.server.peers.rafthttp.context import (
+    DEFAULT_TIMEOUTS,
+    Context,
+    Log,
+    PeerStatus,
+    Timeouts,
+    Timer,
+)
+from petcd.server.peers.rafthttp.counters import NetworkCounters
+from petcd.server.peers.rafthttp.events import PeerEvents
+from petcd.server.peers.rafthttp.identity import Identity
+from petcd.server.peers.rafthttp.peer import Peer
+from petcd.server.peers.rafthttp.pipeline import Pipeline
+from petcd.server.peers.rafthttp.url_picker import UrlPicker
+from petcd.transport.http1.client import HttpClient, Unreachable, address_of
+from petcd.transport.tls.contexts import ClientTls
+
+TICKS_PER_TIMEOUT = 10
+"""How many times per read timeout the streams are checked for inactivity."""
+REMOTES_MAX = 64
+"""The maximum number of "remotes" whose URLs are stored. A remote is a member that has contacted
+this member but is not yet a known peer. etcd has no limit."""
+
+
+class PeerNetwork:
+    """The connections to the other members. Implements `server.network.Network`."""
+
+    def __init__(
+        self,
+        *,
+        identity: Identity,
+        events: PeerEvents,
+        log: Log,
+        executor: Executor,
+        dial_timeout_s: float = 2.0,
+        timeouts: Timeouts = DEFAULT_TIMEOUTS,
+        tls: ClientTls | None = None,
+        wall: Callable[[], float] = time.time,
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self.executor = executor
+        self._wall = wall
+        self.client = HttpClient(dial_timeout_s, tls)
+        self.counters = NetworkCounters(identity.member_id)
+        self.flush_writes: Callable[[], None] | None = None
+        """Called at the end of `send`. It makes the peer port's HTTP listener write the buffered
+        Raft messages to its sockets immediately."""
+        self.on_removed: Callable[[], None] = lambda: None
+        """Called, possibly many times, when a peer reports that this member was removed."""
+        self.context = Context(
+            identity,
+            self._loop,
+            self.client,
+            events,
+            log,
+            self.counters,
+            lambda: self.on_removed(),
+            timeouts,
+        )
+        self._peers: dict[int, Peer] = {}
+        self._remotes: dict[int, Pipeline] = {}
+        self._stopped = False
+        self._tick_s = timeouts.read_s / TICKS_PER_TIMEOUT
+        self._timer: Timer = self._loop.call_later(self._tick_s, self._tick)
+
+    # -- messages ----------------------------------------------------------------------------------
+
+    def send(self, messages: Sequence[Message]) -> None:
+        """Send Raft messages. Snapshots must use `send_snapshot` instead."""
+        touched: dict[int, Peer] = {}
+        for message in messages:
+            to = message.to
+            peer = self._peers.get(to)
+            if peer is not None:
+                peer.send(message)
+                touched[to] = peer
+            elif to in self._remotes:
+                self._remotes[to].send(message)
+        for peer in touched.values():
+            peer.flush()
+        if touched and self.flush_writes is not None:
+            self.flush_writes()
+
+    def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
+        """Send a snapshot message, followed by the first `size_bytes` of the file `snapshot`.
+
+        `snapshot` is a `snapshot_upload.Body`.
+        """
+        peer = self._peers.get(message.to)
+        if peer is None:
+            self._loop.call_soon(self.context.events.snapshot_sent, message.to, False)
+        else:
+            peer.send_snapshot(message, snapshot, size_bytes)
+
+    # -- members -----------------------------------------------------------------------------------
+
+    def add(self, member_id: int, peer_urls: Sequence[str]) -> None:
+        """Add a peer and connect to it. If the peer exists already, update its URLs."""
+        if self._stopped or member_id == self.context.identity.member_id:
+            return
+        if member_id in self._peers:
+            self._peers[member_id].update(peer_urls)
+            return
+        remote = self._remotes.pop(member_id, None)
+        if remote is not None:
+            remote.stop()
+        self._peers[member_id] = Peer(
+            context=self.context,
+            member_id=member_id,
+            urls=peer_urls,
+            executor=self.executor,
+            wall=self._wall,
+        )
+        self._log("added remote peer", member_id, peer_urls)
+
+    def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
+        """Change the URLs of a peer."""
+        peer = self._peers.get(member_id)
+        if peer is not None:
+            peer.update(peer_urls)
+            self._log("updated remote peer", member_id, peer_urls)
+
+    def remove(self, member_id: int) -> None:
+        """Remove a peer and close its connections."""
+        peer = self._peers.pop(member_id, None)
+        if peer is not None:
+            peer.stop()
+            self._log("removed remote peer", member_id, ())
+
+    def add_remote(self, member_id: int, peer_urls: Sequence[str]) -> None:
+        """Record the URLs announced by a member of this cluster that is not yet a peer."""
+        known = member_id in self._peers or member_id in self._remotes
+        if known or self._stopped or member_id == self.context.identity.member_id:
+            return
+        if len(self._remotes) >= REMOTES_MAX or not _are_urls(peer_urls):
+            return
+        status = PeerStatus(self.context, member_id)
+        picker = UrlPicker(peer_urls)
+        self._remotes[member_id] = Pipeline(self.context, member_id, picker, status)
+        self._log("added new remote peer", member_id, peer_urls)
+
+    def peer(self, member_id: int) -> Peer | None:
+        """Return the peer with this ID, or None."""
+        return self._peers.get(member_id)
+
+    def active_since_s(self, member_id: int) -> float | None:
+        """Return the event loop time since which this member has had a working connection to the
+        peer, or None if the peer is unknown or currently unreachable."""
+        peer = self._peers.get(member_id)
+        return None if peer is None else peer.status.since
+
+    def round_trips_s(self) -> dict[int, float]:
+        """Return the smoothed round-trip time to each peer that has responded to a probe."""
+        times = {peer_id: peer.prober.round_trip_s for peer_id, peer in self._peers.items()}
+        return {peer_id: time_s for peer_id, time_s in times.items() if time_s}
+
+    def is_streaming_from(self, member_id: int, url: str) -> bool:
+        """Return whether this member is reading a Raft message stream from the peer over a
+        connection that this member opened to `url`."""
+        peer = self._peers.get(member_id)
+        return peer is not None and peer.is_streaming_from(url)
+
+    # -- statistics, as the v2 API shows them ------------------------------------------------------
+
+    def append_numbers(self) -> dict[str, object]:
+        """Return this member's append counts and rates."""
+        return self.counters.append_numbers(self._loop.time())
+
+    def follower_numbers(self) -> dict[str, object]:
+        """Return the append latencies and counts of each peer."""
+        return self.counters.follower_numbers()
+
+    # -- timers and shutdown -----------------------------------------------------------------------
+
+    async def stop(self) -> None:
+        """Close every connection to and from the peers."""
+        self._stopped = True
+        self._timer.cancel()
+        for peer in self._peers.values():
+            peer.stop()
+        for remote in self._remotes.values():
+            remote.stop()
+        if self.flush_writes is not None:
+            self.flush_writes()  # end the streams cleanly, so that peers see no error
+        self._peers.clear()
+        self._remotes.clear()
+        await self.client.close()
+
+    def _tick(self) -> None:
+        self._timer = self._loop.call_later(self._tick_s, self._tick)
+        now = self._loop.time()
+        for peer in list(self._peers.values()):
+            peer.tick(now)
+
+    def _log(self, what: str, member_id: int, urls: Sequence[str]) -> None:
+        self.context.log.info(
+            what,
+            local_member_id=format_id(self.context.identity.member_id),
+            remote_peer_id=format_id(member_id),
+            remote_peer_urls=list(urls),
+        )
+
+
+def _are_urls(urls: Sequence[str]) -> bool:
+    try:
+        return bool(urls) and all(address_of(url) for url in urls)
+    except Unreachable:
+        return False

@@ -1,0 +1,261 @@
+"""The HTTP endpoints of the peer port.
+
+    GET  /raft/stream/msgapp/<from>   } a long-lived stream of messages to member <from>
+    GET  /raft/stream/message/<from>  }
+    POST /raft                        one message; 204
+    POST /raft/snapshot               a snapshot message and its file; 204
+    GET  /raft/probing                {"OK":true,"Now":"..."}
+    others                            `routes`
+
+A member that opens a stream or posts a message must belong to this cluster and have a compatible
+version (otherwise 412). The sender must not have been removed (otherwise 410 for a stream, 403 for
+a message). A member that opens a stream must also be a known peer (otherwise 404) and put this
+member's ID in the X-Raft-To header (otherwise 412). The status codes, the error texts and the order
+of the checks match etcd.
+
+All other requests may omit the cluster ID, as etcd members and older petcd members do. A request
+with another cluster's ID is rejected with 412.
+
+Other packages register their paths (members, leases, hashes) in `routes`, which maps a path to its
+handler. A path that ends with `/` matches everything under it. Source: etcd's rafthttp/http.go and
+etcdhttp/peer.go.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from datetime import UTC, datetime
+from pathlib import Path
+from urllib.parse import unquote
+
+from petcd.core.cluster import format_id
+from petcd.core.cluster.membership import MemberInfo
+from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, Timeouts
+from petcd.server.peers.rafthttp.errors import (
+    ClusterIdMismatch,
+    IncompatibleVersion,
+    MalformedPeerData,
+)
+from petcd.server.peers.rafthttp.http_errors import (
+    send_error,
+    send_method_not_allowed,
+    send_not_found,
+)
+from petcd.server.peers.rafthttp.identity import names_other_cluster, parse_member_id, sender_of
+from petcd.server.peers.rafthttp.messages import decode_message
+from petcd.server.peers.rafthttp.network import PeerNetwork
+from petcd.server.peers.rafthttp.snapshot_sink import SnapshotSink
+from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
+from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX
+from petcd.transport.http import BodySink, Header, HttpHandler, HttpRequest, HttpResponder
+from petcd.transport.options import TransportLimits
+
+SNAPSHOTS_MAX = 4
+"""The maximum number of snapshots that this member receives at the same time. A leader sends each
+member only one snapshot at a time."""
+_JSON: Header = (b"content-type", b"application/json")
+_TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
+_RAFT = "/raft"
+_STREAMS = "/raft/stream/"
+
+
+def peer_limits(timeouts: Timeouts = DEFAULT_TIMEOUTS) -> TransportLimits:
+    """Return the limits of the peer listener.
+
+    Idle and stalled connections are closed. Only Raft messages may have large bodies.
+    """
+    return TransportLimits(
+        long_body_target=_RAFT,
+        max_long_body_bytes=MESSAGE_BYTES_MAX,
+        idle_timeout_s=timeouts.write_s,
+    )
+
+
+class PortHandler:
+    """Handles the HTTP requests of other members."""
+
+    def __init__(
+        self,
+        network: PeerNetwork,
+        snap_directory: Path,
+        wall: Callable[[], float] = time.time,
+    ) -> None:
+        self._network = network
+        self._context = network.context
+        self._snap_directory = snap_directory
+        self._wall = wall
+        self._snapshots = 0
+        cluster_id = format_id(self._context.identity.cluster_id).encode()
+        self._cluster: Header = (b"x-etcd-cluster-id", cluster_id)
+        self.routes: dict[str, HttpHandler] = {
+            _RAFT: self._pipeline,
+            "/raft/snapshot": lambda request, respond: send_method_not_allowed(respond, "POST"),
+            "/raft/probing": self._probing,
+            _STREAMS: self._stream,
+        }
+
+    def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Dispatch a request to the handler with the longest matching path."""
+        path = path_of(request)
+        handler = self.routes.get(path)
+        if handler is None:
+            parent = path
+            while handler is None and parent:
+                parent = parent[: parent.rstrip("/").rfind("/") + 1]
+                handler = self.routes.get(parent)
+        identity = self._context.identity
+        if handler is None:
+            send_not_found(respond)
+        elif not _is_raft_path(path) and names_other_cluster(request, identity.cluster_id):
+            send_error(respond, 412, str(ClusterIdMismatch()), [self._cluster])
+        else:
+            handler(request, respond)
+
+    def open_sink(self, request: HttpRequest, respond: HttpResponder) -> BodySink | None:
+        """Return a body sink for a snapshot request, or None for any other request. This method is
+        the listener's `open_sink` callback."""
+        if request.method != "POST" or path_of(request) != "/raft/snapshot":
+            return None
+        sink = SnapshotSink(
+            context=self._context,
+            directory=self._snap_directory,
+            executor=self._network.executor,
+            respond=respond,
+            headers=[self._cluster],
+            announced_bytes=int(request.header(b"content-length") or 0),
+            on_end=self._snapshot_ended,
+        )
+        self._snapshots += 1
+        if (why := self._incompatible(request)) is not None:
+            sink.reject(412, why)
+        elif self._snapshots > SNAPSHOTS_MAX:
+            sink.reject(503, "too many concurrent snapshots")
+        else:
+            self._record_sender(request)
+        return sink
+
+    def _snapshot_ended(self) -> None:
+        self._snapshots -= 1
+
+    # -- checks ------------------------------------------------------------------------------------
+
+    def _incompatible(self, request: HttpRequest) -> str | None:
+        """Return the reason why the sender is incompatible with this member, or None."""
+        try:
+            self._context.identity.check(request)
+        except (IncompatibleVersion, ClusterIdMismatch) as error:
+            self._context.log.warn(
+                "rejected request from incompatible peer",
+                error=str(error),
+                remote_peer_id=(request.header(b"x-server-from") or b"").decode("latin-1"),
+                remote_peer_cluster_id=(request.header(b"x-etcd-cluster-id") or b"").decode(
+                    "latin-1"
+                ),
+                local_member_cluster_id=format_id(self._context.identity.cluster_id),
+            )
+            return str(error)
+        return None
+
+    def _record_sender(self, request: HttpRequest) -> None:
+        """If the request comes from a member that this member does not know yet, record the
+        sender's peer URLs so that messages can be sent to it."""
+        sender = sender_of(request)
+        if sender is not None and not self._context.events.is_removed(sender[0]):
+            self._network.add_remote(*sender)
+
+    # -- requests ----------------------------------------------------------------------------------
+
+    def _pipeline(self, request: HttpRequest, respond: HttpResponder) -> None:
+        if request.method != "POST":
+            send_method_not_allowed(respond, "POST")
+            return
+        headers = [self._cluster]
+        why = self._incompatible(request)
+        if why is not None:
+            send_error(respond, 412, why, headers)
+            return
+        self._record_sender(request)
+        try:
+            message = decode_message(request.body)
+        except MalformedPeerData as error:
+            self._context.log.warn("failed to unmarshal Raft message", error=str(error))
+            send_error(respond, 400, "error unmarshalling raft message", headers)
+            return
+        if self._context.events.is_removed(message.from_):
+            send_error(respond, 403, "cannot process message from removed member", headers)
+        elif not self._context.received(message):
+            send_error(respond, 412, "to field mismatch", headers)
+        else:
+            peer = self._network.peer(message.from_)
+            if peer is not None:
+                peer.counters.received_bytes += len(request.body)
+            respond.send(204, headers, b"")
+
+    def _stream(self, request: HttpRequest, respond: HttpResponder) -> None:
+        if request.method != "GET":
+            send_method_not_allowed(respond, "GET")
+            return
+        version = self._context.identity.version().encode()
+        headers: list[Header] = [(b"x-server-version", version), self._cluster]
+        why = self._incompatible(request)
+        if why is not None:
+            send_error(respond, 412, why, headers)
+            return
+        parent, _, name = path_of(request).rpartition("/")
+        kind = {APPEND.path: APPEND, MESSAGE.path: MESSAGE}.get(parent)
+        sender = parse_member_id(name)
+        if kind is None:
+            send_error(respond, 404, "invalid path", headers)
+        elif sender is None:
+            send_error(respond, 404, "invalid from", headers)
+        elif self._context.events.is_removed(sender):
+            self._context.log.warn(
+                "rejected stream from remote peer because it was removed",
+                remote_peer_id_from=format_id(sender),
+            )
+            send_error(respond, 410, "removed member", headers)
+        elif (peer := self._network.peer(sender)) is None:
+            self._record_sender(request)
+            self._context.log.warn(
+                "failed to find remote peer in cluster", remote_peer_id_from=format_id(sender)
+            )
+            send_error(respond, 404, "error sender not found", headers)
+        elif request.header(b"x-raft-to") != format_id(self._context.identity.member_id).encode():
+            send_error(respond, 412, "to field mismatch", headers)
+        else:
+            respond.start(200, headers)
+            peer.attach(kind, respond)
+
+    def _probing(self, request: HttpRequest, respond: HttpResponder) -> None:
+        now = datetime.fromtimestamp(self._wall(), UTC).isoformat().replace("+00:00", "Z")
+        respond.send(200, [_TEXT], b'{"OK":true,"Now":"%s"}\n' % now.encode())
+
+
+def _is_raft_path(path: str) -> bool:
+    """Return whether the handler of `path` checks the cluster ID itself.
+
+    This is true of the handlers for Raft messages, snapshots and streams. They run their checks in
+    etcd's order, so that a request that fails several checks gets the error that etcd would return.
+    """
+    return path == "/raft" or path.startswith(("/raft/snapshot", _STREAMS))
+
+
+def path_of(request: HttpRequest) -> str:
+    """Return the percent-decoded path of a request, without the query string."""
+    return unquote(request.target.partition("?")[0])
+
+
+def members_handler(cluster_id: int, members: Callable[[], Iterable[MemberInfo]]) -> HttpHandler:
+    """Return the handler of `/members`, which lists the members as JSON, sorted by peer URLs."""
+    headers = [(b"x-etcd-cluster-id", format_id(cluster_id).encode()), _JSON]
+
+    def handle(request: HttpRequest, respond: HttpResponder) -> None:
+        if request.method != "GET":
+            send_method_not_allowed(respond, "GET")
+            return
+        listed = sorted(members(), key=lambda member: member.peer_urls)
+        body = b"[" + b",".join([member.to_json() for member in listed]) + b"]\n"
+        respond.send(200, headers, body)
+
+    return handle

@@ -1,0 +1,1 @@
+"""The member's process: event loop, resource limits, sockets and certificates."""

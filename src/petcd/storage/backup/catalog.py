@@ -1,0 +1,140 @@
+"""Lists the timelines in a backup directory and their restorable ranges, from file names alone.
+
+A state is restorable if a snapshot and an unbroken series of segments lead to it. The segments may
+overlap, and may come from different writers. Files with other names are ignored.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from petcd.storage.backup.errors import BackupError
+from petcd.storage.backup.names import LATEST, OLDEST, TIMELINE, BackupFile, parse_name
+from petcd.storage.backup.records import Mark
+
+
+class Range(NamedTuple):
+    """Every state from `first` to `last` is restorable."""
+
+    first: Mark
+    last: Mark
+
+
+@dataclass(frozen=True, slots=True)
+class Timeline:
+    """The files of one history. Snapshots are sorted by position, and segments by their start.
+
+    Attributes:
+        latest: The files that `.latest` markers name, whether or not these files exist.
+        oldest: The snapshots that `.oldest` markers name, whether or not these snapshots exist.
+    """
+
+    directory: str
+    name: str
+    snapshots: list[BackupFile]
+    segments: list[BackupFile]
+    latest: list[BackupFile]
+    oldest: list[BackupFile]
+
+    @property
+    def files(self) -> list[BackupFile]:
+        """All snapshots and segments."""
+        return self.snapshots + self.segments
+
+    @property
+    def end(self) -> Mark | None:
+        """The last state in any file, which is not restorable if it follows a gap."""
+        return max((file.end for file in self.files), default=None)
+
+    def path(self, file: BackupFile) -> str:
+        """Return the path of one of the timeline's files."""
+        return os.path.join(self.directory, self.name, file.name)
+
+    def without(self, paths: Collection[str]) -> Timeline:
+        """Return the timeline as it would be if the files at `paths` were missing.
+
+        These files are added to `latest`, so the timeline's latest state does not change.
+        """
+        if not paths:
+            return self
+        return replace(
+            self,
+            snapshots=[file for file in self.snapshots if self.path(file) not in paths],
+            segments=[file for file in self.segments if self.path(file) not in paths],
+            latest=self.latest + [file for file in self.files if self.path(file) in paths],
+        )
+
+    def ranges(self) -> list[Range]:
+        """Return the restorable ranges in ascending order. There is a gap between any two."""
+        ranges: list[Range] = []
+        furthest = Mark(0, 0, 0)  # A segment that starts before a snapshot can continue past it.
+        for file in sorted(self.files, key=lambda file: file.start.index):
+            furthest = max(furthest, file.end)
+            if ranges and file.start.index <= ranges[-1].last.index:
+                ranges[-1] = Range(ranges[-1].first, furthest)
+            elif file.is_snapshot:
+                ranges.append(Range(file.end, furthest))
+        return ranges
+
+
+def read_timeline(directory: str, name: str) -> Timeline:
+    """List one timeline, which is empty if it does not exist. Raises OSError."""
+    try:
+        names = os.listdir(os.path.join(directory, name))
+    except (FileNotFoundError, NotADirectoryError):
+        names = []
+    files = _parse_all(names)
+    return Timeline(
+        directory,
+        name,
+        snapshots=[file for file in files if file.is_snapshot],
+        segments=[file for file in files if not file.is_snapshot],
+        latest=_parse_all(one.removesuffix(LATEST) for one in names if one.endswith(LATEST)),
+        oldest=_parse_all(one.removesuffix(OLDEST) for one in names if one.endswith(OLDEST)),
+    )
+
+
+def read_catalog(directory: str) -> list[Timeline]:
+    """List the timelines in `directory`, sorted by the time of their last state. Raises OSError."""
+    with os.scandir(directory) as entries:
+        names = [one.name for one in entries if TIMELINE.fullmatch(one.name) and one.is_dir()]
+    timelines = [read_timeline(directory, name) for name in sorted(names)]
+    return sorted((one for one in timelines if one.files or one.latest), key=last_time_ms)
+
+
+def require_catalog(directory: str, name: str = "") -> list[Timeline]:
+    """List the timelines in `directory`, or only the timeline `name`.
+
+    Raises BackupError if there is none, and OSError.
+    """
+    if os.path.isfile(directory):
+        raise BackupError(
+            f"{directory} is a file, not a backup directory; to restore a snapshot file, use "
+            "`etcdutl snapshot restore`"
+        )
+    timelines = read_catalog(directory)
+    parent, own_name = os.path.split(os.path.abspath(directory))
+    if not timelines and read_timeline(parent, own_name).files:
+        raise BackupError(
+            f"{directory} is one timeline of a backup; pass the backup directory {parent} instead"
+        )
+    if not timelines:
+        raise BackupError(f"{directory} contains no backup; pass the directory of --backup-dir")
+    chosen = [timeline for timeline in timelines if name in ("", timeline.name)]
+    if not chosen:
+        names = ", ".join(timeline.name for timeline in timelines)
+        raise BackupError(f"{directory} has no timeline {name}; its timelines are {names}")
+    return chosen
+
+
+def last_time_ms(timeline: Timeline) -> int:
+    """Return the time of the newest file that was written to a non-empty timeline."""
+    return max(file.end.time_ms for file in timeline.files + timeline.latest)
+
+
+def _parse_all(names: Iterable[str]) -> list[BackupFile]:
+    files = [file for file in map(parse_name, names) if file is not None]
+    return sorted(files, key=lambda file: (file.start, file.end, file.name))

@@ -1,0 +1,84 @@
+"""The names of the files in a timeline's directory.
+
+::
+
+    snapshot-<index>-r<revision>-<time>-<writer>.backup
+    segment-<start index>-<index>-r<start revision>-<revision>-<time>-<writer>.backup
+    <name of a writer's newest file>.latest         empty; reveals a missing last file
+    <name of the oldest retained snapshot>.oldest   empty; older files were removed by retention
+
+A name describes the file's contents, so listing a backup needs neither reads nor the key.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, timedelta
+from typing import Final, NamedTuple
+
+from petcd.storage.backup.records import Mark, Position
+
+LATEST: Final = ".latest"
+OLDEST: Final = ".oldest"
+TIMELINE: Final = re.compile(r"[0-9a-z][0-9a-z-]*")
+WRITER: Final = re.compile(r"[0-9a-z]+")
+WATCH_WRITER: Final = "run"
+"""The writer name of `petcd backup run`. A member's writer name is its member ID."""
+_TAIL: Final = r"-(\d{8}T\d{6}\.\d{3}Z)-([0-9a-z]+)\.backup"
+_SNAPSHOT: Final = re.compile(r"snapshot-(\d+)-r(\d+)" + _TAIL, re.ASCII)
+_SEGMENT: Final = re.compile(r"segment-(\d+)-(\d+)-r(\d+)-(\d+)" + _TAIL, re.ASCII)
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MILLISECOND: Final = timedelta(milliseconds=1)
+
+
+class BackupFile(NamedTuple):
+    """A snapshot of the state at `end`, or a segment with the changes from `start` to `end`."""
+
+    name: str
+    is_snapshot: bool
+    start: Position
+    end: Mark
+    writer: str
+
+
+def file_name(start: Position | None, end: Mark, writer: str) -> str:
+    """Return the name of a segment, or of a snapshot if `start` is None."""
+    moment = _EPOCH + end.time_ms * _MILLISECOND
+    tail = f"{moment:%Y%m%dT%H%M%S}.{end.time_ms % 1000:03d}Z-{writer}.backup"
+    if start is None:
+        return f"snapshot-{end.index:012d}-r{end.revision}-{tail}"
+    return f"segment-{start.index:012d}-{end.index:012d}-r{start.revision}-{end.revision}-{tail}"
+
+
+def parse_name(name: str) -> BackupFile | None:
+    """Return what a file name says about the file, or None if it is not a backup file's name."""
+    if match := _SEGMENT.fullmatch(name):
+        start_index, index, start_revision, revision, time, writer = match.groups()
+    elif match := _SNAPSHOT.fullmatch(name):
+        index, revision, time, writer = match.groups()
+        start_index, start_revision = index, revision
+    else:
+        return None
+    try:
+        end = Mark(int(index), int(revision), milliseconds_of(datetime.fromisoformat(time)))
+    except ValueError:
+        return None
+    start = Position(int(start_index), int(start_revision))
+    return BackupFile(name, match.re is _SNAPSHOT, start, end, writer)
+
+
+def is_covered(file: BackupFile, *, by: BackupFile) -> bool:
+    """Return whether the segment `by` can be the result of merging `file` with other segments."""
+    is_same_writer = not file.is_snapshot and file.writer == by.writer
+    return is_same_writer and by.start <= file.start and file.end <= by.end
+
+
+def milliseconds_of(moment: datetime) -> int:
+    """Convert a datetime with a time zone to milliseconds since the Unix epoch."""
+    return (moment - _EPOCH) // _MILLISECOND
+
+
+def format_time(time_ms: int) -> str:
+    """Format milliseconds since the Unix epoch as an RFC 3339 time in UTC."""
+    moment = _EPOCH + time_ms * _MILLISECOND
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")

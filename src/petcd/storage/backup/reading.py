@@ -1,0 +1,58 @@
+"""Reads the records of a snapshot or segment, one record at a time."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable, Generator
+from contextlib import closing
+
+from petcd.storage.backup import records
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.errors import CorruptFile
+from petcd.storage.backup.framing import read_messages
+from petcd.storage.backup.records import End, Record
+
+
+def read_records(
+    path: str,
+    keys: Keys | None = None,
+    *,
+    with_rows: bool = True,
+    on_read: Callable[[int], None] = lambda size: None,
+) -> Generator[Record, None, None]:
+    """Yield the records of a backup file. The file is only known to be intact after the last one.
+
+    Args:
+        path: The file, which must have its original name and be in its timeline's directory.
+        keys: The keys for an encrypted file.
+        with_rows: If false, `Rows` records are checked but neither decoded nor yielded.
+        on_read: Called with the size of each record in bytes.
+
+    Raises CorruptFile, KeyRejected, BackupError for a newer format, and OSError.
+    """
+    record: Record | None = None
+    try:
+        with closing(read_messages(path, keys)) as messages:
+            for message in messages:
+                on_read(len(message))
+                if isinstance(record, End):
+                    raise CorruptFile(path, "there are records after the end record")
+                if with_rows or not records.is_rows(message):
+                    record = _decode(path, message)
+                    yield record
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        raise CorruptFile(path, f"reading failed ({error.strerror})") from None
+    if not isinstance(record, End):
+        raise CorruptFile(path, "the end record is missing")
+    if os.path.abspath(path).split(os.sep)[-2:] != [record.timeline, record.name]:
+        raise CorruptFile(path, f"the contents belong to {record.timeline}/{record.name}")
+
+
+def _decode(path: str, message: bytes) -> Record:
+    try:
+        return records.decode(message)
+    except ValueError as error:
+        raise CorruptFile(path, f"a record is malformed ({error})") from None

@@ -1,0 +1,70 @@
+"""Decides when one segment ends and the next begins.
+
+A segment is opened only when there is something to write, so an idle cluster creates no files.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from petcd.storage.backup.records import Mark
+from petcd.storage.backup.writing import SegmentWriter, TimelineWriter
+
+# A segment is finished this long after it was opened. The changes in an unfinished segment are lost
+# in a crash, so this time is most of the recovery point objective.
+SEGMENT_S: Final = 0.8
+SEGMENT_BYTES: Final = 64 << 20
+
+
+class SegmentRotation:
+    """Writes consecutive segments after `start`, on one thread. The methods raise OSError.
+
+    `finished` is called with the path of each finished segment. `end` is the latest mark.
+    """
+
+    def __init__(
+        self, writer: TimelineWriter, start: Mark, finished: Callable[[str], None]
+    ) -> None:
+        self.end = start
+        self._writer = writer
+        self._finished = finished
+        self._segment: SegmentWriter | None = None
+        self._due_s = 0.0
+
+    def segment(self) -> SegmentWriter:
+        """Return the open segment, and open one if necessary. Call `mark` after adding records."""
+        if self._segment is None:
+            self._segment = self._writer.segment(self.end.position)
+            self._due_s = time.monotonic() + SEGMENT_S
+        return self._segment
+
+    def mark(self, mark: Mark) -> None:
+        """Record that the records so far form the complete state at `mark`."""
+        if mark.position == self.end.position and mark.time_ms <= self.end.time_ms:
+            # A segment with only a hash would otherwise get the name of the previous such segment.
+            mark = self.end._replace(time_ms=self.end.time_ms + 1, earliest_ms=0)
+        self.segment().mark(mark)
+        self.end = mark
+
+    def wait_s(self) -> float | None:
+        """Return the time until the open segment is due, or None if no segment is open."""
+        return None if self._segment is None else max(0.0, self._due_s - time.monotonic())
+
+    def finish_if_due(self) -> None:
+        """Finish the open segment if it is old or large enough. Call this only after `mark`."""
+        if self._segment is not None and (not self.wait_s() or self._segment.size > SEGMENT_BYTES):
+            self.finish()
+
+    def finish(self) -> None:
+        """Finish the open segment, if there is one."""
+        if self._segment is not None:
+            path = self._segment.finish()
+            self._segment = None
+            self._finished(path)
+
+    def abort(self) -> None:
+        """Discard the open segment after an error. This object cannot be used afterwards."""
+        if self._segment is not None:
+            self._segment.abort()

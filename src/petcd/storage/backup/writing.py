@@ -1,0 +1,228 @@
+"""Writes snapshots and segments.
+
+A file is streamed to a hidden temporary name, synced, and then renamed, so a file with a final name
+is complete and never changes. Each file names the previous file of its writer, and an empty marker
+names the writer's newest file. These links let `verification` name any file that is missing.
+
+A failed write raises OSError. The caller must then call `abort` on the file.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+import threading
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import accumulate, chain
+from typing import Final
+
+from petcd.base.buckets import Row
+from petcd.core.mvcc.revision import KEY_BUCKET, main_bound
+from petcd.storage.backup import records
+from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.framing import FrameWriter
+from petcd.storage.backup.names import LATEST, TIMELINE, WRITER, file_name
+from petcd.storage.backup.reading import read_records
+from petcd.storage.backup.records import Change, Changes, End, Hash, Mark, Position, Rows
+from petcd.storage.files import FILE_MODE, OsFiles, sync_directory
+
+# These limits bound the memory of readers, and how long encoding one record holds the GIL. A record
+# exceeds RECORD_BYTES by at most one row.
+RECORD_BYTES: Final = 1 << 20
+RECORD_ROWS: Final = 2000
+# A large file is synced after this many bytes, because one sync of a whole snapshot would delay the
+# WAL's syncs if both are on one disk.
+_SYNC_BYTES: Final = 16 << 20
+
+
+class TimelineWriter:
+    """Creates the files of one writer in one timeline. Files may be open on several threads.
+
+    `directory` must exist. Only one process at a time may use a `writer` name in a timeline.
+    Raises OSError.
+    """
+
+    def __init__(
+        self, directory: str, *, timeline: str, writer: str, keys: Keys | None = None
+    ) -> None:
+        assert TIMELINE.fullmatch(timeline) and WRITER.fullmatch(writer), (timeline, writer)
+        self.directory = directory
+        self.timeline = timeline
+        self.writer = writer
+        self.keys = keys
+        self.path = os.path.join(directory, timeline)
+        self.temporary_prefix = f".{writer}-"
+        self.lock = threading.Lock()  # Held while a file is linked to its predecessor and renamed.
+        OsFiles().make_directory(self.path)
+        sync_directory(directory)
+        for name in os.listdir(self.path):
+            if name.startswith(self.temporary_prefix):
+                OsFiles().remove(os.path.join(self.path, name))
+        latest = read_timeline(directory, timeline).latest
+        self.latest = tuple(file.name for file in latest if file.writer == writer)
+
+    def snapshot(self) -> SnapshotWriter:
+        """Begin a snapshot."""
+        return SnapshotWriter(self, None)
+
+    def segment(self, start: Position) -> SegmentWriter:
+        """Begin a segment for the changes after `start`."""
+        return SegmentWriter(self, start)
+
+    def add_latest(self, name: str, *, replaces: tuple[str, ...]) -> None:
+        """Create a `.latest` marker for the file `name`, and remove the markers of `replaces`."""
+        self.latest = tuple({*self.latest} - {*replaces} | {name})
+        create_marker(os.path.join(self.path, name + LATEST))
+        for old in {*replaces} - {name}:
+            OsFiles().remove(os.path.join(self.path, old + LATEST))
+
+
+class FileWriter:
+    """The operations that snapshots and segments share."""
+
+    def __init__(self, owner: TimelineWriter, start: Position | None) -> None:
+        self._owner = owner
+        self._start = start
+        self._last: Mark | None = None
+        self._is_marked = False  # Whether a mark follows the last rows and changes.
+        self._copied_links: set[str] | None = None
+        self._synced = 0
+        fd, self._temporary = tempfile.mkstemp(".tmp", owner.temporary_prefix, owner.path)
+        self._file = os.fdopen(fd, "wb")
+        self._frames = FrameWriter(self._file, owner.keys)
+
+    @property
+    def size(self) -> int:
+        """The number of bytes written so far."""
+        return self._frames.size
+
+    def add_hash(self, hash: Hash) -> None:
+        """Record a HashKV result for `verification` to compare with."""
+        self._write(records.encode(hash))
+
+    def mark(self, mark: Mark) -> None:
+        """Record that everything written so far is the complete state at `mark`."""
+        before = self._last or self._start or Position(0, 0)
+        assert mark.index >= before.index and mark.revision >= before.revision, (before, mark)
+        self._write(records.encode(mark))
+        self._last, self._is_marked = mark, True
+
+    def finish(self) -> str:
+        """Sync the file, give it its final name, and return its path."""
+        assert self._last is not None and self._is_marked, "the file does not end with a mark"
+        owner = self._owner
+        name = file_name(self._start, self._last, owner.writer)
+        path = os.path.join(owner.path, name)
+        if self._synced:
+            self._sync()  # Sync most of a large file without holding the lock.
+        with owner.lock:
+            is_merged = self._copied_links is not None
+            links = owner.latest if self._copied_links is None else self._copied_links
+            end = End(owner.timeline, name, tuple(sorted(set(links) - {name})), is_merged)
+            self._frames.write(records.encode(end), is_last=True)
+            self._sync()
+            self._file.close()
+            os.rename(self._temporary, path)
+            sync_directory(owner.path)
+            owner.add_latest(name, replaces=() if is_merged else owner.latest)
+        return path
+
+    def abort(self) -> None:
+        """Remove the unfinished file. Does nothing after `finish` has succeeded."""
+        with suppress(OSError):
+            self._file.close()
+        with suppress(OSError):
+            os.unlink(self._temporary)
+
+    def _write_rows(self, bucket: bytes, flat: Sequence[bytes]) -> None:
+        for offset in range(0, len(flat), 2 * RECORD_ROWS):
+            part = flat[offset : offset + 2 * RECORD_ROWS]
+            for low, high in _split(list(accumulate(map(len, part)))[1::2]):
+                self._write(records.encode_rows(bucket, part[2 * low : 2 * high]))
+                self._is_marked = False
+
+    def _write(self, message: bytes) -> None:
+        self._frames.write(message)
+        if self.size - self._synced >= _SYNC_BYTES:
+            self._sync()
+
+    def _sync(self) -> None:
+        self._file.flush()
+        os.fsync(self._file.fileno())
+        self._synced = self.size
+
+
+class SnapshotWriter(FileWriter):
+    """Writes the whole database at one position: the buckets, and then one mark."""
+
+    def add_buckets(self, buckets: Iterable[tuple[bytes, Iterator[list[Row]]]]) -> None:
+        """Write each bucket's rows, which must be sorted by key."""
+        for name, chunks in buckets:
+            for rows in chunks:
+                self._write_rows(name, list(chain.from_iterable(rows)))
+
+
+class SegmentWriter(FileWriter):
+    """Writes the changes after a position, with a mark after each batch of whole Raft entries."""
+
+    def __init__(self, owner: TimelineWriter, start: Position) -> None:
+        super().__init__(owner, start)
+        self._last_row = main_bound(start.revision + 1)
+        self._copied: set[str] = set()
+
+    def add_rows(self, rows: Iterable[Row]) -> None:
+        """Write new rows of the key bucket, in ascending order."""
+        self.add_flat_rows(list(chain.from_iterable(rows)))
+
+    def add_flat_rows(self, flat: Sequence[bytes]) -> None:
+        """Write new rows of the key bucket, given as alternating row keys and values."""
+        if flat:
+            assert flat[0] > self._last_row, (self._last_row, flat[0])
+            self._last_row = flat[-2]
+            self._write_rows(KEY_BUCKET, flat)
+
+    def add_changes(self, changes: Sequence[Change]) -> None:
+        """Write changes to the other buckets, in the order in which they happened."""
+        for offset in range(0, len(changes), RECORD_ROWS):
+            part = list(changes[offset : offset + RECORD_ROWS])
+            sizes = [len(change.key) + len(change.value or b"") for change in part]
+            for low, high in _split(list(accumulate(sizes))):
+                self._write(records.encode(Changes(part[low:high])))
+                self._is_marked = False
+
+    def copy(self, path: str) -> None:
+        """Append the segment at `path`, which must start where this segment ends so far.
+
+        The merged segment takes over the links of the copied segments to files outside it, so the
+        copied segments can be deleted after `finish`. Raises BackupError, OSError.
+        """
+        for record in read_records(path, self._owner.keys):
+            if isinstance(record, Rows):
+                self.add_rows(record.rows)
+            elif isinstance(record, Changes):
+                self.add_changes(record.changes)
+            elif isinstance(record, Mark):
+                self.mark(record)
+            elif isinstance(record, Hash):
+                self.add_hash(record)
+            else:
+                links = (self._copied_links or set()) | set(record.previous)
+                self._copied_links = links - self._copied
+                self._copied.add(record.name)
+
+
+def create_marker(path: str) -> None:
+    """Create an empty file with mode 0600, unless it exists. Raises OSError."""
+    os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
+
+
+def _split(totals: list[int]) -> Iterator[tuple[int, int]]:
+    """Yield index ranges of about RECORD_BYTES each, given the running total of the item sizes."""
+    low = 0
+    while low < len(totals):
+        high = bisect_left(totals, (totals[low - 1] if low else 0) + RECORD_BYTES, low) + 1
+        yield low, high
+        low = high

@@ -1,0 +1,1 @@
+"""Reads and writes bbolt, the format of etcd's databases and snapshot files."""

@@ -1,0 +1,1 @@
+"""The LMDB database of a member."""

@@ -1,0 +1,612 @@
+"""The LMDB backend: a copy-on-write B+ tree in one file, memory-mapped for reading.
+
+Design decisions:
+
+* There is one LMDB environment in one file, ``db``, with one named database per bucket. Commits are
+  synced (LMDB's ``sync`` and ``metasync`` options). LMDB then survives a power loss, because it
+  never overwrites pages in use and writes the new root last. ``writemap`` is off: with a writable
+  map, a stray memory write could corrupt the file, and the file would have to be as large as the
+  map.
+* The memory map only takes address space, not disk or memory. A 1 TiB map costs nothing on a 64-bit
+  system, and the file grows only as pages are used. If address space is limited, `address_space`
+  chooses a smaller map.
+* Readers are registered in LMDB's lock file (the ``lock`` option), because a read view
+  (``LmdbView``) can outlive many commits and its pages must not be reused. The data directory lock
+  ensures that no other member has the database open, so the backend removes any LMDB lock file that
+  it finds at startup.
+* All reads outside a view share one read transaction, which is renewed after each commit.
+* Commits and long reads run in a worker thread. py-lmdb releases the GIL for each row and
+  reacquires it before the waiting event loop can wake up, so the loop would only get the GIL after
+  Python's thread switch interval (5 ms). Workers therefore process rows in small groups (slices)
+  and sleep briefly between groups to let the loop run. While a worker writes 10,000 rows every 100
+  ms, a busy event loop completes 3-7% fewer iterations.
+* Readahead stays on. With a cold cache, scanning a million rows takes 1.4 s with readahead and 5-8
+  s without. With a warm cache it takes 0.4 s.
+
+A new database file is written under a temporary name, synced and then renamed, so a file with the
+final name is always complete. Defragmentation writes its copy in the same way. LMDB has no
+checksums, so members detect corrupt values by comparing hashes of their stores.
+
+Source: LMDB's documentation. Further measurements are next to the constants.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+import lmdb
+
+from petcd.base.buckets import CHUNK_ROWS, Row
+from petcd.base.slices import take_slice
+from petcd.storage.backend import BUCKETS, KEY_BYTES_MAX, NAMED, Batch
+from petcd.storage.errors import (
+    BackendBusy,
+    BackendCorrupt,
+    CopyFailed,
+    DataDirUnusable,
+    StorageFailed,
+)
+from petcd.storage.files import FILE_MODE, sync_directory
+from petcd.storage.lmdb import address_space, long_keys
+from petcd.storage.lmdb.guarded_copy import write_guarded
+from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, written_rows
+from petcd.storage.pending_writes import PendingWrites, flatten
+
+# Maximum concurrent read transactions: the backend's own, plus one per view.
+READERS_MAX: Final = 126
+# The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
+_LOCK_BYTES: Final = 64 * (READERS_MAX + 8)
+# A commit writes its rows in groups, and sleeps between groups so that the event loop can take the
+# GIL. It aims for _SLICES groups, but keeps the number of rows per group between these two bounds.
+# A row takes 0.25-0.5 us, so the event loop waits at most 0.5 ms for the GIL.
+SLICE_ROWS_MIN: Final = 250
+SLICE_ROWS_MAX: Final = 1000
+_SLICES: Final = 16
+_SLEEP_S: Final = 0.0001
+# ``write_database`` commits its transaction each time it has written this many bytes.
+_TRANSACTION_BYTES: Final = 16 << 20
+
+# LMDB errors that indicate a corrupt or incompatible file.
+_CORRUPTION_ERRORS: Final = (
+    lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError,
+)  # fmt: skip
+# Some py-lmdb releases bundle two LMDB versions. They write the older version's data format unless
+# an environment variable selects the newer one. Always use the older format, because it is the only
+# one that all py-lmdb releases and `lmdb_pages` can read.
+_DATA_FORMAT: Final[dict[str, Any]] = (
+    {"lib_version": 0} if hasattr(lmdb.Environment, "lib_version") else {}
+)
+_NEW: Final = ".new"
+_DEFRAG: Final = ".defrag.tmp"
+LOCK: Final = "-lock"
+"""The suffix that LMDB appends to the database path to name its lock file."""
+
+
+def rest() -> None:
+    """Sleep briefly in a worker thread so that the event loop can take the GIL."""
+    time.sleep(_SLEEP_S)
+
+
+class Views:
+    """The open read views of one database file.
+
+    After a defragmentation or a snapshot has replaced the file, the old file stays open until its
+    last view is closed.
+    """
+
+    __slots__ = ("open", "replaced")
+
+    def __init__(self) -> None:
+        self.open: set[LmdbView] = set()
+        # After the database file has been replaced, this holds the old file's LMDB environment
+        # until that environment is closed.
+        self.replaced: list[Any] = []
+
+    def close_replaced(self) -> None:
+        """Close the replaced file if it has no views. Can be slow, and runs on any thread."""
+        if not self.open:
+            with suppress(IndexError):  # Another thread closed it first.
+                self.replaced.pop().close()
+
+
+class LmdbView:
+    """The LMDB implementation of ``backend.View``. It holds its own read transaction, so it keeps
+    seeing the rows that were committed when it was opened."""
+
+    __slots__ = ("_databases", "_owner", "_path", "_txn", "_views")
+
+    def __init__(self, path: str, txn: Any, databases: dict[bytes, Any], views: Views) -> None:
+        self._path = path
+        self._owner = threading.get_ident()
+        self._txn = txn
+        self._databases = databases
+        self._views = views
+        views.open.add(self)
+
+    def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
+        """Yield the rows with ``start <= key < end``, in key order."""
+        return flatten(self.scan_chunks(bucket, start, end))
+
+    def scan_chunks(
+        self, bucket: bytes, start: bytes, end: bytes | None, rows: int = CHUNK_ROWS
+    ) -> Iterator[list[Row]]:
+        """Yield the rows with ``start <= key < end`` in chunks. Raises BackendCorrupt.
+
+        In a worker thread, sleeps after each chunk to let the event loop run.
+        """
+        sleep_s = 0.0 if threading.get_ident() == self._owner else _SLEEP_S
+        try:
+            stored = _rows_from(self._txn, self._databases[bucket], bucket, start)
+            if stored is None:
+                return
+            may_be_large = _may_be_large(self._txn, self._databases[bucket])
+            is_full = True
+            while is_full:
+                chunk, is_full = _next_rows(stored, rows, may_be_large)
+                if chunk and end is not None and chunk[-1][0] >= end:
+                    yield [row for row in chunk if row[0] < end]
+                    return
+                if chunk:
+                    yield chunk
+                if is_full:
+                    time.sleep(sleep_s)
+        except lmdb.Error as error:
+            raise BackendCorrupt(self._path, str(error)) from error
+
+    def close(self) -> None:
+        """End the transaction. Callable from any thread."""
+        if self in self._views.open:
+            # Abort the transaction before unregistering this view, because another thread may close
+            # the file as soon as no view is registered.
+            self._txn.abort()
+            self._views.open.discard(self)
+            self._views.close_replaced()
+
+
+class LmdbBackend(PendingWrites):
+    """A ``backend.Backend`` on the LMDB file `path`, which is created if it does not exist.
+
+    Raises BackendCorrupt if the file cannot be opened.
+    """
+
+    __slots__ = (
+        "_databases",
+        "_defragmenting",
+        "_env",
+        "_failed",
+        "_file_bytes",
+        "_live_bytes",
+        "_path",
+        "_read",
+        "_retired",
+        "_views",
+    )
+
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        self._path = path
+        self._failed = ""
+        self._defragmenting = False
+        self._views = Views()
+        self._retired: list[Views] = []  # Views of replaced files that may still be open.
+        self._env: Any = None
+        self._read: Any = None
+        self._databases: dict[bytes, Any] = {}
+        self._file_bytes = 0
+        self._live_bytes = 0
+        try:
+            for leftover in (_NEW, _NEW + LOCK, _DEFRAG, LOCK):
+                _remove(path + leftover)
+            if not os.path.exists(path):
+                write_database(path, ())
+        except OSError as error:
+            raise DataDirUnusable(path, error.strerror or str(error)) from error
+        self._open()
+
+    @property
+    def path(self) -> str:
+        """The path of the database file."""
+        return self._path
+
+    def write_commit(self, batch: Batch) -> None:
+        """Write and sync the batch from a worker thread, pausing to let the event loop run."""
+        self._write(batch, _SLEEP_S)
+
+    def commit(self) -> None:
+        """Commit the pending writes synchronously, without pausing for the event loop."""
+        batch = self.begin_commit()
+        if batch is not None:
+            self._write(batch, 0.0)
+            self.end_commit(batch)
+
+    def end_commit(self, batch: Batch) -> None:
+        """Drop the written `batch` from memory, and start a read transaction that sees its rows."""
+        super().end_commit(batch)
+        self._read.abort()
+        self._renew()
+
+    def size(self) -> int:
+        """Return the file size in bytes as of the last commit."""
+        return self._file_bytes
+
+    def size_in_use(self) -> int:
+        """Return the size in bytes of the pages in use, plus an estimate for the pending writes."""
+        return self._live_bytes + self.pending_bytes()
+
+    def snapshot_view(self) -> LmdbView:
+        """Return a view of the last commit.
+
+        Close the view promptly. While it is open, LMDB cannot reuse freed pages, so the file grows.
+        """
+        return LmdbView(self._path, self._env.begin(), self._databases, self._views)
+
+    def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
+        """Return a key's value as of the last commit, or None. Raises BackendCorrupt."""
+        try:
+            value: bytes | None = self._read.get(key[:KEY_BYTES_MAX], None, self._databases[bucket])
+        except lmdb.BadValsizeError:
+            return None  # LMDB cannot store an empty key.
+        except lmdb.Error as error:
+            raise BackendCorrupt(self._path, str(error)) from error
+        if len(key) < KEY_BYTES_MAX or value is None:
+            return value
+        if bucket in NAMED:
+            return long_keys.find(key, value)
+        return value if len(key) == KEY_BYTES_MAX else None
+
+    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+        """Return up to `limit` rows of a range as of the last commit. Raises BackendCorrupt."""
+        database = self._databases[bucket]
+        try:
+            stored = _rows_from(self._read, database, bucket, start)
+            if stored is None:
+                return [], None
+            rows, is_full = _next_rows(stored, limit, _may_be_large(self._read, database))
+        except lmdb.Error as error:
+            raise BackendCorrupt(self._path, str(error)) from error
+        if end is not None and rows and rows[-1][0] >= end:
+            return [row for row in rows if row[0] < end], None
+        return rows, rows[-1][0] + b"\0" if is_full else None
+
+    def begin_defragment(self) -> None:
+        """Suspend commits for a defragmentation. Raises BackendBusy."""
+        if self._batch is not None or self._defragmenting:
+            raise BackendBusy("a commit or a defragmentation is in progress")
+        self._held = self._defragmenting = True
+
+    def write_defragment(self) -> None:
+        """Write and sync a compacted copy of the file, on any thread.
+
+        Raises CopyFailed, also if the copy would use the disk space that the WAL needs.
+        """
+        directory = os.path.dirname(self._path) or "."
+        self._write_copy(lambda fd: write_guarded(fd, directory, self._live_bytes, self._copy_to))
+
+    def _copy_to(self, fd: int) -> None:
+        self._env.copyfd(fd, compact=True)
+
+    def _write_copy(self, write: Callable[[int], None]) -> None:
+        target = self._path + _DEFRAG
+        try:
+            fd = os.open(target, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
+            try:
+                write(fd)
+                os.fsync(fd)
+                address_space.check_mappable(os.fstat(fd).st_size)
+            finally:
+                os.close(fd)
+        except (lmdb.Error, OSError) as error:
+            raise CopyFailed(target, str(error)) from error
+
+    def cancel_defragment(self) -> None:
+        """Remove the partial copy and resume commits."""
+        _remove(self._path + _DEFRAG)
+        self._held = self._defragmenting = False
+
+    def end_defragment(self) -> None:
+        """Replace the file with the compacted copy and resume commits. Raises StorageFailed."""
+        self._switch_to(self._path + _DEFRAG)()
+        self._held = self._defragmenting = False
+
+    def defragment(self) -> None:
+        """Defragment synchronously. Raises BackendBusy, CopyFailed, StorageFailed."""
+        self.begin_defragment()
+        try:
+            self._write_copy(self._copy_to)  # offline, so the copy may use all free space
+        except CopyFailed:
+            self.cancel_defragment()
+            raise
+        self.end_defragment()
+
+    def release_memory(self) -> None:
+        """Unmap and remap the file, so that the pages read so far no longer count as resident
+        memory.
+
+        Call this after startup has scanned the whole database to build the key index. Raises
+        BackendBusy if a view is open, or a commit or a defragmentation is in progress.
+        """
+        if self._views.open or self._batch is not None or self._defragmenting:
+            raise BackendBusy("the database is in use")
+        self._close_env()
+        self._open()
+
+    def replace(self, path: str) -> Callable[[], None]:
+        """Replace the database with the file `path`, discarding pending writes.
+
+        Views that are already open continue to read the old file. The caller must ensure that no
+        commit or defragmentation is in progress. Returns a function that closes the old file. That
+        function is slow for a large file and can run on any thread. Raises StorageFailed,
+        BackendCorrupt.
+        """
+        assert self._batch is None and not self._defragmenting, "replaced while it is in use"
+        self.drop_pending()
+        return self._switch_to(path)
+
+    def _switch_to(self, path: str) -> Callable[[], None]:
+        """Rename `path` over the database and open it. Return a function to close the old file."""
+        self._read.abort()
+        views, self._views = self._views, Views()
+        views.replaced.append(self._env)
+        self._retired = [*(one for one in self._retired if one.replaced), views]
+        replace_database(path, self._path)
+        self._open()
+        return views.close_replaced
+
+    def close(self) -> None:
+        """Close all views and the file, discarding pending writes. Idempotent."""
+        if self._env is not None:
+            self.drop_pending()
+            for views in (self._views, *self._retired):
+                for view in [*views.open]:
+                    view.close()
+                views.close_replaced()
+            self._close_env()
+
+    def _open(self) -> None:
+        self._env = open_environment(self._path)
+        try:
+            _extend_to_last_page(self._path, self._env)
+            with self._env.begin(write=True) as txn:
+                self._databases = {name: self._env.open_db(name, txn=txn) for name in BUCKETS}
+            # A killed process may have left a commit only in the page cache. Sync it, because this
+            # process treats everything in the file as durable.
+            self._env.sync(True)
+            sync_directory(os.path.dirname(self._path))
+            self._renew()
+        except (lmdb.Error, OSError) as error:
+            self._env.close()
+            self._env = None
+            raise BackendCorrupt(self._path, str(error)) from error
+
+    def _close_env(self) -> None:
+        self._read.abort()
+        self._env.close()
+        self._env = None
+
+    def _renew(self) -> None:
+        """Start a read transaction on the last commit and update the cached sizes."""
+        self._read = self._env.begin()
+        page_bytes = self._env.stat()["psize"]
+        live = 2 + _pages(self._env.stat())
+        for database in self._databases.values():
+            live += _pages(self._read.stat(database))
+        self._live_bytes = live * page_bytes
+        self._file_bytes = (self._env.info()["last_pgno"] + 1) * page_bytes
+
+    def _write(self, batch: Batch, sleep_s: float) -> None:
+        if self._failed:
+            raise StorageFailed(self._path, self._failed)
+        rows = min(max(batch.operations // _SLICES, SLICE_ROWS_MIN), SLICE_ROWS_MAX)
+        try:
+            # Unregister dead readers, such as a killed backup, so that their pages can be reused.
+            self._env.reader_check()
+            with self._env.begin(write=True) as txn:
+                for bucket, overlay in batch.overlays.items():
+                    database = self._databases[bucket]
+                    writes = overlay
+                    if bucket in NAMED:
+                        stored = partial(txn.get, default=None, db=database)
+                        writes = long_keys.shortened(overlay, stored)
+                    _write_overlay(txn, database, writes, rows, sleep_s)
+        except (lmdb.Error, OSError) as error:
+            self._failed = str(error)
+            raise StorageFailed(self._path, self._failed) from error
+        batch.written = True
+
+
+def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s: float) -> None:
+    """Write the overlay's deletes and then its puts to the LMDB transaction `txn`.
+
+    Sleeps for `sleep_s` after every `rows` rows, so that the event loop can take the GIL.
+    """
+    deletes = iter(overlay.deletes)
+    # Sorting all deletes at once would hold the GIL for too long.
+    while part := sorted(islice(deletes, rows)):
+        for key in part:
+            txn.delete(key, b"", database)
+        time.sleep(sleep_s)
+    cursor = txn.cursor(database)
+    last = cursor.key() if cursor.last() else b""
+    for pairs in written_rows(overlay, rows):
+        consumed, added = cursor.putmulti(pairs, append=last < pairs[0][0])
+        assert consumed == added == len(pairs), f"{added} of {len(pairs)} rows written"
+        time.sleep(sleep_s)
+
+
+def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator[Row] | None:
+    """Return an iterator over the stored rows from `start`, or None if there are none."""
+    cursor = txn.cursor(database)
+    if not cursor.set_range(long_keys.stored_key(start) if bucket in NAMED else start):
+        return None
+    stored: Iterator[Row] = cursor.iternext(True, True)
+    return long_keys.unpacked_rows(stored, start) if bucket in NAMED else stored
+
+
+def _may_be_large(txn: Any, database: Any) -> bool:
+    """Return whether the bucket has any large value.
+
+    LMDB stores a value on overflow pages if it exceeds about half a page, so this checks for
+    overflow pages.
+    """
+    return bool(txn.stat(database)["overflow_pages"])
+
+
+def _next_rows(stored: Iterator[Row], rows_max: int, may_be_large: bool) -> tuple[list[Row], bool]:
+    """Take up to `rows_max` rows from `stored`, and return them and whether a limit was reached.
+
+    If `may_be_large` is set, reading also stops after SLICE_BYTES of values. Otherwise the values
+    are known to be small and their bytes are not counted, which saves a third of the scan time.
+    """
+    if may_be_large:
+        return take_slice(stored, rows_max)
+    rows = list(islice(stored, rows_max))
+    return rows, len(rows) == rows_max
+
+
+def _pages(stat: dict[str, int]) -> int:
+    return stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]
+
+
+def open_environment(path: str, sync: bool = True, read_only: bool = False) -> Any:
+    """Open the LMDB environment at `path`.
+
+    `sync` controls whether commits are synced. Raises BackendCorrupt for a corrupt file and
+    DataDirUnusable for other failures.
+    """
+    if not read_only:
+        _make_lock_file(path + LOCK)
+    for map_bytes in address_space.map_sizes(os.path.getsize(path) if os.path.exists(path) else 0):
+        try:
+            return lmdb.open(
+                path,
+                map_size=map_bytes,
+                subdir=False,
+                max_dbs=len(BUCKETS),
+                max_readers=READERS_MAX,
+                mode=FILE_MODE,
+                readahead=True,
+                sync=sync,
+                metasync=sync,
+                writemap=False,
+                lock=True,
+                readonly=read_only,
+                **_DATA_FORMAT,
+            )
+        except lmdb.MemoryError:
+            continue
+        except _CORRUPTION_ERRORS as error:
+            raise BackendCorrupt(path, str(error)) from error
+        except lmdb.Error as error:  # For example, no permission or no free file descriptors.
+            raise DataDirUnusable(path, str(error)) from error
+    raise DataDirUnusable(path, address_space.TOO_LITTLE)
+
+
+def _make_lock_file(path: str) -> None:
+    """Create the lock file with all its blocks allocated. Raises DataDirUnusable.
+
+    LMDB writes to the file through a map, so a sparse file on a full disk would cause SIGBUS.
+    """
+    try:
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
+            file.write(bytes(_LOCK_BYTES))
+    except FileExistsError:
+        return
+    except OSError as error:
+        _remove(path)
+        raise DataDirUnusable(path, error.strerror or str(error)) from error
+
+
+def _extend_to_last_page(path: str, env: Any) -> None:
+    """Extend the file with zeros up to the last page that its meta page records. Raises OSError.
+
+    Trailing pages can be missing because they were never written or because the file was truncated.
+    Reading past the end of a mapped file kills the process with SIGBUS, whereas reading a page of
+    zeros only causes an LMDB error.
+    """
+    size = (env.info()["last_pgno"] + 1) * env.stat()["psize"]
+    if os.stat(path).st_size < size:
+        os.truncate(path, size)
+
+
+def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]]]) -> None:
+    """Atomically and durably create a database at `path`, replacing any existing file.
+
+    `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
+    function sleeps between chunks, so that it does not starve the event loop of the GIL when it
+    runs in a worker thread.
+
+    Raises StorageFailed, DataDirUnusable if the file cannot be created, and any error from
+    iterating `buckets`.
+    """
+    temporary = path + _NEW
+    try:
+        for leftover in (temporary, temporary + LOCK):
+            _remove(leftover)
+        env = open_environment(temporary, sync=False)
+        try:
+            with env.begin(write=True) as txn:
+                databases = {name: env.open_db(name, txn=txn) for name in BUCKETS}
+            for name, chunks in buckets:
+                rows = long_keys.shortened_chunks(chunks) if name in NAMED else chunks
+                _write_rows(env, databases[name], rows)
+            env.sync(True)
+        finally:
+            env.close()
+            _remove(temporary + LOCK)
+        os.replace(temporary, path)
+        sync_directory(os.path.dirname(path))
+    except (lmdb.Error, OSError) as error:
+        raise StorageFailed(path, str(error)) from error
+    finally:
+        # Free the space of a partly written file, which may have filled the disk.
+        _remove(temporary)
+
+
+def _write_rows(env: Any, database: Any, chunks: Iterator[list[Row]]) -> None:
+    """Append rows in bounded transactions, because LMDB keeps uncommitted pages in memory."""
+    more = True
+    while more:
+        more = False
+        with env.begin(write=True) as txn:
+            cursor = txn.cursor(database)
+            left = _TRANSACTION_BYTES
+            for rows in chunks:
+                consumed, added = cursor.putmulti(rows, append=True)
+                assert consumed == added == len(rows), f"{added} of {len(rows)} rows written"
+                rest()
+                left -= sum([ROW_BYTES + len(value) for _, value in rows])
+                if left <= 0:
+                    more = True
+                    break
+
+
+def replace_database(new: str, path: str) -> None:
+    """Rename the closed database `new` over `path`. Raises StorageFailed.
+
+    While any process (such as a backup) holds the lock file, LMDB keeps using the transaction
+    number stored in that file. That number belongs to the old database, so the new database would
+    appear empty or at an earlier commit. The lock file is therefore removed before the rename, and
+    again afterwards in case a reader has just recreated it.
+    """
+    try:
+        for lock in (new + LOCK, path + LOCK):
+            _remove(lock)
+        os.replace(new, path)
+        _remove(path + LOCK)
+        sync_directory(os.path.dirname(path))
+    except OSError as error:
+        raise StorageFailed(path, error.strerror or str(error)) from error
+
+
+def _remove(path: str) -> None:
+    try:
+        os.unlink(path)
+    except FileNotFoundError:
+        pass

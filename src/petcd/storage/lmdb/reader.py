@@ -1,0 +1,95 @@
+"""Read-only access to the database of a running or stopped member, for offline tools.
+
+LMDB registers the reader in its lock file, so a running member does not reuse the pages being read.
+A member that starts during the read replaces the lock file, which loses the registration, and may
+then overwrite those pages. The reader detects that the lock file was replaced and raises
+ReadInterrupted.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterator
+
+import lmdb
+
+from petcd.base.buckets import Row
+from petcd.storage.backend import BUCKETS
+from petcd.storage.errors import (
+    BackendCorrupt,
+    DataDirUnusable,
+    PidConflict,
+    StorageError,
+)
+from petcd.storage.lmdb.backend import LOCK, LmdbView, Views, open_environment
+
+
+class ReadInterrupted(StorageError):
+    """The member started, or its database was replaced, during the read."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(f"the member reopened {path} while it was being read; rerun the command")
+
+
+class LmdbReader:
+    """A read transaction on the last commit of the database at `path`.
+
+    Raises BackendCorrupt, PidConflict.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        try:
+            self._env = open_environment(path, read_only=True)
+        except DataDirUnusable as error:
+            if os.strerror(errno.EAGAIN) in str(error):
+                raise PidConflict(path, os.getpid()) from None
+            raise
+        self._lock = _identity(path + LOCK)
+        try:
+            self._txn = self._env.begin()
+            self._databases = {
+                name: self._env.open_db(name, self._txn, create=False) for name in BUCKETS
+            }
+        except lmdb.Error as error:
+            self._env.close()
+            raise BackendCorrupt(path, str(error)) from error
+
+    def get(self, bucket: bytes, key: bytes) -> bytes | None:
+        """Return the value of a key, or None. Raises BackendCorrupt."""
+        try:
+            value: bytes | None = self._txn.get(key, None, self._databases[bucket])
+        except lmdb.Error as error:
+            raise BackendCorrupt(self._path, str(error)) from error
+        return value
+
+    def buckets(self) -> Iterator[tuple[bytes, Iterator[list[Row]]]]:
+        """Yield each bucket's name and chunks of rows. Raises BackendCorrupt, ReadInterrupted."""
+        view = LmdbView(self._path, self._txn, self._databases, Views())
+        for name in BUCKETS:
+            yield name, self._undisturbed(view.scan_chunks(name, b"", None))
+
+    def _undisturbed(self, chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
+        for chunk in chunks:
+            self._check_registration()
+            yield chunk
+        self._check_registration()
+
+    def _check_registration(self) -> None:
+        if _identity(self._path + LOCK) != self._lock:
+            raise ReadInterrupted(self._path)
+
+    def close(self) -> None:
+        """End the transaction and unregister the reader."""
+        self._txn.abort()
+        self._env.close()
+
+
+def _identity(path: str) -> tuple[int, int] | None:
+    """Return the (device, inode) of `path`, or None if it does not exist."""
+    try:
+        status = os.stat(path)
+    except FileNotFoundError:
+        return None
+    return status.st_dev, status.st_ino

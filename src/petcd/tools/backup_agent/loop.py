@@ -1,0 +1,347 @@
+"""The main loop of `petcd backup run`: keeps a backup directory up to date with a cluster.
+
+    connect -> does the cluster continue the stored history?
+                 no                     -> snapshot in a new timeline -+
+                 yes, but compacted     -> snapshot after a gap -------+-> watch, until it fails
+                 yes ---------------------------------------------------+
+
+While the watch runs, another thread takes the periodic snapshots and hashes. Every failure of the
+watch leads back to the check, so two histories never mix in one timeline.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from contextlib import AbstractContextManager, suppress
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple, Protocol
+
+from petcd.client.blocking.connection import Stream
+from petcd.client.errors import ClientError, Compacted, Unavailable
+from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.errors import CorruptFile
+from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.records import Hash, Mark
+from petcd.storage.backup.timeline_names import newest_name, next_name
+from petcd.storage.backup.writing import TimelineWriter
+from petcd.tools.backup_agent.clock import RevisionClock, Sampler, now_ms
+from petcd.tools.backup_agent.events import RevisionAssembler
+from petcd.tools.backup_agent.history import History, divergence, read_history
+from petcd.tools.backup_agent.segments import Recorder
+from petcd.tools.backup_agent.snapshots import Download, Stopped, download, store
+from petcd.tools.backup_agent.source import POLL_S, Source, decode
+from petcd.wire.watch import WatchResponse
+
+WRITER: Final = "run"
+RETRY_PAUSE_S: Final = 0.5
+REPEAT_ERROR_S: Final = 30.0
+"""While the cluster is unavailable, the error is logged again after this time."""
+SNAPSHOT_RETRY_S: Final = 60.0
+STALLED_S: Final = 10.0
+"""A watch that sends nothing for this long, although the cluster has newer revisions, is reopened
+on another member."""
+DRAIN_S: Final = 5.0
+"""After a request to stop, the loop waits this long for changes that have not arrived yet."""
+
+
+class Log(Protocol):
+    """Writes one line to the log of the command."""
+
+    def __call__(self, level: str, message: str, **fields: str | int) -> None: ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    """Where and how often to back up.
+
+    Snapshots are downloaded to `scratch`, or to the system's temporary directory if it is None.
+    `finished` is called with the path of each finished file.
+    """
+
+    directory: str
+    scratch: str | None
+    keys: Keys | None
+    snapshot_interval_s: float
+    hash_interval_s: float
+    finished: Callable[[str], None]
+
+
+class _Periodic(NamedTuple):
+    """The result of a periodic job: a stored snapshot, a hash, or why the history has ended."""
+
+    snapshot: History | None = None
+    hash: Hash | None = None
+    divergence: str = ""
+
+
+class BackupLoop:
+    """Backs up `source` until `stop` is set."""
+
+    def __init__(
+        self,
+        source: Source,
+        settings: Settings,
+        housekeeper: Housekeeper,
+        *,
+        log: Log,
+        stop: threading.Event,
+    ) -> None:
+        self._source = source
+        self._settings = settings
+        self._housekeeper = housekeeper
+        self._log = log
+        self._stop = stop
+        self._clock = RevisionClock()
+        self._sampler = Sampler(source, self._clock, stop)
+        self._stem = ""  # The name of this cluster's timelines, without their sequence number.
+        self._recorder: Recorder | None = None
+        self._ended = ""  # Why the recorder's timeline must not be continued, if already known.
+        self._job: Future[_Periodic] | None = None
+        self._snapshot_at = self._hash_at = self._log_error_at = 0.0
+        self._hashed_revision = self._stalled_revision = 0
+
+    def run(self) -> None:
+        """Back up until stopped, and retry whenever the cluster is unavailable.
+
+        Raises ClientError if the first connection fails, and BackupError or OSError if the backup
+        directory cannot be used.
+        """
+        try:
+            with suppress(Stopped):
+                self._connect()
+                while not self._stop.is_set():
+                    self._follow_or_pause()
+        finally:
+            self._stop.set()
+            wait([self._job] if self._job else [], DRAIN_S)  # The job removes its temporary file.
+            if self._recorder is not None:
+                self._recorder.segments.abort()
+        if self._recorder is not None:
+            self._log("info", "stopped the backup", revision=self._recorder.history.revision)
+
+    def _follow_or_pause(self) -> None:
+        try:
+            self._follow(self._connect())
+        except ClientError as error:
+            if self._stop.is_set():
+                self._log("error", "cannot read the last changes", error=error.explain())
+            elif time.monotonic() >= self._log_error_at:
+                self._log_error_at = time.monotonic() + REPEAT_ERROR_S
+                self._log("error", "the backup is interrupted; retrying", error=error.explain())
+            self._stop.wait(RETRY_PAUSE_S)
+
+    # -- choosing the timeline ---------------------------------------------------------------------
+
+    def _connect(self) -> Recorder:
+        """Return a recorder whose history the cluster continues. Raises ClientError or Stopped."""
+        stem = f"{self._source.header().cluster_id:x}-{WRITER}"
+        if stem != self._stem:
+            self._recorder, self._ended = self._resume(stem), ""
+            self._stem = stem
+        recorder = self._recorder
+        if recorder is not None:
+            self._ended = self._ended or divergence(self._source, recorder.history)
+            if not self._ended and not self._source.is_compacted(recorder.history.revision):
+                return recorder
+        with self._download() as snapshot:
+            writer = self._writer_for(snapshot)
+            self._store(snapshot, writer)
+        self._ended = ""
+        self._recorder = self._start(writer, snapshot.history, snapshot.mark, snapshot.mark.time_ms)
+        return self._recorder
+
+    def _resume(self, stem: str) -> Recorder | None:
+        """Return a recorder for the newest stored timeline of a cluster, if there is one."""
+        directory, keys = self._settings.directory, self._settings.keys
+        timeline = read_timeline(directory, newest_name(directory, stem))
+        if not timeline.snapshots:
+            return None
+        try:
+            points = read_history(timeline, keys)
+        except CorruptFile as error:
+            self._log("error", "cannot continue the stored timeline", error=str(error))
+            return None
+        history, start = points[0]
+        if len(points) > 1 and self._is_unreadable(history.revision):
+            history, start = points[1]
+        is_restorable = timeline.ranges()[-1].last.index >= start.index
+        if not is_restorable:
+            self._log(
+                "error", "a backup file is missing; taking a snapshot", timeline=timeline.name
+            )
+        writer = TimelineWriter(directory, timeline=timeline.name, writer=WRITER, keys=keys)
+        snapshot_ms = timeline.snapshots[-1].end.time_ms if is_restorable else 0
+        return self._start(writer, history, start, snapshot_ms)
+
+    def _is_unreadable(self, revision: int) -> bool:
+        return revision > self._source.header().revision or self._source.is_compacted(revision)
+
+    def _writer_for(self, snapshot: Download) -> TimelineWriter:
+        """Return the writer of the timeline to which `snapshot` belongs, and log a gap."""
+        recorder, directory = self._recorder, self._settings.directory
+        if recorder is not None:
+            self._ended = self._ended or self._divergence(recorder.history, snapshot)
+            if not self._ended:
+                gap = {"after": recorder.history.revision, "before": snapshot.mark.revision}
+                self._log("error", "a compaction has left a gap in the backup", **gap)
+                return recorder.writer
+        name = newest_name(directory, self._stem)
+        if read_timeline(directory, name).files:
+            name = next_name(self._stem, name)
+        if self._ended:
+            self._log("warn", "starting a new timeline", timeline=name, reason=self._ended)
+        return TimelineWriter(directory, timeline=name, writer=WRITER, keys=self._settings.keys)
+
+    def _divergence(self, history: History, snapshot: Download) -> str:
+        """Return why a snapshot that has just arrived does not continue `history`, if so."""
+        if snapshot.history.timeline_id != history.timeline_id:
+            return "the cluster's timeline ID has changed"
+        return divergence(self._source, history)
+
+    def _start(
+        self, writer: TimelineWriter, history: History, start: Mark, snapshot_ms: int
+    ) -> Recorder:
+        """Begin to record after `start`. The newest snapshot was taken at `snapshot_ms`."""
+        age_s = max(now_ms() - snapshot_ms, 0) / 1000
+        self._snapshot_at = time.monotonic() + self._settings.snapshot_interval_s - age_s
+        self._hash_at = time.monotonic() + self._settings.hash_interval_s
+        self._job = None
+        self._housekeeper.use(writer)
+        self._housekeeper.run_soon()
+        finished = self._settings.finished
+        return Recorder(
+            self._source, self._clock, writer, history=history, start=start, finished=finished
+        )
+
+    # -- the watch ---------------------------------------------------------------------------------
+
+    def _follow(self, recorder: Recorder) -> None:
+        """Record changes until the loop is stopped or the history ends. Raises ClientError."""
+        # The watch includes the last stored revision. If it started at the next revision, and the
+        # cluster had been compacted there, older etcd versions would omit that revision's deletes.
+        stream = self._source.watch(recorder.history.revision)
+        try:
+            self._read(stream, recorder)
+        except Compacted:
+            self._stop.wait(RETRY_PAUSE_S)
+        except ClientError:
+            self._source.fail_over(stream)
+            raise
+        finally:
+            stream.cancel()
+            recorder.segments.finish()
+
+    def _read(self, stream: Stream, recorder: Recorder) -> None:
+        assembler = RevisionAssembler(recorder.history.revision)
+        current_at = time.monotonic()
+        while not self._stop.is_set() and not self._ended:
+            has_received = self._read_response(stream, assembler, recorder)
+            if has_received or self._sampler.revision == recorder.history.revision:
+                current_at = time.monotonic()
+            elif time.monotonic() > current_at + STALLED_S:
+                self._check_stall()
+            recorder.segments.finish_if_due()
+            self._run_periodic_jobs(recorder)
+        if not self._ended:
+            self._drain(stream, assembler, recorder)
+
+    def _drain(self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder) -> None:
+        """Record the changes up to the cluster's current revision, and a hash of the last state."""
+        revision, until = self._source.header().revision, time.monotonic() + DRAIN_S
+        while recorder.history.revision < revision and time.monotonic() < until:
+            self._read_response(stream, assembler, recorder)
+        recorder.segments.finish()
+        with suppress(ClientError):  # A large database takes too long to hash.
+            if hash := self._source.hash(recorder.history.revision, DRAIN_S):
+                recorder.add_hash(hash)
+
+    def _read_response(
+        self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder
+    ) -> bool:
+        """Wait briefly for a response, record its revisions, and return whether one arrived."""
+        due_s = recorder.segments.wait_s()
+        if not stream.ready(POLL_S if due_s is None else min(max(due_s, 0.001), POLL_S)):
+            return False
+        if (message := stream.receive()) is None:
+            raise Unavailable("the server closed the watch")
+        response = decode(WatchResponse, message)
+        revisions = assembler.add(response)
+        if response.created:
+            self._log_error_at = 0.0
+            fields = {"timeline": recorder.writer.timeline}
+            self._log("info", "backing up changes", **fields, after=recorder.history.revision)
+        recorder.append(revisions, self._sampler.raft_index)
+        return True
+
+    def _check_stall(self) -> None:
+        # A revision that only changes a v2 directory has no events, so try only once per revision.
+        revision = self._sampler.revision
+        if revision != self._stalled_revision:
+            self._stalled_revision = revision
+            raise Unavailable(f"the watch has not reported revision {revision}")
+
+    # -- snapshots and hashes ----------------------------------------------------------------------
+
+    def _run_periodic_jobs(self, recorder: Recorder) -> None:
+        now, history = time.monotonic(), replace(recorder.history)
+        if self._job is not None:
+            if self._job.done():
+                job, self._job = self._job, None
+                self._finish_job(job, recorder)
+        elif now >= self._snapshot_at:
+            self._snapshot_at = now + min(SNAPSHOT_RETRY_S, self._settings.snapshot_interval_s)
+            self._job = _in_thread(lambda: self._periodic_snapshot(history, recorder.writer))
+        elif now >= self._hash_at and history.revision != self._hashed_revision:
+            self._hash_at = now + self._settings.hash_interval_s
+            self._hashed_revision = history.revision
+            self._job = _in_thread(lambda: _Periodic(hash=self._source.hash(history.revision)))
+
+    def _finish_job(self, job: Future[_Periodic], recorder: Recorder) -> None:
+        try:
+            result = job.result()
+        except (ClientError, OSError) as error:
+            why = error.explain() if isinstance(error, ClientError) else str(error)
+            self._log("error", "a snapshot or hash failed; retrying later", error=why)
+            self._housekeeper.run_soon()
+            return
+        except Stopped:
+            return
+        self._ended = result.divergence
+        if result.snapshot is not None:
+            self._snapshot_at = time.monotonic() + self._settings.snapshot_interval_s
+            recorder.history.has_hidden_rows |= result.snapshot.has_hidden_rows
+            self._housekeeper.run_soon()
+        if result.hash is not None:
+            recorder.add_hash(result.hash)
+
+    def _periodic_snapshot(self, history: History, writer: TimelineWriter) -> _Periodic:
+        with self._download() as snapshot:
+            if reason := self._divergence(history, snapshot):
+                return _Periodic(divergence=reason)
+            self._store(snapshot, writer)
+            return _Periodic(snapshot=snapshot.history)
+
+    def _download(self) -> AbstractContextManager[Download]:
+        return download(self._source, self._settings.scratch, self._stop)
+
+    def _store(self, snapshot: Download, writer: TimelineWriter) -> None:
+        path = store(snapshot, writer, self._stop)
+        self._log("info", "saved a snapshot", path=path, revision=snapshot.mark.revision)
+        self._settings.finished(path)
+
+
+def _in_thread(job: Callable[[], _Periodic]) -> Future[_Periodic]:
+    future: Future[_Periodic] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(job())
+        except Exception as error:  # The main thread handles the error when it reads the result.
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="backup-job", daemon=True).start()
+    return future

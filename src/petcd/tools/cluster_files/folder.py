@@ -1,0 +1,391 @@
+"""Creates and maintains the directory of `petcd init`.
+
+    ca.key  peer-ca.key       the client CA and the peer CA; never copied to members
+    ca.pem                    the CA certificates that clients trust
+    clients/NAME.pem          a client's key and certificate
+    members/NAME/etcd.yaml    a member's configuration
+                 server.pem   its key and certificate for the client port
+                 ca.pem       the CA certificates for verifying clients
+                 peer.pem     its key and certificate for the peer port
+                 peer-ca.pem  the CA certificates for verifying peers
+
+`ca.key` and `peer-ca.key` determine which CAs the other files must trust, and which CA must have
+issued each certificate. A CA rotation replaces the CA's `.key` file first, then updates each of the
+other files atomically. If the rotation is interrupted, the certificates and trust bundles on disk
+still work together, and running the command again completes the rotation.
+"""
+
+import contextlib
+import datetime
+import fcntl
+import glob
+import os
+import secrets
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import yaml
+
+from petcd.storage.datadir import make_directory
+from petcd.storage.files import OsFiles, replace_file, sync_directory
+from petcd.tools.cluster_files.authority import (
+    CLIENT,
+    PEER,
+    SERVER,
+    Authority,
+    Identity,
+    Unusable,
+    common_name,
+)
+from petcd.tools.cluster_files.members import LOCAL, Member, configuration, member_of, settings
+
+CONFIGURATION = "etcd.yaml"
+UNFINISHED = ".part"
+"""The subdirectory in which `create` builds all files before it moves them into place. While this
+subdirectory exists, the files next to it may be incomplete."""
+CREATED = ("members", "clients", "ca.pem", "peer-ca.key", "ca.key")
+"""The top-level names that `create` produces, in the order in which it moves them into place.
+`ca.key` is last, so its presence shows that all other files are in place."""
+
+
+class Role(NamedTuple):
+    """Describes the client CA or the peer CA.
+
+    `title` is the CA's name, and `key` is the file with its key and certificate. `trusted` holds
+    glob patterns for the trust bundles that contain the CA's certificate, and `identities` holds
+    glob patterns for the certificates that the CA issues.
+    """
+
+    title: str
+    key: str
+    trusted: tuple[str, ...]
+    identities: tuple[str, ...]
+
+
+ROLES = (
+    Role(
+        "petcd client CA",
+        "ca.key",
+        ("ca.pem", "members/*/ca.pem"),
+        ("members/*/server.pem", "clients/*.pem"),
+    ),
+    Role("petcd peer CA", "peer-ca.key", ("members/*/peer-ca.pem",), ("members/*/peer.pem",)),
+)
+
+
+class FolderError(ValueError):
+    """An operation on the `petcd init` directory cannot proceed. The one-line message tells the
+    user how to fix the problem."""
+
+
+class Entry(NamedTuple):
+    """Describes one certificate in the `petcd init` directory. `authority` is the common name of
+    the CA that issued the certificate."""
+
+    path: str
+    name: str
+    hosts: list[str]
+    authority: str
+    expires: datetime.datetime
+    expires_soon: bool
+
+    @property
+    def is_authority(self) -> bool:
+        return self.authority == self.name
+
+
+@dataclass(frozen=True, slots=True)
+class Hosts:
+    """The paths of the configuration directory and the data directory on the members' hosts.
+
+    An empty string selects the default path.
+    """
+
+    config_dir: str = ""
+    data_dir: str = ""
+
+
+@dataclass(slots=True)
+class Folder:
+    """The directory of configuration files and certificates that `petcd init` generates.
+
+    `path` is the directory's absolute path. `written` lists the files that the current command has
+    created or replaced, relative to `path`. Methods raise FolderError or OSError if they fail.
+    """
+
+    path: str
+    now: datetime.datetime
+    lifetime: datetime.timedelta
+    written: list[str] = field(default_factory=list)
+
+    @property
+    def exists(self) -> bool:
+        return os.path.exists(self._at(ROLES[0].key))
+
+    # -- making and adding -------------------------------------------------------------------------
+
+    def create(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
+        """Create all files of a new cluster, or none of them if a step fails.
+
+        The directory may already exist if it is empty, for example because it is a mount point.
+        """
+        is_new = not os.path.lexists(self.path)
+        make_directory(self.path)
+        with self.locked():
+            names = set(os.listdir(self.path)) - {"lost+found"}
+            if names and UNFINISHED not in names:
+                raise FolderError(f"{self.path} is not empty: choose another directory")
+            self._clear()
+            part = Folder(self._at(UNFINISHED), self.now, self.lifetime)
+            make_directory(part.path)
+            try:
+                part._fill(members, clients, hosts, self.path)
+                for name in CREATED:
+                    os.rename(part._at(name), self._at(name))
+                os.rmdir(part.path)
+            except BaseException:
+                self._clear()
+                if is_new:
+                    os.rmdir(self.path)
+                raise
+            sync_directory(self.path)
+
+    def _clear(self) -> None:
+        """Remove the files of an interrupted `create`."""
+        for name in (*CREATED, UNFINISHED):
+            OsFiles().remove(self._at(name))
+
+    def _fill(
+        self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts, final_path: str
+    ) -> None:
+        for role in ROLES:
+            self._write(role.key, Authority.make(role.title, self.now).identity.pem())
+        self._write("ca.pem", self._authority(ROLES[0]).trusted())
+        token = f"petcd-{secrets.token_hex(4)}"
+        for member in members:
+            values = _placed(member, members, hosts, final_path, token=token, state="new")
+            self._add_member(member, values)
+        for name in clients:
+            self._add_client(name)
+
+    def add(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
+        """Add clients, and at most one member that will join the running cluster."""
+        if len(members) > 1:
+            raise FolderError(
+                "members must join a running cluster one at a time: pass one --member"
+            )
+        names = [f"clients/{name}.pem" for name in clients]
+        for name in [*names, *(f"members/{member.name}" for member in members)]:
+            if os.path.lexists(self._at(name)):
+                raise FolderError(f"{self._at(name)} already exists: use --renew to reissue it")
+        known = self.configurations()
+        for member in members:
+            cluster = [*(member_of(values) for values in known.values()), member]
+            token = next((str(each["initial-cluster-token"]) for each in known.values()), "")
+            values = _placed(member, cluster, hosts, self.path, token=token, state="existing")
+            self._add_member(member, values)
+        for name in clients:
+            self._add_client(name)
+
+    def _add_member(self, member: Member, values: dict[str, Any]) -> None:
+        """Write a member's files to a temporary directory, then rename it into place."""
+        part, final = f"members/.{member.name}.part", f"members/{member.name}"
+        shutil.rmtree(self._at(part), ignore_errors=True)
+        clients, peers = (self._authority(role) for role in ROLES)
+        everywhere = list(dict.fromkeys([*member.hosts, *LOCAL]))
+        # A member checks that the source address of an incoming peer connection is listed in the
+        # peer's certificate. If the members share one machine, the source address can be any of the
+        # loopback addresses in LOCAL, so the peer certificate must list them all.
+        hosts = everywhere if member.is_local else member.hosts
+        server = self._sign(clients, member.name, everywhere, SERVER)
+        texts = {
+            "ca.pem": clients.trusted(),
+            "server.pem": server.pem(),
+            "peer-ca.pem": peers.trusted(),
+            "peer.pem": self._sign(peers, member.name, hosts, PEER).pem(),
+            CONFIGURATION: configuration(values),
+        }
+        make_directory(self._at(part))
+        for name, text in texts.items():
+            replace_file(self._at(f"{part}/{name}"), text)
+            self.written.append(f"{final}/{name}")
+        os.rename(self._at(part), self._at(final))
+        sync_directory(self._at("members"))
+
+    def _add_client(self, name: str) -> None:
+        make_directory(self._at("clients"))
+        identity = self._sign(self._authority(ROLES[0]), name, [], CLIENT)
+        self._write(f"clients/{name}.pem", identity.pem())
+
+    def _sign(
+        self, authority: Authority, name: str, hosts: Sequence[str], uses: Sequence[Any]
+    ) -> Identity:
+        return authority.sign(name, hosts=hosts, uses=uses, lifetime=self.lifetime, now=self.now)
+
+    # -- renewing ----------------------------------------------------------------------------------
+
+    def renew(self, *, everything: bool) -> None:
+        """Renew the certificates that have less than a third of their validity period left.
+
+        If `everything` is true, renew all member and client certificates.
+        """
+        for role in ROLES:
+            self._reconcile(
+                role, self._authority(role), lambda old: everything or self._is_due(old)
+            )
+
+    def _is_due(self, old: Identity) -> bool:
+        return old.expires_soon(self.now)
+
+    def change_authorities(self) -> None:
+        """Start a CA rotation: new CAs reissue all certificates, and the old CAs stay trusted."""
+        found = {role: self._authority(role) for role in ROLES}
+        in_change = all(authority.former for authority in found.values())
+        for role, authority in found.items():
+            if not authority.former:
+                authority = authority.successor(role.title, self.now)
+                self._write(role.key, authority.identity.pem())
+            self._reconcile(role, authority)
+        if in_change and not self.written:
+            raise FolderError("a CA rotation is already in progress: finish it with --end-old-ca")
+
+    def end_former_authorities(self) -> None:
+        """Finish a CA rotation: remove the old CAs from all files."""
+        found = {role: self._authority(role) for role in ROLES}
+        if not any(authority.former for authority in found.values()):
+            raise FolderError("no CA rotation is in progress: start one with --new-ca")
+        for role, authority in found.items():
+            for path in self._files(role.identities):
+                if not authority.has_signed(self._identity(path)):
+                    raise FolderError(f"{self._at(path)} was issued by the old CA: repeat --new-ca")
+        for role, authority in found.items():
+            self._reconcile(role, authority.without_former())
+            # Write the CA's `.key` file last. The rotation counts as finished once that file no
+            # longer contains the old CA.
+            self._write(role.key, authority.without_former().identity.pem())
+
+    def _reconcile(
+        self, role: Role, authority: Authority, is_due: Callable[[Identity], bool] = lambda _: False
+    ) -> None:
+        """Update the files of one CA: first its trust bundles, then the certificates that it
+        issues.
+
+        A certificate is reissued if `authority` did not sign it, or if `is_due` returns True for
+        it.
+        """
+        for path in self._files(role.trusted):
+            self._write(path, authority.trusted())
+        for path in self._files(role.identities):
+            old = self._identity(path)
+            if is_due(old) or not authority.has_signed(old):
+                new = authority.renew(old, self.lifetime, self.now)
+            else:
+                new = old._replace(others=authority.cross_certificates)
+            self._write(path, new.pem())
+
+    # -- looking -----------------------------------------------------------------------------------
+
+    def entries(self) -> list[Entry]:
+        """List the CA certificates, followed by all other certificates."""
+        paths = [role.key for role in ROLES]
+        paths += self._files([pattern for role in ROLES for pattern in role.identities])
+        return [self._entry(path) for path in paths]
+
+    def _entry(self, path: str) -> Entry:
+        found = self._identity(path)
+        issuer, expires = (
+            common_name(found.certificate.issuer),
+            found.certificate.not_valid_after_utc,
+        )
+        return Entry(path, found.name, found.hosts, issuer, expires, found.expires_soon(self.now))
+
+    def a_client(self) -> str:
+        """Return the name of an existing client, for use in example commands."""
+        names = [os.path.basename(path) for path in self._files(["clients/*.pem"])]
+        return names[0].removesuffix(".pem") if names else "root"
+
+    def configurations(self) -> dict[str, dict[str, Any]]:
+        """Read each member's configuration file. The result is keyed by member name."""
+        found = {}
+        for path in self._files([f"members/*/{CONFIGURATION}"]):
+            try:
+                with open(self._at(path), "rb") as file:
+                    values = yaml.safe_load(file)
+                member_of(values)
+            except (yaml.YAMLError, KeyError, TypeError, ValueError) as error:
+                reason = " ".join(str(error).split())
+                raise FolderError(
+                    f"{self._at(path)} is not a valid member configuration: {reason}"
+                ) from None
+            found[str(values["name"])] = values
+        return found
+
+    def _files(self, patterns: Sequence[str]) -> list[str]:
+        return [path for each in patterns for path in sorted(glob.glob(each, root_dir=self.path))]
+
+    def _authority(self, role: Role) -> Authority:
+        return Authority(self._identity(role.key))
+
+    def _identity(self, path: str) -> Identity:
+        try:
+            return Identity.read(_read(self._at(path)))
+        except Unusable as error:
+            raise FolderError(f"{self._at(path)} cannot be used: {error}") from None
+
+    # -- files -------------------------------------------------------------------------------------
+
+    def _at(self, name: str) -> str:
+        return os.path.join(self.path, name)
+
+    def _write(self, name: str, text: bytes) -> None:
+        """Replace a file atomically, unless it already has this content."""
+        path = self._at(name)
+        if not os.path.exists(path) or _read(path) != text:
+            replace_file(path, text)
+            self.written.append(name)
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Lock the directory against concurrent runs of `petcd init`."""
+        fd = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            yield
+        except BlockingIOError:
+            raise FolderError(f"{self.path} is locked by another petcd init: retry later") from None
+        finally:
+            os.close(fd)
+
+
+def _read(path: str) -> bytes:
+    with open(path, "rb") as file:
+        return file.read()
+
+
+def _placed(
+    member: Member,
+    cluster: Sequence[Member],
+    hosts: Hosts,
+    path: str,
+    *,
+    token: str,
+    state: str,
+) -> dict[str, Any]:
+    """Build a member's settings, and choose its configuration and data directories.
+
+    Directories that are set in `hosts` take precedence. Otherwise, a member on a loopback address
+    uses its configuration inside `path` (the `petcd init` directory) and stores its data next to
+    `path`. Any other member uses /etc/etcd and /var/lib/etcd.
+    """
+    here = os.path.join(path, "members"), os.path.dirname(path)
+    config_dir, data_dir = here if member.is_local else ("/etc/etcd", "/var/lib/etcd")
+    return settings(
+        member,
+        cluster,
+        folder=os.path.join(hosts.config_dir or config_dir, member.name),
+        data_dir=os.path.join(hosts.data_dir or data_dir, f"{member.name}.etcd"),
+        token=token,
+        state=state,
+    )

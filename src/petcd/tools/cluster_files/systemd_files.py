@@ -1,0 +1,118 @@
+"""Generates the files that run a member as a systemd service.
+
+    DIR/etcd.service        the unit                     -> /etc/systemd/system/
+    DIR/etcd.sysusers       the user it runs as          -> /etc/sysusers.d/etcd.conf
+    DIR/etcd.conf           the member's settings        -> /etc/etcd/
+    DIR/NAME/etcd.conf      one per member if there are several, instead of DIR/etcd.conf
+
+Settings are `ETCD_*` variables. A setting that keeps its default is written as a comment, generated
+from the server's flag table. Nothing outside DIR is changed.
+"""
+
+import os
+from collections.abc import Sequence
+
+from petcd.server.config.flag import Flag as ServerFlag
+from petcd.server.config.flag import Support
+from petcd.server.config.flag_table import SECTIONS
+from petcd.tools.cluster_files.addresses import MemberAddress
+
+STATE_DIR = "/var/lib/etcd/"
+CONFIG_FILE = "/etc/etcd/etcd.conf"
+CONFIG_MODE = 0o600
+"""The environment file can hold passwords. systemd reads it as root, not as the service's user."""
+
+
+def unit(program: str) -> str:
+    """Return the systemd unit that runs `program`."""
+    return f"""[Unit]
+Description=Etcd Server
+Documentation=https://etcd.io/docs/
+After=network-online.target local-fs.target remote-fs.target time-sync.target
+Wants=network-online.target
+
+[Service]
+Type=notify
+User=etcd
+StateDirectory=etcd
+WorkingDirectory={STATE_DIR}
+EnvironmentFile=-{CONFIG_FILE}
+ExecStart={program}
+# Not `always`: a member that was removed from its cluster exits with 0 and must not restart.
+Restart=on-failure
+RestartSec=10s
+# A new cluster is ready only when a majority of its members have started, which can take any time.
+TimeoutStartSec=infinity
+LimitNOFILE=65536
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def sysusers() -> str:
+    """Return the systemd-sysusers entry for the etcd user."""
+    return f'u etcd - "etcd member" {STATE_DIR.rstrip("/")}\n'
+
+
+def environment_file(
+    place: MemberAddress, members: Sequence[MemberAddress], data_dir: str, token: str
+) -> str:
+    """Return the text of one member's environment file (`etcd.conf`).
+
+    `place` holds that member's name and addresses, and `members` lists all members of the new
+    cluster.
+    """
+    values = {
+        "name": place.name,
+        "data-dir": data_dir,
+        "listen-peer-urls": place.listen_url(place.peer_port),
+        "listen-client-urls": place.listen_client_urls,
+        "initial-advertise-peer-urls": place.peer_url,
+        "advertise-client-urls": place.client_url,
+        "initial-cluster": ",".join(f"{each.name}={each.peer_url}" for each in members),
+        "initial-cluster-token": token,
+        "initial-cluster-state": "new",
+    }
+    parts = [
+        '# Settings of an etcd member, read by systemd: VARIABLE="value".\n'
+        "# Every etcd flag has a variable. Commented lines show the default values.\n"
+    ]
+    for title, flags in SECTIONS:
+        lines = [_line(flag, values) for flag in flags if flag.support is Support.USED]
+        if lines:
+            parts.append(f"\n# [{title}]\n" + "".join(lines))
+    return "".join(parts)
+
+
+def _line(flag: ServerFlag, values: dict[str, str]) -> str:
+    if flag.name in ("version", "config-file"):
+        return ""
+    if flag.name in values:
+        return f'{flag.variable}="{values[flag.name]}"\n'
+    quote = "'" if '"' in flag.default else '"'
+    return f"#{flag.variable}={quote}{flag.default}{quote}\n"
+
+
+def render(
+    directory: str, members: Sequence[MemberAddress], program: str, data_dir: str, token: str
+) -> list[str]:
+    """Write the systemd unit, the sysusers entry and each member's environment file into
+    `directory`.
+
+    Returns the paths of the written files. Raises OSError.
+    """
+    texts = {"etcd.service": unit(program), "etcd.sysusers": sysusers()}
+    for place in members:
+        name = os.path.join(place.name, "etcd.conf") if len(members) > 1 else "etcd.conf"
+        texts[name] = environment_file(place, members, data_dir, token)
+    paths = []
+    for name, text in texts.items():
+        path = os.path.join(directory, name)
+        os.makedirs(os.path.dirname(path) or ".", exist_ok=True)
+        with open(path, "w", encoding="utf-8") as file:
+            if name.endswith("etcd.conf"):
+                os.chmod(path, CONFIG_MODE)
+            file.write(text)
+        paths.append(path)
+    return paths

@@ -1,0 +1,338 @@
+"""confd's template functions, with the names, arguments and result order that they have in confd.
+
+The functions that read keys see only the keys of the resource (the `conf.d/*.toml` file) that is
+being rendered, with the resource's prefix removed. With the prefix `/app`, `getv "/port"` reads the
+key `/app/port`. Key patterns follow Go's `path.Match`, in which `*` does not match a slash.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import json
+import os
+import posixpath
+import re
+import socket
+import time
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from petcd.base.go_text.json_strings import replace_surrogates
+from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int
+from petcd.base.saved_text import from_os, to_os
+from petcd.tools.config_render.dates import go_time
+from petcd.tools.go_template.values import ANY, Fault, Function, Record, kind_of
+
+SEQUENCE_MAX: Final = 1_000_000
+_PATTERN: Final = re.compile(r"\*|\?|\[(\^?)((?:\\.|[^\]\\])+)\]|\\(.)|([^*?\[\\])", re.DOTALL)
+
+
+def pair(key: str, value: str) -> Record:
+    """Build the key-value record that `get` and `gets` return."""
+    return Record("memkv.KVPair", {"Key": key, "Value": value})
+
+
+def matcher(pattern: str) -> Callable[[str], bool]:
+    """Compile a pattern of Go's `path.Match` to a predicate. Raises Fault."""
+    expression, position = "", 0
+    while position < len(pattern):
+        match = _PATTERN.match(pattern, position)
+        if match is None:
+            raise Fault(f"the pattern {pattern!r} has an unclosed bracket or a trailing backslash")
+        position = match.end()
+        if match[0] in "*?":
+            expression += "[^/]" + match[0].replace("?", "")
+        elif match[2] is not None:
+            inside = re.sub(r"([\[&~|^])", r"\\\1", match[2])
+            expression += f"(?!/)[{match[1]}{inside}]"
+        else:
+            expression += re.escape(match[3] or match[4])
+    try:
+        return re.compile(expression, re.DOTALL).fullmatch  # type: ignore[return-value]
+    except re.error:
+        raise Fault(f"the pattern {pattern!r} has a reversed character range") from None
+
+
+class Keys:
+    """The keys that are visible to one template, and the functions that read them."""
+
+    def __init__(self, values: Mapping[str, str]) -> None:
+        self._values = values
+
+    def functions(self) -> dict[str, Function]:
+        """Return the key functions by their names in templates."""
+        return {
+            "exists": Function(lambda key: key in self._values, "string"),
+            "get": Function(self.get, "string"),
+            "getv": Function(self.value, "string", rest="string"),
+            "gets": Function(self.pairs, "string"),
+            "getvs": Function(
+                lambda pattern: sorted([each.fields["Value"] for each in self.pairs(pattern)]),
+                "string",
+            ),
+            "ls": Function(self.names, "string"),
+            "lsdir": Function(self.folders, "string"),
+        }
+
+    def get(self, key: str) -> Record:
+        """Implement `get`: return a key and its value. Raises Fault if the key is missing."""
+        if key not in self._values:
+            raise Fault(f"key {key} does not exist{self._hint(key)}")
+        return pair(key, self._values[key])
+
+    def _hint(self, key: str) -> str:
+        if not self._values:
+            return ": no keys match the resource's `keys`"
+        if any(each.startswith(key.rstrip("/") + "/") for each in self._values):
+            return f'; to read the keys under it, use gets "{key.rstrip("/")}/*"'
+        return f'; use getv "{key}" "DEFAULT", or check first with {{{{if exists "{key}"}}}}'
+
+    def value(self, key: str, *default: str) -> str:
+        """Implement `getv`. Raises Fault if the key is missing and there is no default."""
+        if key not in self._values and default:
+            return default[0]
+        found: str = self.get(key).fields["Value"]
+        return found
+
+    def pairs(self, pattern: str) -> list[Record]:
+        """Implement `gets`: return the matching key-value pairs, sorted by key."""
+        matches = matcher(pattern)
+        return [pair(key, self._values[key]) for key in sorted(self._values) if matches(key)]
+
+    def _parts_below(self, folder: str) -> list[list[str]]:
+        """Return the path segments, relative to `folder`, of each key under `folder`."""
+        above = posixpath.normpath(folder).rstrip("/") + "/"
+        return [key[len(above) :].split("/") for key in self._values if key.startswith(above)]
+
+    def names(self, folder: str) -> list[str]:
+        """Implement `ls`: return the sorted names of the direct children of `folder`.
+
+        If a key named exactly `folder` exists, the result also includes that key's last path
+        segment, such as `db` for `/app/db`.
+        """
+        own = {posixpath.basename(folder)} if folder in self._values else set()
+        return sorted({parts[0] for parts in self._parts_below(folder)} | own)
+
+    def folders(self, folder: str) -> list[str]:
+        """Implement `lsdir`: list the direct children that have children of their own."""
+        return sorted({parts[0] for parts in self._parts_below(folder) if len(parts) > 1})
+
+
+# -- values ----------------------------------------------------------------------------------------
+
+
+def _json(kind: type, text: str) -> Any:
+    """Parse a JSON object or array. As in Go, all numbers are floats. Raises Fault."""
+    try:
+        found = _without_surrogates(
+            json.loads(text, parse_int=float, parse_constant=_reject_constant)
+        )
+    except (ValueError, RecursionError) as error:
+        raise Fault(f"the value is not valid JSON: {error}") from None
+    if found is None:
+        return kind()
+    if not isinstance(found, kind):
+        name, wanted = ("jsonArray", "an array") if kind is list else ("json", "an object")
+        raise Fault(
+            f"{name} requires {wanted}, not {kind_of(found)}; "
+            "use json for objects and jsonArray for arrays"
+        )
+    return found
+
+
+def _reject_constant(name: str) -> None:
+    raise ValueError(f"{name} is not a JSON number")
+
+
+def _without_surrogates(value: Any) -> Any:
+    """Replace unpaired surrogates, which UTF-8 cannot encode, with U+FFFD, as Go does."""
+    if isinstance(value, str):
+        return replace_surrogates(value)
+    if isinstance(value, list):
+        return [_without_surrogates(each) for each in value]
+    if isinstance(value, dict):
+        return {
+            _without_surrogates(name): _without_surrogates(each) for name, each in value.items()
+        }
+    return value
+
+
+def _map(*values: Any) -> dict[str, Any]:
+    if len(values) % 2 or not all(isinstance(name, str) for name in values[::2]):
+        raise Fault('map takes alternating keys and values: map "host" $host "port" 80')
+    return dict(zip(values[::2], values[1::2], strict=True))
+
+
+def _split(text: str, separator: str) -> list[str]:
+    return text.split(separator) if separator else list(text)
+
+
+def _upper(text: str) -> str:
+    """Go's `ToUpper`, which maps each character to exactly one character: ß stays ß."""
+    if text.isascii():
+        return text.upper()
+    options = ((each.upper(), each.title(), each) for each in replace_surrogates(text))
+    return "".join([next(form for form in forms if len(form) == 1) for forms in options])
+
+
+def _lower(text: str) -> str:
+    """Go's `ToLower`, which maps each character to exactly one character.
+
+    Unlike `str.lower`, it ignores the neighboring characters, so a Greek sigma has no special form
+    at the end of a word.
+    """
+    if text.isascii():
+        return text.lower()
+    return "".join([each.lower()[0] for each in replace_surrogates(text)])
+
+
+def _int64(number: int) -> int:
+    """Reduce `number` to a signed 64-bit integer, wrapping around on overflow as Go does."""
+    return (number + 2**63) % 2**64 - 2**63
+
+
+def _join(parts: list[Any], separator: str) -> str:
+    if not all(isinstance(part, str) for part in parts):
+        raise Fault("join requires a list of strings")
+    return separator.join(parts)
+
+
+def _decoded(text: str) -> str:
+    try:
+        raw = base64.b64decode(re.sub("[\r\n]", "", text), validate=True)
+    except (binascii.Error, ValueError) as error:
+        raise Fault(f"base64Decode: {error}") from None
+    return raw.decode("utf-8", "surrogateescape")
+
+
+def _number(text: str) -> int:
+    try:
+        return parse_int(text, 10)
+    except NumberFault:
+        raise Fault(f"atoi: {text!r} is not a number") from None
+
+
+def _truth(text: str) -> bool:
+    try:
+        return parse_bool(text)
+    except NumberFault:
+        raise Fault(f"parseBool: {text!r} is neither true nor false") from None
+
+
+def _divided(one: int, other: int) -> int:
+    """Divide and truncate towards zero, as Go does."""
+    if not other:
+        raise Fault("division by zero")
+    size = abs(one) // abs(other)
+    return size if (one < 0) == (other < 0) else -size
+
+
+def _sequence(first: int, last: int) -> list[int]:
+    if last - first >= SEQUENCE_MAX:
+        raise Fault(f"seq returns at most {SEQUENCE_MAX} numbers")
+    return list(range(first, last + 1))
+
+
+def _length(value: Any) -> int:
+    text: str = value.fields.get("Key", "") if isinstance(value, Record) else str(value)
+    return len(text.encode("utf-8", "surrogateescape"))
+
+
+def _sort_by_length(values: list[Any]) -> list[Any]:
+    """Sort strings by their length in bytes, or key-value pairs by the length of their keys.
+
+    The list is sorted in place, as in confd, so a template variable that holds the list sees the
+    new order.
+    """
+    values.sort(key=_length)
+    return values
+
+
+def _reverse(values: Any) -> Any:
+    """Reverse a list in place, as confd does. Return any other value unchanged."""
+    if isinstance(values, list):
+        values.reverse()
+    return values
+
+
+# -- this machine and the network ------------------------------------------------------------------
+
+
+def _variable(name: str, *default: str) -> str:
+    return from_os(os.environ.get(to_os(name), "")) or (default[0] if default else "")
+
+
+def _addresses(host: str) -> list[str]:
+    """Return a host's IP addresses, or [] if the lookup fails.
+
+    The addresses are sorted, so that the rendered file does not change when DNS returns them in a
+    different order.
+    """
+    try:
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return []
+    return sorted({str(address[0]) for *_, address in found})
+
+
+def _services(service: str, protocol: str, domain: str) -> list[Record]:
+    """Look up SRV records and sort them. Return [] if the lookup fails."""
+    import dns.exception  # slow to import and seldom needed
+    import dns.resolver
+
+    name = f"_{service}._{protocol}.{domain}" if service or protocol else domain
+    try:
+        answer = dns.resolver.resolve(name, "SRV", search=True)
+    except dns.exception.DNSException:
+        return []
+    found = [(str(each.target), each.port, each.priority, each.weight) for each in answer]
+    names = ("Target", "Port", "Priority", "Weight")
+    ordered = sorted(found, key=lambda fields: "".join([str(each) for each in fields]))
+    return [Record("net.SRV", dict(zip(names, fields, strict=True))) for fields in ordered]
+
+
+FUNCTIONS: Final[Mapping[str, Function]] = {
+    "add": Function(lambda one, other: _int64(one + other), "int int"),
+    "atoi": Function(_number, "string"),
+    "base": Function(
+        lambda path: posixpath.basename(path.rstrip("/")) or path[:1] or ".", "string"
+    ),
+    "base64Decode": Function(_decoded, "string"),
+    "base64Encode": Function(
+        lambda text: base64.b64encode(text.encode("utf-8", "surrogateescape")).decode(), "string"
+    ),
+    "contains": Function(lambda text, part: part in text, "string string"),
+    "datetime": Function(lambda: go_time(time.time_ns())),
+    "dir": Function(
+        lambda path: posixpath.normpath(path.rpartition("/")[0] + "/" * path.startswith("/")),
+        "string",
+    ),
+    "div": Function(_divided, "int int"),
+    "fileExists": Function(lambda path: os.path.exists(to_os(path)), "string"),
+    "getenv": Function(_variable, "string", rest="string"),
+    "join": Function(_join, "list string"),
+    "json": Function(lambda text: _json(dict, text), "string"),
+    "jsonArray": Function(lambda text: _json(list, text), "string"),
+    "lookupIP": Function(_addresses, "string"),
+    "lookupIPV4": Function(lambda host: [ip for ip in _addresses(host) if "." in ip], "string"),
+    "lookupIPV6": Function(lambda host: [ip for ip in _addresses(host) if ":" in ip], "string"),
+    "lookupSRV": Function(_services, "string string string"),
+    "map": Function(_map, rest=ANY),
+    "mod": Function(lambda one, other: one - other * _divided(one, other), "int int"),
+    "mul": Function(lambda one, other: _int64(one * other), "int int"),
+    "parseBool": Function(_truth, "string"),
+    "replace": Function(
+        lambda text, old, new, most: text.replace(old, new, most), "string string string int"
+    ),
+    "reverse": Function(_reverse, ANY),
+    "seq": Function(_sequence, "int int"),
+    "sortByLength": Function(_sort_by_length, "list"),
+    "sortKVByLength": Function(_sort_by_length, "list"),
+    "split": Function(_split, "string string"),
+    "sub": Function(lambda one, other: _int64(one - other), "int int"),
+    "toLower": Function(_lower, "string"),
+    "toUpper": Function(_upper, "string"),
+    "trimSuffix": Function(str.removesuffix, "string string"),
+}
+"""The template functions that do not read from etcd, by name."""

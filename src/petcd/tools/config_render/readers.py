@@ -1,0 +1,340 @@
+"""Reads the keys that the template resources need, and waits for those keys to change.
+
+The v3 reader reads all keys in pages, at one revision. It waits on one stream that has a watch for
+each key range.
+
+The v2 reader sends one request for each configured key. It waits by long-polling the common parent
+directory of all configured keys. The long poll starts after the etcd index that the first read
+response reported.
+
+Both readers recover from lost connections, lost members and compacted history: `wait` returns, and
+the caller reads all keys again.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Final, Protocol
+
+from petcd.client.blocking.calls import Calls
+from petcd.client.blocking.channel import Channel
+from petcd.client.blocking.watcher import Watcher
+from petcd.client.codecs import BYTES
+from petcd.client.errors import (
+    COMPACTED,
+    Compacted,
+    DeadlineExceeded,
+    PermissionDenied,
+    Unavailable,
+)
+from petcd.client.ranges import prefix_end
+from petcd.client.requests.scan import Scan
+from petcd.client.requests.view import View
+from petcd.client.results import KeyValue
+from petcd.client.transactions import Get
+from petcd.client.v2.errors import ClusterUnavailable, KeysError, V2Failure, is_connecting
+from petcd.client.v2.keys import Keys, Node
+from petcd.client.watch_session import WatchUpdate
+from petcd.tools.config_render.resources import is_below
+from petcd.wire.watch import WatchCreateRequest
+
+NOT_FOUND: Final = 100
+"""The v2 error code for a key that does not exist."""
+UNAUTHORIZED: Final = 110
+"""The v2 error code for a request that the user has no permission for."""
+INDEX_CLEARED: Final = 401
+"""The v2 error code for a watch that starts before the retained event history."""
+RETRY_S: Final = 1.0
+POLL_S: Final = 2.0
+"""The interval for polling the keys through the v2 API. Polling replaces watching if the user may
+read the keys but has no permission to watch their common parent directory."""
+
+
+class Unreachable(Exception):
+    """No member responds. The message gives the reason."""
+
+
+class OutageTooLong(Exception):
+    """No member has responded for longer than the configured limit."""
+
+
+class ReadFailed(Exception):
+    """The server rejected a read."""
+
+
+class WatchCanceled(Exception):
+    """The server canceled the watch for a reason that retrying cannot fix."""
+
+
+class Reader(Protocol):
+    """The source of the values that templates see."""
+
+    def read(self) -> dict[str, str]:
+        """Return all keys with their values. Raises Unreachable, ReadFailed, ClientError."""
+
+    def wait(self) -> None:
+        """Block until a key has changed since `read`, or may have changed during an outage.
+
+        Raises WatchCanceled or OutageTooLong if changes can no longer be detected.
+        """
+
+
+class Outage:
+    """Tracks the periods in which no member responds, and calls `report` when one starts or ends.
+
+    `begin` raises OutageTooLong once an outage has lasted `limit_s` seconds. A limit of 0 means no
+    limit.
+    """
+
+    def __init__(self, limit_s: float, report: Callable[[str], None]) -> None:
+        self._limit_s = limit_s
+        self._report = report
+        self._since: float | None = None
+
+    def begin(self, why: str = "") -> None:
+        """Record that no member responds. Raises OutageTooLong once the limit has passed."""
+        now = time.monotonic()
+        if self._since is None:
+            self._since = now
+            self._report("no member responds; the files may become outdated" + (why and f": {why}"))
+        if self._limit_s and now - self._since >= self._limit_s:
+            raise OutageTooLong(f"no member has responded for {self._limit_s:g} s")
+
+    def end(self) -> None:
+        """Record that a member responds."""
+        if self._since is not None:
+            self._report("the cluster is reachable again")
+        self._since = None
+
+
+class _Snapshot:
+    """Reads several key ranges as one consistent snapshot. The first response determines the
+    revision, and all later requests read at that revision."""
+
+    def __init__(self, calls: Calls, page_timeout_s: float) -> None:
+        self._calls = calls
+        self._page_timeout_s = page_timeout_s
+        self._timeout_s = calls.timeout_s
+        self.revision = 0
+        self.values: dict[str, str] = {}
+        self.ranges: list[tuple[bytes, bytes]] = []
+        """The `key` and `range_end` of each range that the user was permitted to read."""
+
+    def read(self, root: str, *, children: bool) -> bool:
+        """Read the key `root` into `values` or, if `children` is set, the keys under `root/`.
+
+        Returns False if permission is denied, and True otherwise.
+        """
+        key = (root.rstrip("/") + "/" if children else root).encode("utf-8", "surrogateescape")
+        end = prefix_end(key) if children else b""
+        wanted = Get(prefix=key) if children else Get(key)
+        scan = Scan(View(BYTES), replace(wanted, revision=self.revision))
+        try:
+            while scan.call is not None:
+                timeout_s, self._timeout_s = self._timeout_s, self._page_timeout_s
+                page = self._calls.send(scan.call, timeout_s)
+                scan.received(page)
+                self.revision = self.revision or page.revision
+                self.values.update(map(_decoded, page))
+        except PermissionDenied:
+            return False
+        self.ranges.append((key, end))
+        return True
+
+
+def _decoded(pair: KeyValue[bytes]) -> tuple[str, str]:
+    key, value = pair.raw_key, pair.raw_value
+    return key.decode("utf-8", "surrogateescape"), value.decode("utf-8", "surrogateescape")
+
+
+class V3Reader:
+    """Reads and watches keys through the v3 API.
+
+    For a configured key such as `/app`, the key `/app` and the keys under `/app/` are requested
+    separately, because a role usually grants access to only one of the two. A configured key counts
+    as readable if the user may read the keys under it, or if the key itself exists and the user may
+    read it. Otherwise `read` raises ReadFailed, so that a missing permission cannot produce an
+    empty file.
+    """
+
+    def __init__(
+        self,
+        channel: Channel,
+        keys: Sequence[Sequence[str]],
+        outage: Outage,
+        *,
+        timeout_s: float,
+        page_timeout_s: float,
+    ) -> None:
+        """Each item of `keys` lists the names under which one configured key may be stored.
+
+        For example, `("/app", "app")` is one key with and without its leading slash. At least one
+        name of each key must be readable. `timeout_s` limits the first request of a read, and
+        `page_timeout_s` limits each later request.
+        """
+        self._channel = channel
+        self._calls = Calls(channel, timeout_s)
+        self._page_timeout_s = page_timeout_s
+        self._keys = keys
+        self._outage = outage
+        self._revision = 0
+        self._ranges: list[tuple[bytes, bytes]] = []
+        self._watcher: Watcher | None = None
+
+    def read(self) -> dict[str, str]:
+        while True:
+            try:
+                return self._read()
+            except Compacted:  # the read's revision was compacted between two requests; start over
+                continue
+            except (DeadlineExceeded, Unavailable) as error:
+                raise Unreachable(str(error)) from None
+
+    def _read(self) -> dict[str, str]:
+        snapshot = _Snapshot(self._calls, self._page_timeout_s)
+        trees: list[str] = []
+        for root in sorted({root for spellings in self._keys for root in spellings}):
+            if not any(is_below(root, tree) for tree in trees):
+                snapshot.read(root, children=False)
+                if snapshot.read(root, children=True):
+                    trees.append(root)
+        for spellings in self._keys:
+            if not any(
+                root in snapshot.values or any(is_below(root, tree) for tree in trees)
+                for root in spellings
+            ):
+                prefixes = " or ".join([root.rstrip("/") + "/" for root in spellings])
+                raise ReadFailed(
+                    f"cannot read {spellings[-1]}: permission denied; "
+                    f"grant the user read permission on the prefix {prefixes}"
+                )
+        if snapshot.ranges != self._ranges:  # the user's permissions have changed
+            self._close_watcher()
+        self._revision, self._ranges = snapshot.revision, snapshot.ranges
+        return snapshot.values
+
+    def _close_watcher(self) -> None:
+        if self._watcher is not None:
+            self._watcher.close()
+        self._watcher = None
+
+    def wait(self) -> None:
+        watcher, was_lost = self._watcher or self._start_watcher(), False
+        while True:
+            if watcher.opened() is None:
+                self._outage.begin()
+                was_lost = True
+                continue
+            if was_lost:
+                # Return, so that the caller reads all keys again. During the outage the cluster may
+                # have been restored from a backup. The watch would not report such a rollback to an
+                # older revision.
+                self._close_watcher()
+                return
+            updates = watcher.wait()
+            for update in updates:
+                if update.canceled:
+                    self._close_watcher()
+                    if update.reason == COMPACTED:
+                        return
+                    raise WatchCanceled(update.reason)
+            if any(self._has_new_change(update) for update in updates):
+                return
+
+    def _has_new_change(self, update: WatchUpdate) -> bool:
+        """Return whether `update` contains a change newer than the last `read`."""
+        pairs = [event.kv for event in update.events or () if event.kv is not None]
+        return any(pair.mod_revision > self._revision for pair in pairs)
+
+    def _start_watcher(self) -> Watcher:
+        self._watcher = Watcher(self._channel, persistent=True)
+        for key, end in self._ranges:
+            request = WatchCreateRequest(key=key, range_end=end, start_revision=self._revision + 1)
+            self._watcher.create(request)
+        return self._watcher
+
+
+class V2Reader:
+    """Reads and watches keys through the v2 API."""
+
+    def __init__(self, api: Keys, timeout_s: float, keys: Sequence[str]) -> None:
+        self._api = api
+        self._timeout_s = timeout_s
+        self._keys = outermost(keys)
+        self._folder = posixpath.commonpath(self._keys) if self._keys else "/"
+        self._index = 0
+        """The etcd index that the first response reported during the most recent call of `read`.
+        `wait` watches for changes after this index."""
+
+    def read(self) -> dict[str, str]:
+        found: dict[str, str] = {}
+        self._index = 0
+        for key in self._keys:
+            found |= self._below(key)
+        return found
+
+    def _below(self, key: str) -> dict[str, str]:
+        try:
+            event = self._api.get(
+                key, time.monotonic() + self._timeout_s, recursive=True, quorum=True
+            )
+        except KeysError as error:
+            if error.code != NOT_FOUND:
+                raise ReadFailed(str(error)) from None
+            self._index = self._index or error.index
+            return {}
+        except V2Failure as error:
+            # Treat ClusterUnavailable as an outage too. It is also raised when members respond but
+            # have no leader.
+            if is_connecting(error) or isinstance(error, ClusterUnavailable):
+                raise Unreachable(str(error).strip()) from None
+            raise ReadFailed(str(error)) from None
+        self._index = self._index or event.index
+        found: dict[str, str] = {}
+        rest = [event.node]
+        while rest:
+            node = rest.pop()
+            rest += node.nodes or []
+            if not node.is_dir and self._is_wanted(node):
+                found[node.key] = node.value
+        return found
+
+    def _is_wanted(self, node: Node) -> bool:
+        return any(is_below(node.key, key) or is_below(key, node.key) for key in self._keys)
+
+    def wait(self) -> None:
+        index = self._index + 1
+        while True:
+            try:
+                event = self._api.next_event(self._folder, index, True)
+            except KeysError as error:
+                if error.code == INDEX_CLEARED:
+                    return
+                if error.code == UNAUTHORIZED:
+                    time.sleep(POLL_S)
+                    return
+                raise WatchCanceled(str(error)) from None
+            except V2Failure:
+                # Return, so that the caller reads all keys again. While the cluster is unavailable,
+                # it may be restored from a backup that has a lower etcd index. A watch that
+                # continued from `index` would then miss changes.
+                time.sleep(RETRY_S)
+                return
+            index = event.node.modified_index + 1
+            if self._is_wanted(event.node):
+                return
+
+
+def outermost(keys: Sequence[str]) -> list[str]:
+    """Return `keys` in sorted order, omitting each key that lies under another key in the list.
+
+    For example, `/app/db` is omitted if `/app` is in the list.
+    """
+    found: list[str] = []
+    for key in sorted(set(keys), key=len):
+        if not any(is_below(key, above) for above in found):
+            found.append(key)
+    return sorted(found)

@@ -1,0 +1,264 @@
+"""Reads template resources: one `conf.d/*.toml` file for each generated file.
+
+```
+[template]
+src = "nginx.conf.tmpl"          relative to templates/
+dest = "/etc/nginx/nginx.conf"
+keys = ["/nginx"]                these keys and all keys under them
+```
+
+Paths, commands and keys are treated as UTF-8 regardless of the locale, as in confd. Python would
+encode them with the locale's encoding, so convert them with `to_os` when passing them to the
+operating system.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import pwd
+import tomllib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from petcd.base.saved_text import encoding_of, from_os, invisible_hint, to_os
+
+TYPES: Final[Mapping[str, type]] = {
+    "src": str,
+    "dest": str,
+    "keys": list,
+    "prefix": str,
+    "mode": str,
+    "owner": str,
+    "uid": int,
+    "gid": int,
+    "check_cmd": str,
+    "reload_cmd": str,
+}
+REQUIRED: Final = ("src", "dest")
+ID_MAX: Final = (1 << 32) - 2
+"""The highest user or group ID. `chown` treats ID_MAX + 1 as "do not change"."""
+ID_UNSET: Final = -1
+"""confd treats this `uid` or `gid` as not set."""
+_TYPE_NAMES: Final = {
+    str: "a quoted string",
+    int: "an integer without quotes",
+    bool: "true or false without quotes",
+    list: "a list in square brackets",
+}
+
+
+class BadResource(Exception):
+    """A configuration file, template or destination is unusable. The message names the file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resource:
+    """One parsed resource file.
+
+    `keys` has one tuple for each configured key. The tuple lists the full names, including
+    `prefix`, under which the key is looked up in the store: with a leading slash, and possibly also
+    without one. `mode`, `uid` and `gid` are None if the resource does not set them, in which case
+    an existing destination file keeps its mode, owner or group.
+    """
+
+    path: str
+    template: str
+    dest: str
+    keys: tuple[tuple[str, ...], ...]
+    prefix: str
+    mode: int | None = None
+    uid: int | None = None
+    gid: int | None = None
+    check_cmd: str = ""
+    reload_cmd: str = ""
+
+    def visible(self, values: Mapping[str, str]) -> dict[str, str]:
+        """Select this resource's keys from `values`, under the names that its template uses.
+
+        The template's name for a key is the stored key with the resource's prefix removed, and it
+        starts with a slash. A key that is stored without a leading slash is visible under two
+        names, such as `/a` and `a`. If the store has both `/a` and `a`, the name `/a` refers to the
+        key `/a`.
+        """
+        roots = [root for spellings in self.keys for root in spellings]
+        start = len(self.prefix.rstrip("/"))
+        absolute, relative = {}, {}
+        for key, value in values.items():
+            if not any(is_below(key, root) for root in roots):
+                continue
+            if key.startswith("/"):
+                absolute[_cleaned(key[start:])] = value
+            else:
+                name = _cleaned(f"/{key}"[start:])
+                relative[name] = relative[name[1:] or name] = value
+        return relative | absolute
+
+
+def is_below(key: str, root: str) -> bool:
+    """Return whether `key` is `root` or starts with `root` and a slash."""
+    return key == root or key.startswith(root.rstrip("/") + "/")
+
+
+def _cleaned(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def _spellings(prefix: str, key: str) -> tuple[str, ...]:
+    """Return the names under which a configured key is looked up in the store.
+
+    confd always adds a leading slash, so the first name has one. v3 keys need not start with a
+    slash (`petcd register` writes `services/...`). If the key is configured without a leading
+    slash, the result therefore has a second name without the slash.
+    """
+    absolute = _cleaned(f"{prefix}/{key}")
+    if (prefix or key).startswith("/") or absolute == "/":
+        return (absolute,)
+    return absolute, absolute[1:]
+
+
+# -- files -----------------------------------------------------------------------------------------
+
+
+def read_text(path: str) -> str:
+    """Read a UTF-8, UTF-16 or UTF-32 file. Invalid UTF-8 is kept as surrogates. Raises OSError."""
+    with open(to_os(path), "rb") as file:
+        encoding, text = encoding_of(file.read())
+    return text.decode(encoding, "surrogateescape" if encoding == "utf-8" else "replace")
+
+
+def read_toml(path: str) -> dict[str, Any]:
+    """Parse a TOML file with LF, CRLF or CR line endings. Raises BadResource."""
+    try:
+        text = read_text(path).replace("\r\n", "\n").replace("\r", "\n")
+    except OSError as error:
+        raise BadResource(f"{path}: {(error.strerror or str(error)).lower()}") from None
+    try:
+        return tomllib.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise BadResource(f"{path} is not valid TOML: {error}{invisible_hint(text)}") from None
+
+
+def lowercased(path: str, table: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of a TOML table with its setting names in lower case, because confd matches
+    these names case-insensitively. Raises BadResource."""
+    found: dict[str, Any] = {}
+    for name, value in table.items():
+        if name.lower() in found:
+            raise BadResource(f"{path}: {name.lower()} is set twice; remove one of the two")
+        found[name.lower()] = value
+    return found
+
+
+def check_type(path: str, name: str, value: object, wanted: type) -> None:
+    """Raise BadResource if a setting has the wrong type or contains a NUL character."""
+    if type(value) is not wanted:
+        found = "" if name == "password" else f", not {value!r}"
+        raise BadResource(f"{path}: {name} must be {_TYPE_NAMES[wanted]}{found}")
+    if isinstance(value, str) and "\0" in value:
+        raise BadResource(f"{path}: {name} must not contain a NUL character")
+
+
+# -- resources -------------------------------------------------------------------------------------
+
+
+def resources(
+    confdir: str, prefix: str, warn: Callable[[str], None], prefix_file: str = ""
+) -> list[Resource]:
+    """Read all resources under `confdir`/conf.d, sorted by path. Raises BadResource.
+
+    A non-empty `prefix` replaces the prefix of each resource. `prefix_file` is the path of the
+    settings file that set `prefix`, or "" if no file did. If `prefix_file` is given, `warn` is
+    called for each resource whose own prefix is replaced by a different prefix.
+    """
+    top = os.path.join(confdir, "conf.d")
+    if not os.path.isdir(to_os(top)):
+        raise BadResource(f"{top}: no such directory; set --confdir to the parent of conf.d")
+    paths = [
+        from_os(os.path.join(where, name))
+        for where, _, names in os.walk(to_os(top))
+        for name in names
+        if name.endswith(".toml")
+    ]
+    if not paths:
+        raise BadResource(f"{top} contains no .toml files")
+    found = []
+    for path in sorted(paths):
+        fields = _fields(path, warn)
+        own = fields.get("prefix", "")
+        if prefix_file and own and _cleaned(own) != _cleaned(prefix):
+            warn(f"{path}: ignoring prefix {own!r}: {prefix_file} overrides it with {prefix!r}")
+        found.append(_resource(path, fields, confdir, prefix or own, warn))
+    return found
+
+
+def _resource(
+    path: str, fields: Mapping[str, Any], confdir: str, prefix: str, warn: Callable[[str], None]
+) -> Resource:
+    uid, gid = (fields.get(name, ID_UNSET) for name in ("uid", "gid"))
+    return Resource(
+        path=path,
+        template=os.path.join(confdir, "templates", fields["src"]),
+        dest=fields["dest"],
+        keys=tuple(_spellings(prefix, key) for key in fields["keys"]),
+        prefix=_cleaned(prefix),
+        mode=_mode(path, fields),
+        uid=_owner_uid(path, fields, warn) if uid == ID_UNSET else uid,
+        gid=None if gid == ID_UNSET else gid,
+        check_cmd=fields.get("check_cmd", ""),
+        reload_cmd=fields.get("reload_cmd", ""),
+    )
+
+
+def _fields(path: str, warn: Callable[[str], None]) -> dict[str, Any]:
+    document = lowercased(path, read_toml(path))
+    table = document.pop("template", None)
+    if not isinstance(table, dict):
+        raise BadResource(f"{path}: the table [template] is missing")
+    for name in document:
+        warn(f"{path}: ignoring {name}: it is outside the table [template]")
+    fields = lowercased(path, table)
+    for name, value in fields.items():
+        if name in TYPES:
+            check_type(path, name, value, TYPES[name])
+        else:
+            warn(f"{path}: ignoring {name}: the supported fields are {', '.join(TYPES)}")
+    for name in ("uid", "gid"):
+        if not ID_UNSET <= fields.get(name, 0) <= ID_MAX:
+            raise BadResource(f"{path}: {name} must be a number from 0 to {ID_MAX}")
+    for name in REQUIRED:
+        if not fields.get(name):
+            raise BadResource(f"{path}: {name} is missing")
+    if not all(isinstance(key, str) for key in fields.setdefault("keys", [])):
+        raise BadResource(f"{path}: keys must be quoted strings")
+    return fields
+
+
+def _mode(path: str, fields: Mapping[str, Any]) -> int | None:
+    text = fields.get("mode", "")
+    if not text:
+        return None
+    try:
+        mode = int(text.removeprefix("0o"), 8)
+    except ValueError:
+        mode = -1
+    if not 0 <= mode <= 0o7777:
+        raise BadResource(f'{path}: mode must be an octal number such as "0644", not {text!r}')
+    return mode
+
+
+def _owner_uid(path: str, fields: Mapping[str, Any], warn: Callable[[str], None]) -> int | None:
+    """Return the user ID of the resource's `owner`, or None if `owner` is unset or unknown.
+
+    An unknown user is only a warning, because confd ignores this field and so accepts such a
+    resource.
+    """
+    owner = fields.get("owner")
+    if not owner:
+        return None
+    try:
+        return pwd.getpwnam(to_os(owner)).pw_uid
+    except KeyError:
+        warn(f"{path}: ignoring owner: there is no user {owner!r} on this machine")
+        return None

@@ -1,0 +1,207 @@
+"""Writes dump files atomically, and validates dump files before they are used.
+
+A dump is read twice: `Dump` validates every line before the caller acts on any line. Input from a
+pipe is therefore copied to a temporary file. The reader accepts byte-order marks, UTF-16, CRLF,
+empty lines and a missing final newline.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import BinaryIO, Final, Self
+
+from petcd.storage.files import sync_directory
+from petcd.tools.keys.lines import End, Head, InvalidLine, Lease, Line, Node, Pair, read
+from petcd.tools.special_files import is_stream
+
+INVALID_LINES_SHOWN: Final = 10
+"""Maximum number of invalid lines that an error lists. Further invalid lines are only counted."""
+_UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+
+
+class InvalidDump(Exception):
+    """The file is not a usable dump. The message gives the cause and the line numbers."""
+
+
+class NewFile:
+    """A context manager that writes a temporary file, which `finish` moves to `path`.
+
+    The temporary file is in the directory of `path`, and is deleted on exit. If `path` is a device
+    or a pipe, it is written directly.
+    """
+
+    def __init__(self, path: str, replaces: bool) -> None:
+        """Open the file. Raises OSError on failure, or if `path` exists and `replaces` is False."""
+        self._path = path
+        self._replaces = replaces
+        self._part = ""
+        if is_stream(path):
+            self.file: BinaryIO = open(path, "wb", 1 << 20)  # noqa: SIM115
+            return
+        self._reject_existing()
+        directory, name = os.path.split(path)
+        fd, self._part = tempfile.mkstemp(prefix=f".{name}.", suffix=".part", dir=directory or ".")
+        self.file = os.fdopen(fd, "wb", 1 << 20)
+
+    def _reject_existing(self) -> None:
+        if not self._replaces and os.path.lexists(self._path):
+            raise FileExistsError(17, "file exists", self._path)
+
+    def finish(self) -> None:
+        """Sync the file and move it to its final path.
+
+        Raises OSError. The error is FileExistsError if `replaces` is False and another process has
+        created the final path since this file was opened.
+        """
+        self.file.flush()
+        if not self._part:
+            return
+        os.fsync(self.file.fileno())
+        if self._replaces:
+            os.replace(self._part, self._path)
+        else:
+            self._link()
+        sync_directory(os.path.dirname(self._path))
+
+    def _link(self) -> None:
+        """Hard-link the temporary file to the final path. Unlike a rename, a link never overwrites
+        an existing file. If the file system does not support links, rename the file instead."""
+        try:
+            os.link(self._part, self._path)
+        except FileExistsError:
+            raise
+        except OSError:
+            self._reject_existing()
+            os.replace(self._part, self._path)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.file.close()
+        if self._part:
+            with suppress(FileNotFoundError):
+                os.unlink(self._part)
+
+
+class Dump:
+    """A dump in which every line has been validated.
+
+    `head` is the header line, and `leases` holds the lease lines by ID. `keys` is the number of
+    keys, and `size` is the file size in bytes. `is_sorted` is True if the keys are strictly
+    ascending. `first` and `last` are the smallest and largest key.
+    """
+
+    def __init__(self, file: BinaryIO, name: str) -> None:
+        """Validate `file`, which errors refer to as `name`. Raises InvalidDump or OSError."""
+        self._file = seekable(file)
+        self.name = name
+        self.head = Head(3, 0, "")
+        self.leases: dict[int, Lease] = {}
+        self.keys = 0
+        self.is_sorted = True
+        self.first = self.last = b""
+        self._check()
+        self.size = self._file.tell()
+
+    def close(self) -> None:
+        """Close the file."""
+        self._file.close()
+
+    @property
+    def position(self) -> int:
+        """The number of bytes of the file that `entries` has read so far, for showing progress."""
+        return self._file.tell()
+
+    def entries(self) -> Iterator[tuple[int, Pair | Node]]:
+        """Yield each key-value pair or v2 node with its line number."""
+        for number, text in self._texts():
+            line = read(text, self.head.api)
+            if isinstance(line, Pair | Node):
+                yield number, line
+
+    def _texts(self) -> Iterator[tuple[int, str | bytes]]:
+        """Yield each non-empty line with its line number, counted from 1."""
+        self._file.seek(0)
+        start = self._file.read(3)
+        self._file.seek(3 if start == codecs.BOM_UTF8 else 0)
+        lines: Iterator[str | bytes] = iter(self._file.readline, b"")
+        if start[:2] in _UTF_16:
+            lines = _from_utf_16(self._file)
+        for number, text in enumerate(lines, 1):
+            if text.strip():
+                yield number, text
+
+    def _check(self) -> None:
+        problems: list[str] = []
+        before, number, more = b"", 0, 0
+        line: Line | None = None
+        for number, text in self._texts():
+            first, after_end = line is None, isinstance(line, End)
+            try:
+                line = read(text, self.head.api)
+                if after_end:
+                    raise InvalidLine("unexpected line after the end marker")
+                self._record(line, first)
+            except InvalidLine as error:
+                if first:
+                    text = f"{self.name} is not a dump or the output of `etcdctl get -w json`"
+                    raise InvalidDump(f"{text}: line {number}: {error}") from None
+                more += 1
+                if more <= INVALID_LINES_SHOWN:
+                    problems.append(f"line {number}: {error}")
+                continue
+            if isinstance(line, Pair | Node):
+                key = line.key if isinstance(line, Pair) else line.key.encode()
+                self.is_sorted = self.is_sorted and key > before
+                self.first = min(self.first or key, key)
+                self.last = max(self.last, key)
+                before = key
+        if line is None:
+            raise InvalidDump(f"{self.name} is empty")
+        if more > INVALID_LINES_SHOWN:
+            problems.append(f"and {more - INVALID_LINES_SHOWN} more")
+        if problems:
+            raise InvalidDump(f"{self.name} has invalid lines:\n  " + "\n  ".join(problems))
+        if not isinstance(line, End):
+            text = f"{self.name} is truncated after line {number}; to use the partial dump anyway"
+            raise InvalidDump(f'{text}, append the line {{"end":true}}')
+
+    def _record(self, line: Line, first: bool) -> None:
+        """Check that `line` is valid after the preceding lines, and update the dump's header,
+        leases or key statistics from it. `first` is true for the first line of the file. Raises
+        InvalidLine."""
+        if isinstance(line, Head) != first:
+            raise InvalidLine("the header line is missing" if first else "duplicate header line")
+        if isinstance(line, Head):
+            self.head = line
+        elif isinstance(line, Lease):
+            self.leases[line.id] = line
+        elif not isinstance(line, End):
+            self.keys += 1
+            if isinstance(line, Pair) and line.lease and line.lease not in self.leases:
+                raise InvalidLine(f"lease {line.lease:x} is not defined on an earlier line")
+
+
+def seekable(file: BinaryIO) -> BinaryIO:
+    """Return `file`, or a temporary copy of its content if `file` is a pipe."""
+    if file.seekable():
+        return file
+    copy = tempfile.TemporaryFile()  # noqa: SIM115
+    shutil.copyfileobj(file, copy)
+    return copy
+
+
+def _from_utf_16(file: BinaryIO) -> Iterator[str]:
+    """Yield the lines of a UTF-16 file. Reads in chunks, so the file position shows progress."""
+    decode = codecs.getincrementaldecoder("utf-16")("replace").decode
+    rest = ""
+    while chunk := file.read(1 << 16):
+        *lines, rest = (rest + decode(chunk)).split("\n")
+        yield from lines
+    yield rest

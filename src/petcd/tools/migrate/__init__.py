@@ -1,0 +1,1 @@
+"""`petcd migrate check`: finds what would prevent a migration from etcd."""

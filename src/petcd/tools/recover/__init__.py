@@ -1,0 +1,1 @@
+"""`petcd recover`: restores quorum from the data of a surviving member."""

@@ -1,0 +1,123 @@
+"""Queries the other members of the old cluster on their peer ports.
+
+The peer port responds without a quorum and without a login, unlike the client port. The member
+list of each running member is queried too, because the survivor's own list may be outdated.
+"""
+
+import asyncio
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.server.peers.log_position import LOG_POSITION_PATH
+from petcd.server.peers.rafthttp.remote_requests import parse_members
+from petcd.tools.recover.survivor import LogPosition
+from petcd.transport.http1.client import HttpClient, address_of
+from petcd.transport.http1.connection import TlsFailed
+from petcd.transport.http1.response import ExchangeFailed
+from petcd.transport.tls.contexts import ClientTls
+
+TIMEOUT_S = 5.0
+
+
+class State(Enum):
+    """What is known about another member."""
+
+    UNREACHABLE = auto()
+    """No peer URL accepts connections."""
+    RUNNING = auto()
+    """The member runs in the old cluster."""
+    STOPPED = auto()
+    """The member is unreachable, but the operator has reported that its data survived."""
+    UNKNOWN = auto()
+    """A peer URL accepts connections, but does not respond as a member of the old cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class Peer:
+    """Another member of the old cluster.
+
+    Attributes:
+        position: None if the member is not running, or is too old to report its log position.
+        members: The member list of a running member.
+        problem: Why the state is UNKNOWN.
+    """
+
+    info: MemberInfo
+    state: State
+    position: LogPosition | None = None
+    members: tuple[MemberInfo, ...] = ()
+    problem: str = ""
+
+
+def name_of(member: MemberInfo) -> str:
+    """Return the member's name, or its ID if the member has never started."""
+    return member.name or format_id(member.id)
+
+
+async def query_peers(
+    others: Sequence[MemberInfo], *, local_id: int, cluster_id: int, tls: ClientTls
+) -> list[Peer]:
+    """Query `others`, and every further member that a running member lists. Sorts by name."""
+    client = HttpClient(TIMEOUT_S, tls)
+    peers: dict[int, Peer] = {}
+    try:
+        while others:
+            for peer in await asyncio.gather(*(_query(client, m, cluster_id) for m in others)):
+                peers[peer.info.id] = peer
+            listed = {member.id: member for peer in peers.values() for member in peer.members}
+            others = [listed[each] for each in listed.keys() - peers.keys() - {local_id}]
+    finally:
+        await client.close()
+    return sorted(peers.values(), key=lambda peer: name_of(peer.info))
+
+
+async def _query(client: HttpClient, member: MemberInfo, cluster_id: int) -> Peer:
+    problem = ""
+    for url in member.peer_urls:
+        if not await _accepts(client, url):
+            continue
+        try:
+            response = await client.fetch(url, "GET", "/members", timeout_s=TIMEOUT_S)
+        except TlsFailed as error:
+            problem = f"TLS failed ({error}); pass this member's peer TLS flags or --config-file"
+            continue
+        except (ExchangeFailed, OSError) as error:
+            problem = f"{url} accepts connections, but the request failed ({error})"
+            continue
+        cluster = parse_members(response) if response.status == 200 else None
+        if cluster is None:
+            problem = f"{url} did not return a member list (HTTP status {response.status})"
+        elif cluster.cluster_id != cluster_id:
+            problem = (
+                f"{url} belongs to cluster {format_id(cluster.cluster_id)}, which may be "
+                "an earlier recovery of this cluster"
+            )
+        else:
+            return Peer(member, State.RUNNING, await _position(client, url), cluster.members)
+    return Peer(member, State.UNKNOWN if problem else State.UNREACHABLE, problem=problem)
+
+
+async def _accepts(client: HttpClient, url: str) -> bool:
+    """Return whether `url` accepts a connection.
+
+    The connection uses no TLS, because a frozen member would let the handshake time out.
+    """
+    try:
+        host, port, _ = address_of(url)
+        (await client.connect((host, port, False))).close()
+    except (ExchangeFailed, OSError):
+        return False
+    return True
+
+
+async def _position(client: HttpClient, url: str) -> LogPosition | None:
+    with suppress(ExchangeFailed, OSError, ValueError, KeyError, TypeError):
+        response = await client.fetch(url, "GET", LOG_POSITION_PATH, timeout_s=TIMEOUT_S)
+        if response.status == 200:
+            fields = json.loads(response.body)
+            return LogPosition(int(fields["term"]), int(fields["index"]))
+    return None

@@ -1,0 +1,124 @@
+"""The state that a survivor's whole Raft log produces.
+
+::
+
+    database: 1 .. applied | WAL: .. commit index | .. last index
+                                                  | not known to be committed
+
+A follower learns that an entry is committed only after the leader has acknowledged the write to the
+client, and the commit index is not synced to disk. Entries after the commit index can therefore be
+acknowledged writes, so all of them are applied. An entry that the old cluster never committed was
+never acknowledged or rejected, so applying it is also a valid outcome of its request.
+
+All changes stay in the backend's write buffer. This module never commits them.
+
+Source: Raft's election restriction (section 5.4.1 of the paper), which orders logs.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from petcd.core.cluster import MemberInfo
+from petcd.core.member import Member
+from petcd.core.member.meta import load_applied
+from petcd.core.mvcc.loading import SCHEDULED_COMPACT
+from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key
+from petcd.core.raft.types import HardState
+from petcd.server.config.settings import ServerConfig
+from petcd.server.start.opening import Opening
+from petcd.storage.backend import BUCKETS, Backend
+from petcd.storage.snapshots.file import Bucket
+from petcd.storage.wal.memory import MemoryWal
+from petcd.storage.wal.reader import Replay
+
+# More revisions than the old cluster can have written without the survivor: a day at 10,000 writes
+# per second stays below this.
+REVISION_BUMP = 1_000_000_000
+
+
+class LogPosition(NamedTuple):
+    """The last entry of a Raft log. Of two positions, the greater belongs to the better log."""
+
+    term: int
+    last_index: int
+
+    def __str__(self) -> str:
+        return f"{self.term}/{self.last_index}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Survivor:
+    """A stopped member, after all entries of its Raft log have been applied.
+
+    Attributes:
+        local: This member's ID, name and peer URLs.
+        members: The member list as of the last entry that is known to be committed.
+        others: All other members in `members`, and the members that later entries add.
+        uncommitted: The number of applied entries that were not known to be committed.
+    """
+
+    member: Member
+    backend: Backend
+    local: MemberInfo
+    members: tuple[MemberInfo, ...]
+    others: tuple[MemberInfo, ...]
+    position: LogPosition
+    uncommitted: int
+
+
+def apply_whole_log(
+    config: ServerConfig, backend: Backend, replay: Replay, start: tuple[int, int]
+) -> Survivor:
+    """Apply all entries of `replay` to `backend`. Raises DataUnusable, UnreadableEntry.
+
+    `start` is (index, term) of the snapshot record at which `replay` begins.
+    """
+    entries, held = replay.entries, replay.hard_state
+    last_index, last_term = (entries[-1].index, entries[-1].term) if entries else start
+    commit = max(held.commit, load_applied(backend)[0])
+    replay.hard_state = HardState(held.term, held.vote, last_index)
+    opening = Opening(replace(config, force_new_cluster=False), lambda limit: 0)
+    member = opening.reopen(MemoryWal(b""), replay, start, backend, lambda identity: ()).member
+    member.entries_per_step = 1
+    _apply_up_to(member, commit)
+    members = tuple(member.membership.members())
+    _apply_up_to(member, last_index)
+    known = {info.id: info for info in (*members, *member.membership.members())}
+    local = known.pop(member.id, MemberInfo(member.id, config.initial_advertise_peer_urls))
+    return Survivor(
+        member=member,
+        backend=backend,
+        local=local,
+        members=members,
+        others=tuple(known.values()),
+        position=LogPosition(last_term, last_index),
+        uncommitted=last_index - commit,
+    )
+
+
+def _apply_up_to(member: Member, index: int) -> None:
+    while member.applied_index < index:
+        if member.has_unapplied:
+            member.apply_some(0.0, lambda: 0.0, 0.0)
+        else:
+            ready = member.take_ready()
+            assert ready is not None, (member.applied_index, index)
+            member.complete(ready, 0.0)
+
+
+def new_cluster_buckets(survivor: Survivor) -> Iterator[Bucket]:
+    """Return the rows of the new cluster's database, except for its member list.
+
+    The revision is bumped and marked as compacted, with the rows that `snapshot restore
+    --bump-revision` writes. The alarms of other members are cleared, because those members are not
+    part of the new cluster.
+    """
+    member, backend = survivor.member, survivor.backend
+    bumped = row_key(member.store.revision + REVISION_BUMP, 0)
+    backend.put(KEY_BUCKET, bumped, b"")
+    backend.put(META_BUCKET, SCHEDULED_COMPACT, bumped)
+    for alarm in member.alarms.get():
+        if alarm.memberID not in (0, member.id):
+            member.alarms.deactivate(alarm.memberID, alarm.alarm)
+    return ((name, backend.scan_chunks(name, b"", None)) for name in BUCKETS)
