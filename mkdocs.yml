@@ -104,6 +104,7 @@ nav:
   - Reference and internals:
       - Server flags: reference/flags.md
       - Commands: reference/commands.md
+      - Guarantees: reference/guarantees.md
       - Compatibility: reference/compatibility.md
       - Differences from etcd: reference/differences.md
       - v2 API: reference/v2.md

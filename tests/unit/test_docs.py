@@ -66,3 +66,15 @@ def test_no_page_recommends_a_copy_that_deletes() -> None:
     deleting = re.compile(r"(rsync|s3 sync)[^`]* --del|rclone (sync|move)")
     lines = [line for page in PAGES for line in page.read_text().splitlines()]
     assert not [line for line in lines if deleting.search(line) and "never" not in line.lower()]
+
+
+def test_every_guarantee_names_tests_that_exist() -> None:
+    sources = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+    defined = set(re.findall(r"def (test_\w+)", sources))
+    page = (DOCS / "reference/guarantees.md").read_text()
+    rows = re.findall(r"^\| (?!Guarantee |---).*", page, re.MULTILINE)
+    assert rows
+    for row in rows:
+        named = set(re.findall(r"`(test_\w+)`", row))
+        assert named, f"no test shows this guarantee: {row}"
+        assert not named - defined
