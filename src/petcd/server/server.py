@@ -395,7 +395,9 @@ class Server:
         assert self._member_loop is not None
         settings = TenantSettings(config.user_rate_limits, bytes_max, keys_max)
         limits = TenantLimits(settings, engine.runtime, self._member_loop)
-        TenantGate(engine.runtime, limits).guard(router)
+        gate = TenantGate(engine.runtime, limits)
+        for method in router.methods():
+            method.handler = gate.intercept(method).handler
         self._metrics.add(lambda: tenant_families(limits))
         return limits
 

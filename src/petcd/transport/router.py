@@ -100,6 +100,12 @@ class Method:
         self.msg_received = 0
         self.msg_sent = 0
 
+    def with_handler(self, handler: Callable[..., None]) -> Method:
+        """Return a method for the same RPC, with another handler and its own counters."""
+        method = Method(self.path, self.kind, handler, self.max_message_bytes)
+        method.is_urgent = self.is_urgent
+        return method
+
     @property
     def started(self) -> int:
         """How many calls were started."""

@@ -1,9 +1,7 @@
 """Applies the tenant limits to the gRPC methods, by wrapping their handlers.
 
-Without configured limits nothing is wrapped, so the limits cost nothing. DeleteRange, LeaseRevoke,
-LeaseKeepAlive, Unlock and Resign are never wrapped. A transaction that can delete keys but cannot
-put keys is exempt too. Watch is not limited, because etcd's clients do not reopen a rejected watch
-stream.
+Without configured limits nothing is wrapped, so the limits cost nothing. `wire.rpcs` says which
+methods are exempt. A transaction that can delete keys but cannot put keys is exempt too.
 
 A malformed request is passed on, so that its handler reports the error.
 """
@@ -18,24 +16,19 @@ from petcd.api.service_host import Host
 from petcd.api.tenants.limits import LimitExceeded, TenantLimits
 from petcd.api.tenants.usage import PrefixUsage, Totals
 from petcd.core.auth import AuthError
-from petcd.transport.router import Router
+from petcd.transport.router import UNARY, Method
 from petcd.wire.codec import DecodeError
 from petcd.wire.election import CampaignRequest, ProclaimRequest
 from petcd.wire.fast.hot import parse_put
 from petcd.wire.kv import TxnRequest
 from petcd.wire.lock import LockRequest
+from petcd.wire.rpcs import EXEMPT, RPCS
 from petcd.wire.stepwise import Pace, decode_steps, release_steps
 
 Handler = Callable[..., Any]
 # Returns the key that a request puts, and the length of the value.
 PutOf = Callable[[bytes], tuple[bytes, int]]
 
-_RATE_LIMITED: Final = frozenset(
-    (
-        *("Range", "Put", "LeaseGrant", "LeaseTimeToLive", "LeaseLeases", "MemberList", "Status"),
-        *("Lock", "Campaign", "Proclaim", "Leader", "UserGet", "RoleGet"),
-    )
-)
 # The cost of looking up the current size of one key, in the units of `Pace`.
 _PUT_ITEMS: Final = 8
 
@@ -75,16 +68,16 @@ class TenantGate:
         self._host = host
         self._limits = limits
 
-    def guard(self, router: Router) -> None:
-        """Wrap the handlers of the router's limited methods."""
-        for method in router.methods():
-            if method.name == "Txn":
-                method.handler = partial(self._txn, method.handler)
-            elif method.name == "RangeStream":
-                method.handler = partial(self._stream, method.handler)
-            elif method.name in _RATE_LIMITED:
-                put_of = _PUTS.get(method.name) if self._limits.usage.prefixes else None
-                method.handler = partial(self._unary, method.handler, put_of)
+    def intercept(self, method: Method) -> Method:
+        """Return a method that checks the limits before it calls `method`."""
+        if RPCS[method.path].rate_limit is EXEMPT:
+            return method
+        if method.kind != UNARY:
+            return method.with_handler(partial(self._stream, method.handler))
+        if method.name == "Txn":
+            return method.with_handler(partial(self._txn, method.handler))
+        put_of = _PUTS.get(method.name) if self._limits.usage.prefixes else None
+        return method.with_handler(partial(self._unary, method.handler, put_of))
 
     def _user_of(self, call: Any) -> str:
         """Return the caller's name, or "" if the caller is unknown. The handler authenticates."""
