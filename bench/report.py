@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.disturbance import TOLERABLE
-from bench.etcd_releases import pinned_version, serves_v2
 from bench.h2load import median
 from bench.measures import BY_NAME, MEASURES, Better, Bound, Measure, Unit, judged, verdict
+from testkit.etcd_releases import pinned_version, serves_v2
 
 # The headings of performance.md, by the name of the first measure under each heading.
 SECTIONS = {

@@ -170,7 +170,7 @@ def build(request: Request, wheel_venv: Path) -> int:
     """
     with contextlib.ExitStack() as stack:
         if not request.paths:
-            command = [str(PYTHON), "-m", "bench.etcd_releases"]
+            command = [str(PYTHON), "-m", "testkit.etcd_releases"]
             stack.enter_context(subprocess.Popen(command, cwd=ROOT, env=activated()))
         wheel = builds.build_wheels(wheel_venv.with_name("wheels"), only_plain=False)
         builds.install_wheel(wheel, wheel_venv)

@@ -5,15 +5,15 @@ import sys
 
 import uvloop
 
-from bench.etcd_releases import SERIES
-from bench.go_programs import GoUnavailable
-from bench.servers import ServerFailed
 from faults.cycles import Outcome, drawn, harmed
 from faults.duplicates import AT_MOST_ONCE
 from faults.go_client import GoClient, build, counts
 from faults.kinds import BY_NAME, FAULTS
 from faults.soak import soak
 from faults.verdict import kept
+from testkit.etcd_releases import SERIES
+from testkit.go_programs import GoUnavailable
+from testkit.servers import ServerFailed
 
 CYCLES_PER_CLUSTER = 20
 

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from bench.servers import Server
 from faults.stand import Stand
+from testkit.servers import Server
 
 HELP = """commands (type them in the cluster's terminal, or run e.g. ./dev cluster kill m1):
   status               show each member's state, role, term, index and revision

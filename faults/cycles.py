@@ -15,17 +15,17 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import NamedTuple
 
-from bench.clusters import UNREACHABLE
-from bench.ports import free_ports
-from bench.servers import Server, ServerFailed
 from faults.go_client import GoClient, counts, go_workload
 from faults.kinds import FAULTS, Fault
-from faults.member import Member
 from faults.recording import Recorder
 from faults.stand import Stand
 from faults.verdict import Verdict, judge
 from faults.workload import PER_SECOND, Workload
 from sim.check.history import History, Violation
+from testkit.clusters import UNREACHABLE
+from testkit.member import Member
+from testkit.ports import free_ports
+from testkit.servers import Server, ServerFailed
 
 FLOOR_PER_SECOND = 50
 FLOOR_DURING = 5  # operations in a fault of a minority that lasts longer than a fail-over

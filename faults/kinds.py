@@ -10,10 +10,10 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from bench.servers import Server, ServerFailed
-from faults.member import Member
 from faults.stand import Stand
+from testkit.member import Member
 from testkit.proxy import Link
+from testkit.servers import Server, ServerFailed
 
 SLOW_S, SLOW_JITTER_S = 0.025, 0.100  # 75 ms, give or take 50
 BREAK_CHANCE = 0.05
@@ -85,7 +85,7 @@ async def kill_while_applying(stand: Stand) -> str:
     steps = {member.name: stand.chance.randint(1, ENTRY_STEPS_MIN) for member in ours}
     for member in ours:
         (member.folder / DIED_WHILE_APPLYING).unlink(missing_ok=True)
-        member.suffer(die_at_step=steps[member.name])
+        member.set_faults(die_at_step=steps[member.name])
 
     def died() -> list[str]:
         return [one.name for one in ours if (one.folder / DIED_WHILE_APPLYING).exists()]
@@ -192,7 +192,7 @@ async def hang_disk(stand: Stand) -> str:
     member = await leader_with_shim(stand)
     if member is None:
         return "no member"
-    member.suffer(sync="hang")
+    member.set_faults(sync="hang")
     return member.name
 
 
@@ -200,7 +200,7 @@ async def slow_disk(stand: Stand) -> str:
     member = await leader_with_shim(stand)
     if member is None:
         return "no member"
-    member.suffer(sync_s=stand.chance.choice((0.02, 0.2, 0.6)))
+    member.set_faults(sync_s=stand.chance.choice((0.02, 0.2, 0.6)))
     return member.name
 
 
@@ -209,7 +209,7 @@ async def degrade_leader(stand: Stand) -> str:
     member = await leader_with_shim(stand)
     if member is None:
         return "no member"
-    member.suffer(sync_s=DEGRADED_SYNC_S)
+    member.set_faults(sync_s=DEGRADED_SYNC_S)
     return f"{member.name}, {await transferred(stand, lambda leader: leader is not member)}"
 
 
@@ -246,16 +246,16 @@ async def fail_sync(stand: Stand) -> str:
     member = await leader_with_shim(stand)
     if member is None:
         return "no member"
-    member.suffer(sync="fail")
+    member.set_faults(sync="fail")
     await stand.ended(member)
-    member.suffer()
+    member.set_faults()
     return member.name
 
 
 async def set_clocks(stand: Stand) -> str:
     """Each member's time of day is another one."""
     for member in with_shim(stand):
-        member.suffer(clock_s=stand.chance.randint(-86_400, 86_400))
+        member.set_faults(clock_s=stand.chance.randint(-86_400, 86_400))
     return "all"
 
 

@@ -26,11 +26,11 @@ from pathlib import Path
 
 import uvloop
 
-from bench.ports import free_ports
-from bench.servers import Server, ServerFailed, real_etcd
 from faults.commands import HELP, CommandFailed, obey
 from faults.log_lines import Tail, painted
 from faults.stand import Stand
+from testkit.ports import free_ports
+from testkit.servers import Server, ServerFailed, real_etcd
 
 CONTROL = "control"  # a socket; relative, for such paths must be short
 MEMBERS_MAX = 9

@@ -10,16 +10,6 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from bench.connection import Connection, GrpcError
-from bench.requests import (
-    COMPACT,
-    DELETE_RANGE,
-    LEASE_GRANT,
-    LEASE_REVOKE,
-    PUT,
-    RANGE,
-    TXN,
-)
 from faults.stand import Stand
 from petcd.wire import kv as wire
 from petcd.wire.lease import (
@@ -30,6 +20,16 @@ from petcd.wire.lease import (
 )
 from petcd.wire.maintenance import HashKVResponse, StatusResponse
 from sim.check import history as h
+from testkit.connection import Connection, GrpcError
+from testkit.requests import (
+    COMPACT,
+    DELETE_RANGE,
+    LEASE_GRANT,
+    LEASE_REVOKE,
+    PUT,
+    RANGE,
+    TXN,
+)
 
 REFUSALS = {
     "etcdserver: mvcc: required revision has been compacted": h.COMPACTED,

@@ -14,10 +14,10 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from bench.servers import ROOT
 from faults.cycles import Outcome, Run, drawn, loaded, short_memories
 from faults.go_client import GoClient
 from faults.kinds import Fault
+from testkit.servers import ROOT
 
 PERIOD_S = 20.0
 PER_SECOND = 120  # the checker replays every write of the whole run

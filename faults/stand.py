@@ -9,10 +9,6 @@ import subprocess
 import time
 from collections.abc import Sequence
 
-from bench.clusters import UNREACHABLE, Cluster, call, leader_of, member_id, status
-from bench.requests import HASH_KV, MEMBER_ADD, MEMBER_REMOVE, MOVE_LEADER, RANGE, one_range
-from bench.servers import START_TIMEOUT_S, Server, ServerFailed
-from faults.member import Member
 from petcd.wire.cluster import MemberAddRequest, MemberAddResponse, MemberRemoveRequest
 from petcd.wire.maintenance import (
     HashKVRequest,
@@ -20,7 +16,11 @@ from petcd.wire.maintenance import (
     MoveLeaderRequest,
     StatusResponse,
 )
+from testkit.clusters import UNREACHABLE, Cluster, call, leader_of, member_id, status
+from testkit.member import Member
 from testkit.proxy import Network, Proxy
+from testkit.requests import HASH_KV, MEMBER_ADD, MEMBER_REMOVE, MOVE_LEADER, RANGE, one_range
+from testkit.servers import START_TIMEOUT_S, Server, ServerFailed
 
 POLL_S = 0.05
 END_TIMEOUT_S = 10.0
@@ -116,7 +116,7 @@ class Stand:
         self.network.restore()
         for member in self.members:
             if isinstance(member, Member):
-                member.suffer()
+                member.set_faults()
             self.resume(member)
             self.network.proxy_of(member.name).listen()
             if member.process is not None and member.process.poll() is not None:

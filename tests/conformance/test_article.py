@@ -33,10 +33,10 @@ from article import (
 from etcdctl_runs import StartServer, program
 from v2_calls import Call, Player
 
-from bench.clusters import Cluster
-from bench.servers import Server, command_of
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.systemd_files import environment_file
+from testkit.clusters import Cluster
+from testkit.servers import Server, command_of
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
 

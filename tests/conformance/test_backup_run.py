@@ -17,12 +17,12 @@ from commands import Ran, run
 from secure_servers import SecureServer
 
 import petcd
-from bench.servers import Server, binaries_of
 from petcd.cli import petcd_runner as program
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.internal import StoredLease
+from testkit.servers import Server, binaries_of
 
 KINDS = ["petcd", pytest.param("etcd", marks=pytest.mark.real_etcd)]
 Content = list[tuple[bytes, int, int, int, bytes, int]]

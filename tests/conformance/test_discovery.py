@@ -12,8 +12,8 @@ import urllib.request
 import pytest
 from secure_servers import SecureServer
 
-from bench.ports import free_ports
-from bench.servers import command_of, real_etcd
+from testkit.ports import free_ports
+from testkit.servers import command_of, real_etcd
 
 WAIT_S = 60.0
 FORM = "application/x-www-form-urlencoded"

@@ -23,11 +23,6 @@ from external_tools import etcd_kind
 from released import extract_release
 from secure_members import SecureMember
 
-from bench.clusters import Cluster, call, fresh_members
-from bench.ports import free_port, free_ports
-from bench.requests import PUT
-from bench.servers import Server, command_of
-from faults.member import Member
 from faults.stand import Stand
 from petcd.api.console.standalone import Standalone
 from petcd.api.doctor.checks import CHECKS
@@ -39,7 +34,12 @@ from petcd.server.observability.log import Logger
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from testkit.clusters import Cluster, call, fresh_members
+from testkit.member import Member
+from testkit.ports import free_port, free_ports
 from testkit.proxy import PASSING
+from testkit.requests import PUT
+from testkit.servers import Server, command_of
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -362,12 +362,12 @@ class TestPlainCluster:
 
     def test_a_slow_disk_and_a_lagging_member_are_named(self, faulty: Faulty) -> None:
         name = faulty.follower.name
-        faulty.follower.suffer(sync_s=0.2)
+        faulty.follower.set_faults(sync_s=0.2)
         for ask in faulty.both():
             finding(while_writing(ask, faulty.leader, 1), "slow_disk", member=name)
-        faulty.follower.suffer()  # The finding must also end on a cluster without writes.
+        faulty.follower.set_faults()  # The finding must also end on a cluster without writes.
         until(own_route(faulty.leader), lambda report: not has(report, "slow_disk", member=name))
-        faulty.follower.suffer(sync="hang")
+        faulty.follower.set_faults(sync="hang")
         for ask in faulty.both():
             finding(while_writing(ask, faulty.other, 600), "member_lagging", member=name)
             report = finding(ask, "slow_disk", "critical", member=name)

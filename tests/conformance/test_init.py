@@ -18,13 +18,13 @@ import pytest
 from petcd_commands import run_init as run
 from steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
 
-from bench.servers import real_etcd
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError
 from petcd.client.tls import ClientTls
 from petcd.wire.kv import PutRequest
+from testkit.servers import real_etcd
 
 NAMES = ("m1", "m2", "m3")
 

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator
 import pytest
 from etcdctl_runs import StartServer, program
 
-from bench.servers import Server
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.endpoint import parse_endpoint
@@ -21,6 +20,7 @@ from petcd.wire.kv import (
     RequestOp,
     TxnRequest,
 )
+from testkit.servers import Server
 
 pytestmark = pytest.mark.real_etcd
 PATIENCE_S = 30.0

@@ -10,9 +10,6 @@ from itertools import cycle
 
 import pytest
 
-from bench.clusters import call, fresh_members, running_cluster
-from bench.connection import GrpcError
-from bench.servers import Server, ServerFailed, real_etcd
 from faults.cycles import FLAGS, loaded
 from petcd.wire.auth import (
     AuthEnableRequest,
@@ -26,6 +23,9 @@ from petcd.wire.auth import (
     AuthUserListRequest,
 )
 from petcd.wire.codec import Message
+from testkit.clusters import call, fresh_members, running_cluster
+from testkit.connection import GrpcError
+from testkit.servers import Server, ServerFailed, real_etcd
 
 SEED = 351
 

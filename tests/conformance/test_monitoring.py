@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 import pytest
 
-from bench.clusters import Cluster, call, fresh_members
-from bench.servers import Server, ServerFailed, real_etcd
 from petcd.wire.codec import Message
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest
+from testkit.clusters import Cluster, call, fresh_members
+from testkit.servers import Server, ServerFailed, real_etcd
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(180)]
 

@@ -18,8 +18,6 @@ from typing import Any
 
 from peer_endpoints import Endpoint
 
-from bench.ports import free_ports
-from bench.servers import Server
 from petcd.core.cluster import cluster_id, format_id, member_id
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp.remote_requests import (
@@ -30,6 +28,8 @@ from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE, StreamKind
 from petcd.server.peers.rafthttp.streams import MessageWriter
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.version import ETCD_VERSION
+from testkit.ports import free_ports
+from testkit.servers import Server
 
 TOKEN = "etcd-cluster"
 

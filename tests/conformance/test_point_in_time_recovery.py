@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from bench.ports import free_port
-from bench.servers import Server, real_etcd
 from petcd.cli import etcdctl, petcd_runner
 from petcd.client import methods
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.wire.kv import PutRequest, PutResponse
+from testkit.ports import free_port
+from testkit.servers import Server, real_etcd
 from tests.support.commands import run
 from tests.support.doc_examples import DOCS, Shell
 from tests.support.member_content import Call, ask, describe

@@ -18,9 +18,9 @@ import pytest
 from released import extract_release
 
 import petcd
-from bench.servers import Server as Process
 from petcd.cli import petcd_runner
 from petcd.cli.ctl.console import Console
+from testkit.servers import Server as Process
 
 WAIT_S = 60
 PETCD = (sys.executable, "-m", "petcd.cli.petcd")

@@ -19,10 +19,6 @@ from pathlib import Path
 import pytest
 from external_tools import etcd_kind
 
-from bench.clusters import fresh_members
-from bench.etcd_releases import SERIES
-from bench.ports import free_ports
-from bench.servers import Server
 from faults.__main__ import main
 from faults.cycles import FLAGS, Outcome, Run, drawn, harmed, loaded
 from faults.kinds import BY_NAME, FAULTS
@@ -30,6 +26,10 @@ from faults.stand import Stand
 from faults.verdict import kept
 from faults.workload import FAILURES, Client
 from sim.check.history import Put
+from testkit.clusters import fresh_members
+from testkit.etcd_releases import SERIES
+from testkit.ports import free_ports
+from testkit.servers import Server
 
 CYCLES = int(os.environ.get("PETCD_FAULT_CYCLES", len(FAULTS)))
 SEED = int(os.environ.get("PETCD_FAULT_SEED", "2379"))

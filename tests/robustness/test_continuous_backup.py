@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.clusters import UNREACHABLE, Cluster, call, fresh_members
-from bench.requests import COMPACT, DELETE_RANGE, HASH_KV, PUT, RANGE, compact, one_range
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.store import Store
 from petcd.storage.backup.catalog import read_catalog
@@ -30,6 +28,8 @@ from petcd.wire.kv import (
     RangeResponse,
 )
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
+from testkit.clusters import UNREACHABLE, Cluster, call, fresh_members
+from testkit.requests import COMPACT, DELETE_RANGE, HASH_KV, PUT, RANGE, compact, one_range
 
 pytestmark = pytest.mark.slow
 

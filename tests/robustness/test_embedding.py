@@ -16,7 +16,7 @@ from doc_examples import DOCS
 
 import petcd
 from bench.failover.busy_host import hold
-from bench.ports import free_ports
+from testkit.ports import free_ports
 
 EXAMPLES = re.findall(r"```python\n(.*?)```", (DOCS / "python/embedding.md").read_text(), re.DOTALL)
 

@@ -15,8 +15,8 @@ import pytest
 from external_tools import etcd_kind
 
 import petcd
-from bench.ports import free_port
-from bench.servers import Server
+from testkit.ports import free_port
+from testkit.servers import Server
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples" / "gunicorn_scheduler"
 WAIT_S = 60

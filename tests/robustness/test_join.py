@@ -10,14 +10,14 @@ from certificates import Authority
 from released import extract_release
 from secure_members import AUTH, SecureMember
 
-from bench.clusters import call
-from bench.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
-from bench.servers import Server
 from faults.stand import serves
 from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
 from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
 from petcd.wire.kv import RangeResponse
+from testkit.clusters import call
+from testkit.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
+from testkit.servers import Server
 
 TIMEOUT_S = 90.0
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"

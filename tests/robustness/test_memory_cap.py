@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from bench.clusters import fresh_members
-from bench.connection import GrpcError
-from bench.ports import free_ports
-from bench.requests import PUT
-from bench.servers import Server
 from faults.stand import Stand
 from petcd.server.process.memory_limits import LIMITS_INTERVAL_S
 from petcd.wire.kv import PutRequest
+from testkit.clusters import fresh_members
+from testkit.connection import GrpcError
+from testkit.ports import free_ports
+from testkit.requests import PUT
+from testkit.servers import Server
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is set from outside")
 

@@ -19,15 +19,15 @@ from external_tools import etcd_kind
 from released import extract_release
 from secure_members import PASSWORD_CLIENTS, SecureMember, enable_authentication, log_in
 
-from bench.clusters import UNREACHABLE, call, status
-from bench.connection import GrpcError
-from bench.etcd_releases import SERIES
-from bench.requests import HASH_KV, PUT, RANGE, one_range
-from bench.servers import ServerFailed, binaries_of
 from faults.cycles import Run, loaded
 from petcd.client.methods import DOWNGRADE
 from petcd.wire.kv import PutRequest, RangeResponse
 from petcd.wire.maintenance import DowngradeAction, DowngradeRequest, HashKVRequest, HashKVResponse
+from testkit.clusters import UNREACHABLE, call, status
+from testkit.connection import GrpcError
+from testkit.etcd_releases import SERIES
+from testkit.requests import HASH_KV, PUT, RANGE, one_range
+from testkit.servers import ServerFailed, binaries_of
 
 SEED = 351
 TIMEOUT_S = 90.0

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 import pytest
 from v2_calls import Call, Player, put
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import Server
+from testkit.clusters import Cluster, fresh_members
+from testkit.servers import Server
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ import urllib.request
 
 import pytest
 
-from bench.ports import free_port
+from testkit.ports import free_port
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
 START_S = 20.0

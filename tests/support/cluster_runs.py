@@ -14,8 +14,8 @@ from dataclasses import replace
 from etcd_versions import accepted_flags
 from etcdctl_runs import Run, Seen, Step, is_same
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import Server
+from testkit.clusters import Cluster, fresh_members
+from testkit.servers import Server
 
 HIDDEN = (
     r'"raft_?[tT]erm":\d+',

@@ -8,7 +8,7 @@ limit, so an operation makes progress even if a single row exceeds the limit. Th
 MiB by default) fill a slice on their own.
 
 Write a time-sliced operation as a generator, or as a `..._step` method that returns whether work
-remains. `tests/unit/test_slices.py` finds such functions and fails unless each is listed in its
+remains. `tests/unit/base/test_slices.py` finds such functions, failing unless each is listed in its
 table of operations. The test measures the cost of one slice of each listed operation.
 """
 

@@ -21,7 +21,7 @@ from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, URGENT_PATHS, Method, Router
 from petcd.transport.scheduled_connection import ByteQueue
-from tests.unit.transport.test_listener import Loop, Socket
+from tests.integration.transport.test_listener import Loop, Socket
 
 REQUEST_S = 0.0005
 REQUESTS_PER_ITERATION_MAX = 20  # the budgets of inline input, output and queued steps
