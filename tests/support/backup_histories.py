@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from petcd.base.buckets import Row
+from petcd.base.steps import StepBudget, finish
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.revision import main_bound
-from petcd.core.mvcc.step_budget import StepBudget
 from petcd.core.mvcc.store import Store
 from petcd.storage.backend import BUCKETS
 from petcd.storage.backup.encryption import Keys
@@ -15,7 +15,6 @@ from petcd.storage.backup.records import Change, Hash, Mark
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest
-from petcd.wire.stepwise import finish
 
 START_MS = 1_700_000_000_000
 ENTRY_MS = 100

@@ -40,7 +40,7 @@ class Rows(Protocol):
     ) -> Iterator[list[Row]]:
         """Scan in chunks of up to `rows` rows, which is faster than `scan` for large ranges.
 
-        A chunk holds at most a few MiB, however large the values are (see `petcd.base.slices`). The
+        A chunk holds at most a few MiB, however large the values are (see `petcd.base.steps`). The
         iterator remains valid across writes, but may miss writes to keys that it has already
         passed.
         """

@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from sortedcontainers import SortedDict
 
 from petcd.base.buckets import CHUNK_ROWS, Row
-from petcd.base.slices import take_slice
+from petcd.base.steps import take_rows
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.errors import BackendBusy
-from petcd.storage.overlay import ROW_BYTES, RowSlice, written_rows
+from petcd.storage.overlay import ROW_BYTES, RowBatch, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
 
@@ -45,14 +45,14 @@ class MemoryStore:
         if value is not None:
             self.row_bytes -= len(value) + ROW_BYTES
 
-    def rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` rows with ``start <= key < end``, and the `start` for the next call.
 
         The second result is None if the end of the range was reached.
         """
         rows = self.buckets[bucket]
         keys = rows.irange(start, end, (True, False))
-        found, is_full = take_slice(((key, rows[key]) for key in keys), limit)
+        found, is_full = take_rows(((key, rows[key]) for key in keys), limit)
         return found, found[-1][0] + b"\0" if is_full else None
 
 
@@ -136,6 +136,6 @@ class MemoryBackend(PendingWrites):
         value: bytes | None = self.store.buckets[bucket].get(key)
         return value
 
-    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` committed rows of a range."""
         return self.store.rows(bucket, start, end, limit)

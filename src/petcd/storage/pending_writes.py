@@ -14,7 +14,7 @@ from typing import Final
 from petcd.base.buckets import CHUNK_ROWS, Row, RowRun
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.journal import Journal
-from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, merge
+from petcd.storage.overlay import ROW_BYTES, Overlay, RowBatch, merge
 
 # A scan reads rows in chunks. Most scans need few rows, so the first chunk has only this many rows,
 # and later chunks are larger.
@@ -176,7 +176,7 @@ class PendingWrites:
         """Return the committed value of a key, or None."""
         raise NotImplementedError
 
-    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` committed rows with ``start <= key < end``."""
         raise NotImplementedError
 

@@ -9,7 +9,7 @@ from running_member import Running
 
 from petcd.api.json_gateway.shapes import shape_of
 from petcd.api.json_gateway.writing import write_message
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES
 from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
 from petcd.wire.kv import Event, KeyValue
 from petcd.wire.watch import WatchResponse
@@ -194,7 +194,7 @@ def test_a_malformed_later_request_is_reported_after_the_earlier_responses(start
 
 def test_a_long_answer_is_written_in_slices(start, connect) -> None:
     client = connect(start())
-    value = "AAAA" * (SLICE_BYTES // 4)
+    value = "AAAA" * (STEP_BYTES // 4)
     for key in (FOO, BAR):
         ask(client, "/v3/kv/put", key=key, value=value)
     found = ask(client, "/v3/kv/range", key="AA==", range_end="AA==")

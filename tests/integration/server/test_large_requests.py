@@ -8,12 +8,12 @@ from urllib.parse import quote_from_bytes
 import pytest
 
 from petcd.api.v2.form import URLENCODED, form_of, form_steps
+from petcd.base.steps import finish
 from petcd.client.errors import ClientError
 from petcd.transport.http import HttpRequest
 from petcd.transport.http1.web_socket import TEXT, WebSocketReader
 from petcd.wire import auth as a
 from petcd.wire import kv, lease
-from petcd.wire.stepwise import finish
 from tests.support.large_requests import nested_txn
 from tests.support.server_cluster import ServerCluster
 from tests.unit.transport.test_web_socket import sent

@@ -7,7 +7,7 @@ import pytest
 from http_calls import HttpCalls
 from running_member import Running
 
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES
 
 
 @pytest.fixture(scope="module")
@@ -85,7 +85,7 @@ def test_many_keys_come_in_pages_and_from_the_past(curl) -> None:
 
 
 def test_a_long_list_is_whole(curl) -> None:
-    value = b"x" * (SLICE_BYTES // 2)
+    value = b"x" * (STEP_BYTES // 2)
     for number in range(5):
         curl("PUT", f"/v3/keys/{number}", value)
     listed = json.loads(curl("GET", "/v3/keys/?prefix").body)

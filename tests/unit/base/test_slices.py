@@ -24,7 +24,7 @@ import pytest
 import petcd
 from petcd.api.console.lookups import Lookups
 from petcd.api.json_gateway.shapes import shape_of
-from petcd.api.json_gateway.writing import write_slices
+from petcd.api.json_gateway.writing import write_steps
 from petcd.api.v2.listings import Listings
 from petcd.api.v2.watching import Watching
 from petcd.api.v3.callers import Callers
@@ -32,13 +32,14 @@ from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.api.v3.watch_permissions import WatchPermissions
 from petcd.base.buckets import Row
+from petcd.base.steps import STEP_ITEMS
 from petcd.core.auth import AccessRules, AuthStore, Identity
 from petcd.core.lease import Lessor
 from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.nodes import Node
 from petcd.core.member.v2.view import V2View
 from petcd.core.member.v2.watch import V2Watchers
-from petcd.core.mvcc.index import SLICE_KEYS, _fill_steps
+from petcd.core.mvcc.index import _fill_steps
 from petcd.core.mvcc.sorted_keys import SortedKeys
 from petcd.core.mvcc.store import Store
 from petcd.core.mvcc.watch_hub import WatchHub
@@ -273,7 +274,7 @@ def writing_json(world: World) -> Iterator[object]:
     pairs = world.store.range(RangeRequest(**EVERYTHING)).kvs
     answer = RangeResponse.decode(range_response(b"", pairs, False, len(pairs)))
     body = TxnResponse(responses=[ResponseOp(response_range=answer)]).encode()
-    return write_slices(shape_of(TxnResponse), body, 0, len(body))
+    return write_steps(shape_of(TxnResponse), body, 0, len(body))
 
 
 def watching(**options: Any) -> Work:
@@ -331,7 +332,7 @@ def listing(recursive: bool) -> Work:
 
 def sorting_loaded_keys(world: World) -> Iterator[object]:
     """With a sample as large as that of a quarter of a million keys."""
-    chunks = [[b"%d/%d" % (n, part) for n in range(SLICE_KEYS)] for part in range(2)]
+    chunks = [[b"%d/%d" % (n, part) for n in range(STEP_ITEMS)] for part in range(2)]
     return _fill_steps(SortedKeys(), iter(chunks), iter(chunks))
 
 

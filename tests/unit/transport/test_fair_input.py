@@ -11,12 +11,13 @@ import pytest
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import RAFT, CallerGone, Scheduler, Steps, Wakeup, run_for
+from petcd.base.steps import STEP_ROWS
 from petcd.transport.buffer_budget import STALL_CHECKS
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.call import Call
-from petcd.transport.limits import OUTPUT_CHUNK_BYTES, STREAMS_PER_STEP
+from petcd.transport.limits import OUTPUT_CHUNK_BYTES
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, URGENT_PATHS, Method, Router
@@ -276,7 +277,7 @@ def test_the_work_of_a_caller_that_has_gone_is_closed(how: str) -> None:
 @pytest.mark.parametrize("how", ["disconnect", "deadline"])
 def test_many_calls_end_in_steps(how: str) -> None:
     site = Site()
-    protocol, count = site.connect(), 5 * STREAMS_PER_STEP
+    protocol, count = site.connect(), 5 * STEP_ROWS
     for index in range(1, count + 1):
         opening = headers(index, b"/t.T/Later", (b"grpc-timeout", b"1S"))
         protocol.data_received(opening + f.frame(f.DATA, 1, sid(index), message(b"")))
@@ -286,7 +287,7 @@ def test_many_calls_end_in_steps(how: str) -> None:
         protocol.transport.abort()
     else:
         site.loop.now += 2
-    assert len(site.served) <= STREAMS_PER_STEP and site.run() <= STREAMS_PER_STEP
+    assert len(site.served) <= STEP_ROWS and site.run() <= STEP_ROWS
     assert len(site.served) == count
 
 

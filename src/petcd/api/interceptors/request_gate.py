@@ -20,11 +20,12 @@ from petcd.api.errors import status_of
 from petcd.api.json_gateway.routes import TABLE
 from petcd.api.peer_urls import PEER_URLS_MAX
 from petcd.base.scheduler import run_for
+from petcd.base.steps import StepBudget
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import Message
 from petcd.wire.health import HealthCheckRequest
 from petcd.wire.kv import RangeRequest, TxnRequest
-from petcd.wire.stepwise import LIGHT_BYTES, Pace, decode_steps, encode_steps, is_light
+from petcd.wire.stepwise import LIGHT_BYTES, decode_steps, encode_steps, is_light
 from petcd.wire.usage import TOP, USAGE, TopRequest, UsageRequest
 
 # The request type of each RPC, by path.
@@ -40,7 +41,7 @@ REQUEST_KINDS: Final[dict[bytes, type[Message]]] = {
     USAGE: UsageRequest,
     TOP: TopRequest,
 }
-# The cost of delivering one message of a stream, apart from its length, in the units of `Pace`.
+# The cost of delivering one message of a stream, apart from its length, in `StepBudget` items.
 _MESSAGE_ITEMS: Final = 32
 
 
@@ -126,7 +127,7 @@ class _StreamGate:
             self._call.pause_reading()
 
     def _deliver_steps(self) -> Generator[None, None, None]:
-        call, pace = self._call, Pace()
+        call, budget = self._call, StepBudget()
         while self._waiting and not call.has_ended:
             body = self._waiting[0]
             if not is_light(self._kind, body):
@@ -139,7 +140,7 @@ class _StreamGate:
             self._on_message(body)
             self._pause()
             self._waiting.popleft()
-            if pace.is_due(_MESSAGE_ITEMS + len(body) // 2) and self._waiting:
+            if budget.spend(_MESSAGE_ITEMS + len(body) // 2) and self._waiting:
                 yield
 
     def _delivered(self, _: None, outcome: object) -> None:

@@ -15,6 +15,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.tenants.limits import LimitExceeded, TenantLimits
 from petcd.api.tenants.usage import PrefixUsage, Totals
+from petcd.base.steps import StepBudget
 from petcd.core.auth import AuthError
 from petcd.transport.router import UNARY, Method
 from petcd.wire.codec import DecodeError
@@ -23,13 +24,13 @@ from petcd.wire.fast.hot import parse_put
 from petcd.wire.kv import TxnRequest
 from petcd.wire.lock import LockRequest
 from petcd.wire.rpcs import EXEMPT, RPCS
-from petcd.wire.stepwise import Pace, decode_steps, release_steps
+from petcd.wire.stepwise import decode_steps, release_steps
 
 Handler = Callable[..., Any]
 # Returns the key that a request puts, and the length of the value.
 PutOf = Callable[[bytes], tuple[bytes, int]]
 
-# The cost of looking up the current size of one key, in the units of `Pace`.
+# The cost of looking up the current size of one key, in `StepBudget` items.
 _PUT_ITEMS: Final = 8
 
 
@@ -146,7 +147,7 @@ class TenantGate:
         request = yield from decode_steps(TxnRequest, body, self._host.max_txn_ops)
         growth: dict[PrefixUsage, Totals] = {}
         put_keys: set[bytes] = set()
-        pace, pending, deletes = Pace(), [request], False
+        budget, pending, deletes = StepBudget(), [request], False
         while pending:
             txn = pending.pop()
             for op in (*txn.success, *txn.failure):
@@ -158,7 +159,7 @@ class TenantGate:
                     put_keys.add(put.key)
                     if over_rate is None and self._may_put(call, put.key):
                         self._limits.add_growth(growth, put.key, len(put.value))
-                if pace.is_due(_PUT_ITEMS):
+                if budget.spend(_PUT_ITEMS):
                     yield
         yield from release_steps(request)
         if deletes and not put_keys:

@@ -8,14 +8,13 @@ again. Only current values count, each with the size that it has in a range resp
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES, STEP_ROWS
 from petcd.core.mvcc.revision import PUT, Change
 from petcd.core.mvcc.store import Store
 from petcd.wire.kv import RangeRequest
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.varint import uvarint
 
-STEP_CHANGES: Final = 200
 _NO_LIMIT: Final = 1 << 62
 
 
@@ -101,7 +100,7 @@ class Usage:
 
     def _follow(self, changes: Iterator[Change]) -> bool:
         """Count some changes. Return whether all changes up to `_until` are counted."""
-        store, left_bytes = self._store, SLICE_BYTES
+        store, left_bytes = self._store, STEP_BYTES
         for count, change in enumerate(changes, 1):
             usages = self.containing(change.key)
             left_bytes -= len(change.kv)
@@ -115,7 +114,7 @@ class Usage:
                     usage.stored.add(keys, size_bytes)
                     if usage.scanned is not None and change.key <= usage.last_key:
                         usage.scanned.add(keys, size_bytes)
-            if count == STEP_CHANGES or left_bytes <= 0:
+            if count == STEP_ROWS or left_bytes <= 0:
                 return False
         self._revision, self._changes = self._until, None
         return True

@@ -3,7 +3,7 @@
     changes -> match topics -> encode once per topic and options -> one response per watcher
 
 The number of changes, the size of their previous values and the number of watchers are all
-unlimited, so a delivery counts its work and yields whenever the count reaches STEP_WORK. Watchers
+unlimited, so a delivery counts its work and yields whenever its budget is spent. Watchers
 may be removed from the group between two steps, but no watcher is added.
 
 The events of a large response wait in memory until their revision has been read completely. If
@@ -20,6 +20,7 @@ from collections.abc import Generator
 from typing import Final, Protocol
 
 from petcd.base.memory_budget import MemoryBudget
+from petcd.base.steps import STEP_ITEMS, StepBudget
 from petcd.core.mvcc.revision import Change
 from petcd.core.mvcc.watch_events import (
     EventEncoder,
@@ -31,9 +32,7 @@ from petcd.core.mvcc.watch_events import (
 from petcd.core.mvcc.watch_groups import FRAGMENT, PREV_KV, Outlet, Topic, Watcher, WatcherGroup
 from petcd.core.mvcc.watch_output import WatchOutput
 
-# The work of one step. A unit takes about half a microsecond in compiled code. Each KiB that is
-# copied costs one more unit.
-STEP_WORK: Final = 4_000
+# Costs in quarters of an item (see `STEP_ITEMS`). Each KiB that is copied costs one more unit.
 EVENT_WORK: Final = 4
 PREV_KV_WORK: Final = 20
 RESPONSE_WORK: Final = 4
@@ -107,7 +106,7 @@ class Delivery:
         self._header_revision = header_revision
         self._head = b""
         self._head_revision = 0
-        self._work = 0
+        self._budget = StepBudget(4 * STEP_ITEMS)
         self._batched: list[WatchOutput] = []
         self._unfinished: dict[Topic, None] = {}
         self._has_split_revision = False
@@ -123,7 +122,7 @@ class Delivery:
         while True:
             start = end
             touched, end = group.match(changes, start, HITS_MAX)
-            self._work += end - start
+            self._budget.charge(end - start)
             is_last = end == len(changes)
             sends = is_complete if is_last else changes[end].revision != changes[end - 1].revision
             topics = self._in_order(touched, sends)
@@ -147,7 +146,7 @@ class Delivery:
         """Drop the events of a revision whose remaining changes can no longer be read."""
         for topic in self._unfinished:
             _drop_unfinished(topic)
-            self._work += 1
+            self._budget.charge(1)
             if self._is_spent():
                 yield
 
@@ -171,7 +170,7 @@ class Delivery:
         for index in hits:
             if self._is_spent():
                 yield
-            self._work += 1
+            self._budget.charge(1)
             change = encoder.changes[index]
             if options >> change.kind & 1:
                 continue  # filtered out by NO_PUT or NO_DELETE
@@ -184,7 +183,9 @@ class Delivery:
                 events = self._new_events(change.revision, options)
             event = encoder.event(index, options & PREV_KV != 0)
             events.add(event, change.revision)
-            self._work += (PREV_KV_WORK if options & PREV_KV else EVENT_WORK) + (len(event) >> 10)
+            self._budget.charge(
+                (PREV_KV_WORK if options & PREV_KV else EVENT_WORK) + (len(event) >> 10)
+            )
             if events.size > COMPLETE_FREE_BYTES and not self._reserve(events, options):
                 yield from self._give_up(topic, options, events)
                 return
@@ -229,7 +230,7 @@ class Delivery:
         for watcher in _members(topic, options):
             if self._is_spent():
                 yield
-            self._work += RESPONSE_WORK
+            self._budget.charge(RESPONSE_WORK)
             if watcher.topic is not topic:
                 continue
             if is_too_large:
@@ -243,7 +244,7 @@ class Delivery:
         for watcher in _members(topic, options):
             if self._is_spent():
                 yield
-            self._work += RESPONSE_WORK
+            self._budget.charge(RESPONSE_WORK)
             if watcher.topic is not topic:
                 continue
             output = watcher.outlet.output
@@ -254,13 +255,13 @@ class Delivery:
             watcher.quiet = False
             hub.events_total += events.count
             if joined:
-                self._work += len(joined) >> 10
+                self._budget.charge(len(joined) >> 10)
                 if not is_ready:
                     output.queue(head + watcher.id_field + joined, None)
                 elif output.add(head + watcher.id_field + joined):
                     self._batched.append(output)
             else:
-                self._work += LARGE_RESPONSE_WORK
+                self._budget.charge(LARGE_RESPONSE_WORK)
                 output.queue(head + watcher.id_field, events)
                 hub.resume(watcher.outlet)
         events.release()
@@ -289,9 +290,8 @@ class Delivery:
 
     def _is_spent(self) -> bool:
         """Return whether the caller must yield now. If so, prepare for the next step."""
-        if self._work < STEP_WORK:
+        if not self._budget.spend(0):
             return False
-        self._work = 0
         self._flush()
         return True
 

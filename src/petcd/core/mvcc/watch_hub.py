@@ -50,7 +50,7 @@ from typing import Final, Protocol
 from sortedcontainers import SortedDict
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES, STEP_ROWS
 from petcd.core.mvcc.revision import Change
 from petcd.core.mvcc.watch_delivery import Delivery, Steps
 from petcd.core.mvcc.watch_events import HeaderFactory, PrevReader
@@ -59,12 +59,6 @@ from petcd.core.mvcc.watch_output import WatchSink
 from petcd.core.mvcc.watch_stream import WatchStream
 from petcd.wire.fast.hot import watch_response
 
-# The number of changes that one `catch_up_step` call reads. Reading them takes 1 to 3 ms. The
-# number is lower than history.CHUNK_ROWS (the rows per backend read), so that each call reads the
-# backend only once. To finish a revision, a call may read up to twice as many changes.
-SLICE_CHANGES: Final = 250
-# The number of watchers or topics that one step moves, resumes or cancels. Each costs up to 10 us.
-SLICE_WATCHERS: Final = 250
 # The size above which a watch response is split, if the watcher requested fragments. As in etcd, it
 # is the default --max-request-bytes plus 512 KiB of gRPC overhead.
 FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
@@ -323,7 +317,7 @@ class WatchHub:
             other.position = position
             if other.size > group.size:
                 group, other = other, group
-            group.absorb(other, SLICE_WATCHERS)
+            group.absorb(other, STEP_ROWS)
             if other.size:
                 self.departures += 1
                 self._run_retaining(position, self._place_later(other, position))
@@ -362,7 +356,7 @@ class WatchHub:
         self.departures += 1
 
     def _resume_some(self, waiting: dict[Watcher, None]) -> None:
-        for watcher in list(islice(waiting, SLICE_WATCHERS)):
+        for watcher in list(islice(waiting, STEP_ROWS)):
             del waiting[watcher]
             self._place_one(watcher, watcher.next_revision)
 
@@ -382,7 +376,7 @@ class WatchHub:
             self.retry_postponed()
 
     def _retry_postponed(self) -> Steps:
-        for _ in range(0, len(self._postponed), SLICE_WATCHERS):
+        for _ in range(0, len(self._postponed), STEP_ROWS):
             self._resume_some(self._postponed)
             yield
 
@@ -392,7 +386,7 @@ class WatchHub:
             for watcher in stream.watchers():
                 stream.progress_tick(watcher)
                 count += 1
-                if count % SLICE_WATCHERS == 0:
+                if count % STEP_ROWS == 0:
                     yield
 
     def _cancel(self, watcher: Watcher, revision: int, compact_revision: int, reason: str) -> None:
@@ -444,10 +438,10 @@ class WatchHub:
         size = 0
         for change in self._store.history(cohort.position, limit, cohort.prev_kv_count > 0):
             revision = change.revision
-            if size >= SLICE_BYTES or len(changes) >= SLICE_CHANGES:
+            if size >= STEP_BYTES or len(changes) >= STEP_ROWS:
                 if revision != changes[-1].revision:
                     return changes, revision
-                if size >= 4 * SLICE_BYTES or len(changes) >= 2 * SLICE_CHANGES:
+                if size >= 4 * STEP_BYTES or len(changes) >= 2 * STEP_ROWS:
                     return [c for c in changes if c.revision < revision], revision
             changes.append(change)
             size += len(change.kv)
@@ -478,7 +472,7 @@ class WatchHub:
         is_split = False
         while True:
             unsent = delivery.unsent
-            if not is_split and unsent is not None and len(unsent) <= SLICE_WATCHERS:
+            if not is_split and unsent is not None and len(unsent) <= STEP_ROWS:
                 is_split = True
                 served, group = group, group.split_off(unsent)
                 self._place(served, position)
@@ -490,7 +484,7 @@ class WatchHub:
     def _end_compacted(self, cohort: WatcherGroup) -> Steps:
         """Cancel the watchers of a group whose next revision has been compacted."""
         while True:
-            for watcher in cohort.watchers(SLICE_WATCHERS):
+            for watcher in cohort.watchers(STEP_ROWS):
                 self._cancel(watcher, 0, self._store.compact_revision, "")
             if not cohort.size:
                 return
@@ -511,6 +505,6 @@ def _take_changes(history: Iterator[Change]) -> tuple[list[Change], bool]:
     for change in history:
         changes.append(change)
         size += len(change.kv)
-        if size >= SLICE_BYTES or len(changes) >= SLICE_CHANGES:
+        if size >= STEP_BYTES or len(changes) >= STEP_ROWS:
             return changes, False
     return changes, True

@@ -25,6 +25,7 @@ from collections.abc import Generator, Iterator
 from typing import Final, Protocol
 
 from petcd.base.memory_budget import MemoryBudget
+from petcd.base.steps import STEP_KEYS
 from petcd.core.mvcc.watch_events import HeaderFactory
 from petcd.core.mvcc.watch_groups import FRAGMENT, NO_DELETE, NO_PUT, PREV_KV, Outlet, Watcher
 from petcd.core.mvcc.watch_output import WatchOutput, WatchSink
@@ -38,9 +39,6 @@ NO_WATCH_ID: Final = -1
 REASON_COMPACTED: Final = "etcdserver: mvcc: required revision has been compacted"
 REASON_EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 REASON_DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
-
-# The number of a stream's watchers that one step checks or removes.
-SLICE_WATCHERS: Final = 500
 
 
 class Watching(Protocol):
@@ -238,7 +236,7 @@ class WatchStream:
                 if not self._may_progress(watcher):
                     return
                 is_active = True
-            if count % SLICE_WATCHERS == 0:
+            if count % STEP_KEYS == 0:
                 self._is_checking = True
                 yield
                 self._is_checking = False
@@ -253,7 +251,7 @@ class WatchStream:
                 if not watcher.ended:
                     self._hub.remove(watcher)
             count += 1
-            if count % SLICE_WATCHERS == 0:
+            if count % STEP_KEYS == 0:
                 yield
 
     def _free_id(self) -> int:

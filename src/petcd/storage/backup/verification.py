@@ -16,6 +16,7 @@ from itertools import pairwise
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+from petcd.base.steps import finish
 from petcd.core.mvcc.hashing import HashJob, hash_steps
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import META_BUCKET, unpack_row
@@ -30,7 +31,6 @@ from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.records import End, Hash, Record, Rows
 from petcd.storage.backup.replay import Progress, open_plan
 from petcd.storage.lmdb.backend import LmdbBackend, write_database
-from petcd.wire.stepwise import finish
 
 
 class Check(NamedTuple):

@@ -17,7 +17,7 @@ Design decisions:
 * All reads outside a view share one read transaction, which is renewed after each commit.
 * Commits and long reads run in a worker thread. py-lmdb releases the GIL for each row and
   reacquires it before the waiting event loop can wake up, so the loop would only get the GIL after
-  Python's thread switch interval (5 ms). Workers therefore process rows in small groups (slices)
+  Python's thread switch interval (5 ms). Workers therefore process rows in small groups
   and sleep briefly between groups to let the loop run. While a worker writes 10,000 rows every 100
   ms, a busy event loop completes 3-7% fewer iterations.
 * Readahead stays on. With a cold cache, scanning a million rows takes 1.4 s with readahead and 5-8
@@ -44,7 +44,7 @@ from typing import Any, Final
 import lmdb
 
 from petcd.base.buckets import CHUNK_ROWS, Row
-from petcd.base.slices import take_slice
+from petcd.base.steps import take_rows
 from petcd.storage.backend import BUCKETS, KEY_BYTES_MAX, NAMED, Batch
 from petcd.storage.errors import (
     BackendBusy,
@@ -56,7 +56,7 @@ from petcd.storage.errors import (
 from petcd.storage.files import FILE_MODE, sync_directory
 from petcd.storage.lmdb import address_space, long_keys
 from petcd.storage.lmdb.guarded_copy import write_guarded
-from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, written_rows
+from petcd.storage.overlay import ROW_BYTES, Overlay, RowBatch, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
 # Maximum concurrent read transactions: the backend's own, plus one per view.
@@ -64,11 +64,11 @@ READERS_MAX: Final = 126
 # The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
 _LOCK_BYTES: Final = 64 * (READERS_MAX + 8)
 # A commit writes its rows in groups, and sleeps between groups so that the event loop can take the
-# GIL. It aims for _SLICES groups, but keeps the number of rows per group between these two bounds.
+# GIL. It aims for _GROUPS groups, but keeps the number of rows per group between these two bounds.
 # A row takes 0.25-0.5 us, so the event loop waits at most 0.5 ms for the GIL.
-SLICE_ROWS_MIN: Final = 250
-SLICE_ROWS_MAX: Final = 1000
-_SLICES: Final = 16
+GROUP_ROWS_MIN: Final = 250
+GROUP_ROWS_MAX: Final = 1000
+_GROUPS: Final = 16
 _SLEEP_S: Final = 0.0001
 # ``write_database`` commits its transaction each time it has written this many bytes.
 _TRANSACTION_BYTES: Final = 16 << 20
@@ -261,7 +261,7 @@ class LmdbBackend(PendingWrites):
             return long_keys.find(key, value)
         return value if len(key) == KEY_BYTES_MAX else None
 
-    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` rows of a range as of the last commit. Raises BackendCorrupt."""
         database = self._databases[bucket]
         try:
@@ -403,7 +403,7 @@ class LmdbBackend(PendingWrites):
     def _write(self, batch: Batch, sleep_s: float) -> None:
         if self._failed:
             raise StorageFailed(self._path, self._failed)
-        rows = min(max(batch.operations // _SLICES, SLICE_ROWS_MIN), SLICE_ROWS_MAX)
+        rows = min(max(batch.operations // _GROUPS, GROUP_ROWS_MIN), GROUP_ROWS_MAX)
         try:
             # Unregister dead readers, such as a killed backup, so that their pages can be reused.
             self._env.reader_check()
@@ -461,11 +461,11 @@ def _may_be_large(txn: Any, database: Any) -> bool:
 def _next_rows(stored: Iterator[Row], rows_max: int, may_be_large: bool) -> tuple[list[Row], bool]:
     """Take up to `rows_max` rows from `stored`, and return them and whether a limit was reached.
 
-    If `may_be_large` is set, reading also stops after SLICE_BYTES of values. Otherwise the values
+    If `may_be_large` is set, reading also stops after STEP_BYTES of values. Otherwise the values
     are known to be small and their bytes are not counted, which saves a third of the scan time.
     """
     if may_be_large:
-        return take_slice(stored, rows_max)
+        return take_rows(stored, rows_max)
     rows = list(islice(stored, rows_max))
     return rows, len(rows) == rows_max
 

@@ -13,7 +13,7 @@ A module with a class that derives from a compiled class must be compiled too.
 from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
-    "base": ("memory_budget", "scheduler"),
+    "base": ("memory_budget", "scheduler", "steps"),
     "base/go_text": ("json_strings",),
     "wire": ("varint", "walking", "stepwise"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
@@ -23,7 +23,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "core/mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
-        "delete", "entry", "key_map", "key_queue", "step_budget", "txn_plan", "watch_events",
+        "delete", "entry", "key_map", "key_queue", "txn_plan", "watch_events",
         "watch_groups", "watch_hub", "watch_ranges", "watch_stream", "watch_delivery",
         "watch_output",
     ),
@@ -79,7 +79,7 @@ HOT: dict[str, tuple[str, ...]] = {
 # modules. The other modules in `HOT` are built with minimal optimization, which halves their
 # compile time and makes them run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
-    "base": ("memory_budget", "scheduler"),
+    "base": ("memory_budget", "scheduler", "steps"),
     "wire": ("varint", "walking"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_client"),
     "core/member": ("apply", "member"),

@@ -92,7 +92,7 @@ def test_a_search_gives_hits_in_the_order_of_keys() -> None:
 
 def test_a_search_misses_no_key_while_others_come_and_go(monkeypatch: pytest.MonkeyPatch) -> None:
     """As many come as go, so the dict has its old size, but its entries have moved up."""
-    monkeypatch.setattr(lookups, "KEYS_PER_SLICE", 50)
+    monkeypatch.setattr(lookups, "KEYS_PER_SCAN", 50)
     keys = [b"%03d" % number for number in range(80)]
     keys[60] = b"hit"
     store = store_of(*keys)
@@ -108,7 +108,7 @@ def test_a_search_misses_no_key_while_others_come_and_go(monkeypatch: pytest.Mon
 def test_a_search_begins_again_in_a_store_that_was_replaced(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(lookups, "KEYS_PER_SLICE", 1)
+    monkeypatch.setattr(lookups, "KEYS_PER_SCAN", 1)
     store, other = store_of(b"old/hit", b"other"), store_of(b"new/hit")
 
     def replace() -> None:

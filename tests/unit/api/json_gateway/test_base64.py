@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from petcd.api.json_gateway import base64
 from petcd.api.json_gateway.base64 import NotBase64, decode_base64
-from petcd.wire.stepwise import finish
+from petcd.base.steps import finish
 
 
 @pytest.mark.parametrize(

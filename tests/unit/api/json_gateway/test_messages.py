@@ -148,9 +148,9 @@ def test_a_second_name_is_in_lower_camel_case() -> None:
 def in_slices(shape: Shape, body: bytes) -> bytes:
     """What the way for long messages writes, which also goes into the messages within."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(writing, "STEP_BYTES", 3)
+        patch.setattr(writing, "CONVERTED_BYTES", 3)
         patch.setattr(writing, "AT_ONCE_BYTES", 3)
-        steps = writing.write_slices(shape, body, 0, len(body))
+        steps = writing.write_steps(shape, body, 0, len(body))
         while True:
             try:
                 next(steps)

@@ -9,12 +9,12 @@ import pytest
 from petcd.api.json_gateway.reading import InvalidMessage, read_message
 from petcd.api.json_gateway.shapes import Shape, shape_of
 from petcd.api.json_gateway.stepwise_reading import read_steps
-from petcd.api.json_gateway.writing import write_message, write_slices
+from petcd.api.json_gateway.writing import write_message, write_steps
 from petcd.base.go_text import json_documents, json_syntax
+from petcd.base.steps import finish
 from petcd.wire.auth import AuthUserAddRequest, AuthUserGetResponse
 from petcd.wire.codec import Message
 from petcd.wire.kv import KeyValue, PutRequest, RangeResponse, TxnRequest
-from petcd.wire.stepwise import finish
 from petcd.wire.watch import WatchRequest
 from tests.support.random_json import REQUESTS, random_request
 
@@ -87,6 +87,6 @@ def test_long_values_are_written_in_steps(value: bytes, is_plain: bool) -> None:
     name = value.decode("utf-8", "surrogateescape")
     for message in (RangeResponse(kvs=[pair, pair]), AuthUserGetResponse(roles=["a", name, "b"])):
         shape, data = shape_of(type(message), is_plain), message.encode()
-        assert sum(1 for _ in write_slices(shape, data, 0, len(data))) > 2
-        parts = finish(write_slices(shape, data, 0, len(data)))
+        assert sum(1 for _ in write_steps(shape, data, 0, len(data))) > 2
+        parts = finish(write_steps(shape, data, 0, len(data)))
         assert b"".join(parts) == write_message(shape, data)

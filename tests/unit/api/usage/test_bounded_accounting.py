@@ -8,10 +8,10 @@ import pytest
 from petcd.api.usage import request_keys
 from petcd.api.usage.tally import NAME_BYTES_MAX, NAMES_MAX, Tally
 from petcd.api.usage.traffic import merge_steps, slow_requests, traffic_steps
+from petcd.base.steps import finish
 from petcd.transport import call_meter
 from petcd.transport.call_meter import CallMeter, Sampler, head_of
 from petcd.wire.kv import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
-from petcd.wire.stepwise import finish
 from petcd.wire.usage import TopRequest, UsageRequest
 
 

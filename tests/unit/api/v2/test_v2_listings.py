@@ -74,7 +74,7 @@ def world() -> World:
 @pytest.fixture
 def tiny(monkeypatch) -> None:
     """Slices and chunks of a few keys, so that small trees have many."""
-    monkeypatch.setattr(listing, "SLICE_KEYS", 2)
+    monkeypatch.setattr(listing, "STEP_ROWS", 2)
     monkeypatch.setattr(listing, "JOIN_COST_MAX", 3)
     monkeypatch.setattr(listing_chunks, "CHUNK_FRAGMENTS_MAX", 4)
     monkeypatch.setattr(listings, "FREED_CHUNKS", 1)

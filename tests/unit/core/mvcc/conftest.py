@@ -10,7 +10,7 @@ from typing import Any
 import google_crc32c
 import pytest
 
-from petcd.core.mvcc.step_budget import StepBudget
+from petcd.base.steps import StepBudget
 from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.wire.header import ResponseHeader

@@ -8,12 +8,12 @@ from itertools import product
 
 import pytest
 
+from petcd.base.steps import finish
 from petcd.core.mvcc import index as index_module
 from petcd.core.mvcc import key_map, key_queue, sorted_keys
 from petcd.core.mvcc.entry import pack_entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.index import KeyIndex
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
-from petcd.wire.stepwise import finish
 
 pytestmark = pytest.mark.usefixtures("no_idle_servers")
 
@@ -93,7 +93,7 @@ def test_the_index_matches_its_rows_through_compactions_and_restarts(seed, monke
     monkeypatch.setattr(key_queue, "BLOCK_KEYS", 3)
     monkeypatch.setattr(sorted_keys, "RUN_KEYS", 16)
     monkeypatch.setattr(sorted_keys, "GROUP_RUNS", 3)
-    monkeypatch.setattr(index_module, "SLICE_KEYS", 7)
+    monkeypatch.setattr(index_module, "STEP_ITEMS", 7)
     monkeypatch.setattr(sorted_keys, "BATCH_RUNS", 2)
     monkeypatch.setattr(index_module, "SAMPLE_SHARDS", 60)
     monkeypatch.setattr(index_module, "SAMPLE_SHARE", 5)

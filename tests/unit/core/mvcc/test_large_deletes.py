@@ -5,13 +5,12 @@ from itertools import pairwise
 
 import pytest
 
+from petcd.base.steps import StepBudget, finish
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.errors import StoreReplaced
-from petcd.core.mvcc.step_budget import StepBudget
 from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest
-from petcd.wire.stepwise import finish
 
 pytestmark = pytest.mark.usefixtures("no_idle_servers")
 

@@ -109,7 +109,7 @@ def finished(steps):
 @pytest.mark.parametrize("keys", [1, 2, 2000])
 def test_a_store_becomes_what_it_read_from_another_backend(written, keys, monkeypatch):
     """As `load` would, in small steps; until then it serves what it has."""
-    monkeypatch.setattr(index, "SLICE_KEYS", keys)
+    monkeypatch.setattr(index, "STEP_ITEMS", keys)
     other = type(written)()
     other.put_plain(b"old", b"old")
     space = finished(other.read_steps(written.backend))
@@ -130,7 +130,7 @@ def test_a_store_becomes_what_it_read_from_another_backend(written, keys, monkey
 
 
 def test_who_reads_in_slices_is_told_when_the_store_becomes_another(written, monkeypatch):
-    monkeypatch.setattr(hashing, "SLICE_ROWS", 1)
+    monkeypatch.setattr(hashing, "STEP_KEYS", 1)
     for number in range(300):
         written.put_plain(b"k%03d" % number, b"v")
     readers = [

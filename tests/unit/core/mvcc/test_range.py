@@ -171,8 +171,8 @@ def test_framed_answer_is_the_inside_of_a_response(letters):
 
 @pytest.fixture
 def slices_of_two(monkeypatch):
-    monkeypatch.setattr(ranges, "SLICE_KEYS", 2)
-    monkeypatch.setattr(value_order, "SLICE_VALUES", 2)
+    monkeypatch.setattr(ranges, "STEP_KEYS", 2)
+    monkeypatch.setattr(value_order, "STEP_ROWS", 2)
 
 
 def finish(steps):

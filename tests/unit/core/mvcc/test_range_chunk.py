@@ -12,7 +12,7 @@ ALL = RangeRequest(key=b"\0", range_end=b"\0")
 @pytest.fixture
 def filled(store, monkeypatch):
     """With 40 keys, of which a piece has four."""
-    monkeypatch.setattr(range_chunk, "SLICE_KEYS", 4)
+    monkeypatch.setattr(range_chunk, "STEP_KEYS", 4)
     for number in range(40):
         store.put_plain(b"k%02d" % number, b"v")
     return store
@@ -50,6 +50,6 @@ def test_a_compaction_ends_a_reader_that_takes_its_time(filled):
 
 
 def test_a_long_value_ends_a_piece(filled, monkeypatch):
-    monkeypatch.setattr(range_chunk, "SLICE_BYTES", 10)
+    monkeypatch.setattr(range_chunk, "STEP_BYTES", 10)
     assert filled.range_chunk(ALL, filled.revision, b"", 100).count == 1
     assert filled.range_chunk(ALL, filled.revision, b"", 1).last_key == b"k00"

@@ -412,15 +412,15 @@ def fields_of(change: Any) -> tuple[Any, ...]:
 @pytest.fixture
 def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     """Slices of one or two, so that the small key space takes several."""
-    monkeypatch.setattr(ranges, "SLICE_KEYS", 2)
+    monkeypatch.setattr(ranges, "STEP_KEYS", 2)
     monkeypatch.setattr(turnover, "RECORDS_MAX", 6)
-    monkeypatch.setattr(txns, "SLICE_KEYS", 2)
-    monkeypatch.setattr(delete, "SLICE_KEYS", 2)
-    monkeypatch.setattr(keyspace, "STEP_WORK", 2)
+    monkeypatch.setattr(txns, "STEP_KEYS", 2)
+    monkeypatch.setattr(delete, "STEP_KEYS", 2)
+    monkeypatch.setattr(keyspace, "STEP_ROWS", 2)
     monkeypatch.setattr(keyspace, "LISTED_STEPS", 10**6)
-    monkeypatch.setattr(value_order, "SLICE_VALUES", 2)
-    monkeypatch.setattr(hashing, "SLICE_ROWS", 2)
-    monkeypatch.setattr(compaction, "SLICE_WORK", 2)
+    monkeypatch.setattr(value_order, "STEP_ROWS", 2)
+    monkeypatch.setattr(hashing, "STEP_KEYS", 2)
+    monkeypatch.setattr(compaction, "STEP_KEYS", 2)
     monkeypatch.setattr(compaction, "KEY_ROWS_MAX", 1)
 
 

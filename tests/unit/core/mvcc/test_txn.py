@@ -2,8 +2,8 @@
 
 import pytest
 
+from petcd.base.steps import STEP_KEYS
 from petcd.core.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
-from petcd.core.mvcc.range import SLICE_KEYS
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     Compare,
@@ -269,7 +269,7 @@ def test_range_in_a_transaction_counts_by_rank_too(store):
 @pytest.mark.parametrize("options", [{"count_only": True}, {"limit": 1}])
 def test_writes_between_slices_do_not_make_small_reads_of_a_big_range_long(store, options):
     """Each of them went through all keys, a second of the loop for every few hundred thousand."""
-    for number in range(20 * SLICE_KEYS):
+    for number in range(20 * STEP_KEYS):
         store.put_plain(b"k%06d" % number, b"")
     request = TxnRequest(success=[get(b"k", b"l", **options)] * 10)
     steps = store.txn_read_steps(request)
@@ -284,4 +284,4 @@ def test_writes_between_slices_do_not_make_small_reads_of_a_big_range_long(store
         store.put_plain(b"k", b"")
     assert slices < 2 * len(request.success)
     answer = TxnResponse.decode(b"".join(reading.parts))
-    assert {each.response_range.count for each in answer.responses} == {20 * SLICE_KEYS}
+    assert {each.response_range.count for each in answer.responses} == {20 * STEP_KEYS}

@@ -6,9 +6,9 @@ from collections import defaultdict
 
 import pytest
 
-from petcd.api.usage.row_scan import STEP_ROWS, RowScan
+from petcd.api.usage.row_scan import RowScan
+from petcd.base.steps import STEP_ROWS, finish
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
-from petcd.wire.stepwise import finish
 from petcd.wire.usage import UsageRequest
 
 

@@ -162,7 +162,7 @@ def test_a_write_whose_caller_has_gone_is_not_proposed(trio):
 
 
 def test_expired_leases_are_revoked_in_steps_within_one_interval(trio, monkeypatch):
-    monkeypatch.setattr(timers, "REVOKES_PER_STEP", 4)
+    monkeypatch.setattr(timers, "STEP_ROWS", 4)
     leader = trio[trio.leader()]
     for lease_id in range(1, 11):
         propose(leader, LEASE_GRANT, LeaseGrantRequest(ID=lease_id, TTL=60))

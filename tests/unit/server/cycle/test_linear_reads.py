@@ -6,9 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from petcd.base.scheduler import CallerGone, Scheduler
+from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.errors import TimedOut
 from petcd.server.cycle.linear_reads import RETRY_S, LinearReads
-from petcd.server.cycle.read_serving import READS_PER_STEP, ReadServing
+from petcd.server.cycle.read_serving import ReadServing
 from tests.support.in_memory_cluster import Clockwork
 
 
@@ -237,15 +238,15 @@ def test_a_leader_that_waits_for_entries_is_confirmed_anew(rig):
 
 def test_a_flood_of_reads_is_served_in_steps_and_does_not_delay_another_connection(rig):
     flooder, other = rig.new_caller(), rig.new_caller()
-    for number in range(20 * READS_PER_STEP):
+    for number in range(20 * STEP_REQUESTS):
         rig.add(number, flooder)
     rig.add("other", other)
     rig.confirm()
-    assert ("other", None) in rig.served and len(rig.served) == READS_PER_STEP + 1
-    while len(rig.served) <= 20 * READS_PER_STEP:
+    assert ("other", None) in rig.served and len(rig.served) == STEP_REQUESTS + 1
+    while len(rig.served) <= 20 * STEP_REQUESTS:
         before = len(rig.served)
         rig.loop.step()
-        assert len(rig.served) - before <= READS_PER_STEP
+        assert len(rig.served) - before <= STEP_REQUESTS
 
 
 def test_a_read_whose_caller_has_gone_is_not_served(rig):
@@ -257,14 +258,14 @@ def test_a_read_whose_caller_has_gone_is_not_served(rig):
 
 
 def test_reads_without_a_caller_are_served_in_steps_and_only_between_entries(rig):
-    for number in range(READS_PER_STEP + 1):
+    for number in range(STEP_REQUESTS + 1):
         rig.add(number)
     rig.member.is_entry_unfinished = True
     rig.confirm()
     assert not rig.served
     rig.member.is_entry_unfinished = False
     rig.queue.advance(0)
-    assert len(rig.served) == READS_PER_STEP and rig.queue.has_work
+    assert len(rig.served) == STEP_REQUESTS and rig.queue.has_work
 
 
 def test_a_confirmation_does_not_wait_for_entries_or_for_earlier_reads(rig):

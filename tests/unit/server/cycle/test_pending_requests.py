@@ -8,9 +8,10 @@ import pytest
 from petcd.base.errors import Overloaded
 from petcd.base.memory_budget import Account
 from petcd.base.scheduler import Scheduler
+from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.apply import DELETE_RANGE, LEASE_REVOKE, PUT, TXN
 from petcd.core.member.errors import Stopped, TimedOut, TimedOutByLeaderFailure, TooManyRequests
-from petcd.server.cycle.pending_requests import FAILED_PER_STEP, PendingRequests
+from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import (
     GUARANTEED_BYTES,
     OVERHEAD_BYTES,
@@ -114,7 +115,7 @@ def test_many_requests_fail_in_bounded_steps_and_release_their_memory(rig, fail,
     fail(rig.pending)
     before = 0
     while rig.pending.by_id:
-        assert len(rig.outcomes) - before <= FAILED_PER_STEP
+        assert len(rig.outcomes) - before <= STEP_REQUESTS
         before = len(rig.outcomes)
         rig.loop.step()
     assert {type(outcome) for outcome in rig.outcomes.values()} == {error}

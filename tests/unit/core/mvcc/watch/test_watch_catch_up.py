@@ -1,6 +1,6 @@
 """Watchers that are not in sync: history, compaction, back-pressure, installed snapshots."""
 
-from petcd.core.mvcc.watch_hub import SLICE_CHANGES, SLICE_WATCHERS
+from petcd.base.steps import STEP_ROWS
 from petcd.wire.watch import FilterType
 
 # -- history -----------------------------------------------------------------------------------
@@ -94,30 +94,30 @@ def test_watchers_at_different_revisions_join_where_they_meet(world):
 
 
 def test_history_is_read_in_slices(world, client, shown):
-    for _ in range(3 * SLICE_CHANGES):
+    for _ in range(3 * STEP_ROWS):
         world.put(b"k")
     client.created(b"k", start_revision=1)
     assert world.hub.catch_up_step()
     first = client.take()
-    assert len(first[0].events) == SLICE_CHANGES
-    assert first[0].header.revision == 3 * SLICE_CHANGES + 1
+    assert len(first[0].events) == STEP_ROWS
+    assert first[0].header.revision == 3 * STEP_ROWS + 1
     world.catch_up()
     revisions = [r for a in first + client.take() for _, _, r in shown(a)]
-    assert revisions == list(range(2, 3 * SLICE_CHANGES + 2))
+    assert revisions == list(range(2, 3 * STEP_ROWS + 2))
 
 
 def test_a_slice_ends_between_revisions(world, client):
-    for _ in range(SLICE_CHANGES // 3 + 5):
+    for _ in range(STEP_ROWS // 3 + 5):
         world.txn((b"k1", b"v"), (b"k2", b"v"), (b"k3", b"v"))
     client.created(b"k", range_end=b"l", start_revision=1)
     world.hub.catch_up_step()
     (answer,) = client.take()
     assert len(answer.events) % 3 == 0
-    assert SLICE_CHANGES <= len(answer.events) < SLICE_CHANGES + 3
+    assert STEP_ROWS <= len(answer.events) < STEP_ROWS + 3
 
 
 def test_a_step_for_very_many_watchers_ends_early_and_loses_nothing(world, client, monkeypatch):
-    monkeypatch.setattr("petcd.core.mvcc.watch_delivery.STEP_WORK", 90)
+    monkeypatch.setattr("petcd.core.mvcc.watch_delivery.STEP_ITEMS", 22)
     for _ in range(10):
         world.txn((b"a", b"v"), (b"k", b"v"))
     for _ in range(10):
@@ -133,7 +133,7 @@ def test_a_step_for_very_many_watchers_ends_early_and_loses_nothing(world, clien
 
 
 def test_a_watcher_far_behind_does_not_hold_up_one_that_is_nearly_there(world):
-    for _ in range(4 * SLICE_CHANGES):
+    for _ in range(4 * STEP_ROWS):
         world.put(b"k")
     far, near = world.client(), world.client()
     far.created(b"k", start_revision=1)
@@ -187,7 +187,7 @@ def test_a_start_at_the_compacted_revision_is_allowed(world, client, shown):
 
 
 def test_compaction_that_overtakes_a_slow_watcher_ends_it(world, client):
-    for _ in range(2 * SLICE_CHANGES):
+    for _ in range(2 * STEP_ROWS):
         world.put(b"k")
     client.created(b"k", start_revision=1)
     world.hub.catch_up_step()
@@ -196,7 +196,7 @@ def test_compaction_that_overtakes_a_slow_watcher_ends_it(world, client):
     world.catch_up()
     (canceled,) = client.take()
     assert canceled.canceled and not canceled.events
-    assert canceled.compact_revision == 2 * SLICE_CHANGES + 1
+    assert canceled.compact_revision == 2 * STEP_ROWS + 1
 
 
 def test_compaction_leaves_watchers_in_sync_alone(world, client):
@@ -243,10 +243,10 @@ def test_very_many_watchers_are_ended_in_slices(world, client):
     world.put(b"k")
     world.put(b"k")
     world.store.compact_revision = 3
-    for _ in range(SLICE_WATCHERS + 1):
+    for _ in range(STEP_ROWS + 1):
         client.created(b"k", start_revision=1)
     assert world.hub.catch_up_step()
-    assert len(client.take()) == SLICE_WATCHERS
+    assert len(client.take()) == STEP_ROWS
     assert not world.hub.catch_up_step()
     assert len(client.take()) == 1
 
@@ -354,7 +354,7 @@ def test_large_fragments_ask_the_sink_between_watchers(big_world):
 def test_a_stream_may_block_again_while_it_catches_up(world, client, shown):
     client.created(b"k")
     client.block()
-    for _ in range(3 * SLICE_CHANGES):
+    for _ in range(3 * STEP_ROWS):
         world.put(b"k")
     revisions = []
     for _ in range(3):
@@ -365,7 +365,7 @@ def test_a_stream_may_block_again_while_it_catches_up(world, client, shown):
     client.drain()
     world.catch_up()
     revisions += [r for a in client.take() for _, _, r in shown(a)]
-    assert revisions == list(range(2, 3 * SLICE_CHANGES + 2))
+    assert revisions == list(range(2, 3 * STEP_ROWS + 2))
 
 
 def test_answers_are_sent_to_a_blocked_stream_too(world, client):

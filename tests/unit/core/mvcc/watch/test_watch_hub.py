@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.core.mvcc.watch_hub import SLICE_CHANGES
+from petcd.base.steps import STEP_ROWS
 from petcd.wire.watch import FilterType
 
 # -- in sync -----------------------------------------------------------------------------------
@@ -182,7 +182,7 @@ def test_the_pair_before_is_read_once_and_only_when_somebody_wants_it(world, cli
 
 
 def test_history_is_read_without_pairs_before_when_nobody_wants_them_any_more(world, client):
-    for _ in range(SLICE_CHANGES + 1):
+    for _ in range(STEP_ROWS + 1):
         world.put(b"k")
     client.created(b"k", start_revision=1)
     client.created(b"k", start_revision=1, prev_kv=True)

@@ -136,7 +136,7 @@ class Watched:
         for n in range(number % 4 + 1):
             self.write([c + n for c in choices])
         self.hub.notify(self.store.take_changes())
-        if self.hub.slow_watcher_count and watch_hub.SLICE_CHANGES == 1:
+        if self.hub.slow_watcher_count and watch_hub.STEP_ROWS == 1:
             self.any_may_be_behind()  # the delivery may have needed more than one step
 
     def any_may_be_behind(self) -> None:
@@ -231,7 +231,7 @@ class Watched:
             self.watches.pop(index)
 
     def do_step(self, number, choices) -> None:
-        for _ in range(number**2 if watch_hub.SLICE_CHANGES == 1 else number % 4 + 1):
+        for _ in range(number**2 if watch_hub.STEP_ROWS == 1 else number % 4 + 1):
             self.hub.catch_up_step()
 
     def do_progress(self, number, choices) -> None:
@@ -323,10 +323,9 @@ steps = st.lists(
 
 def make_limits_small(limits: pytest.MonkeyPatch) -> None:
     """So that a handful of changes reaches every bound."""
-    limits.setattr(watch_hub, "SLICE_CHANGES", 1)
-    limits.setattr(watch_hub, "SLICE_WATCHERS", 2)
-    limits.setattr(watch_stream, "SLICE_WATCHERS", 3)
-    limits.setattr(watch_delivery, "STEP_WORK", 60)
+    limits.setattr(watch_hub, "STEP_ROWS", 1)
+    limits.setattr(watch_stream, "STEP_KEYS", 3)
+    limits.setattr(watch_delivery, "STEP_ITEMS", 15)
     limits.setattr(watch_delivery, "LARGE_RESPONSE_WORK", 10)
     limits.setattr(watch_delivery, "PREV_KV_WORK", 4)
     limits.setattr(watch_delivery, "HITS_MAX", 3)
