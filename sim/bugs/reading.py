@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import accumulate
 from typing import Any
 
-from petcd.core.raft import reads
 from petcd.core.raft.core import Raft
 from petcd.core.raft.read_only import ReadRequest
+from petcd.core.raft.roles import reads
 from petcd.server.cycle.linear_reads import LinearReads, _Round
 from petcd.server.lease_renewal import CONFIRMED_FOR
 from sim import workload

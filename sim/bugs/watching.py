@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from petcd.core.mvcc.revision import Change
-from petcd.core.mvcc.watch_groups import Watcher, WatcherGroup
-from petcd.core.mvcc.watch_hub import WatchHub
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.groups import Watcher, WatcherGroup
+from petcd.core.mvcc.watch.hub import WatchHub
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.cycle.change_listeners import ChangeListeners
 from petcd.wire.fast.hot import watch_response

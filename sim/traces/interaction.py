@@ -20,7 +20,7 @@ from petcd.core.raft import (
     describe_entries,
 )
 from petcd.core.raft.kinds import NO_LIMIT
-from petcd.core.raft.progress import describe_progress
+from petcd.core.raft.tracking.progress import describe_progress
 from sim.traces.arguments import (
     CommandError,
     bare_numbers,

@@ -11,7 +11,7 @@ lowered. Any difference is printed.
 
 from __future__ import annotations
 
-from petcd.core.raft.quorum import (
+from petcd.core.raft.tracking.quorum import (
     INDEX_MAX,
     VOTE_RESULT_NAMES,
     JointVoters,

@@ -27,7 +27,7 @@ from petcd.server.process.proxy_mode import ProxyServer, is_proxy
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
 from petcd.server.start.data_on_disk import DataOnDisk
-from petcd.server.start.discovery_registry import ClusterFull
+from petcd.server.start.discovery.registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.storage.errors import BackendCorrupt, StorageError, WalCorrupt, WalNotFound
 from petcd.tools.compiling import fallback

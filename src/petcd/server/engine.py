@@ -22,7 +22,7 @@ from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import Scheduler
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.fast_failover import FastFailover
 from petcd.server.autopilot.gate import Gate

@@ -17,7 +17,7 @@ from petcd.base.steps import STEP_ROWS
 from petcd.core.cluster import format_id
 from petcd.core.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.core.member.quota import Quota
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.durability.auto_compaction import AutoCompaction
 from petcd.server.membership.cluster_version import ClusterVersion
 from petcd.server.observability.log import LogLines

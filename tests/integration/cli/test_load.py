@@ -7,7 +7,7 @@ import pytest
 from petcd.cli.ctl.check import RandomPut, verdict
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.load import Load, LoadDriver, Outcome
-from petcd.cli.ctl.progress import Progress
+from petcd.cli.ctl.output.progress import Progress
 from petcd.cli.ctl.server_metrics import MetricFault, metric
 from petcd.client.dialing import DialError
 from petcd.client.endpoint import parse_endpoint

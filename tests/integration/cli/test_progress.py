@@ -12,7 +12,7 @@ import petcd
 from petcd.cli import petcd_runner as program
 from petcd.cli.ctl import snapshot
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.progress import BYTES, KEYS, Progress
+from petcd.cli.ctl.output.progress import BYTES, KEYS, Progress
 from petcd.cli.keys import bar
 from petcd.wire.maintenance import SnapshotResponse
 

@@ -42,7 +42,7 @@ from petcd.core.member.v2.watch import V2Watchers
 from petcd.core.mvcc.index import _fill_steps
 from petcd.core.mvcc.sorted_keys import SortedKeys
 from petcd.core.mvcc.store import Store
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.durability.maintenance import _hash_view
 from petcd.storage.files import OsFiles
 from petcd.storage.lmdb.backend import LmdbBackend

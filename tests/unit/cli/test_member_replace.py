@@ -7,7 +7,7 @@ import pytest
 
 from petcd.cli.ctl import member_replace
 from petcd.cli.ctl.exits import CommandError
-from petcd.cli.ctl.printers import Health
+from petcd.cli.ctl.output.printers import Health
 from petcd.storage.datadir import DataDir
 from petcd.storage.wal.log import Wal
 from petcd.wire.cluster import Member

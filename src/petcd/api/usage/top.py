@@ -20,8 +20,8 @@ from petcd.api.usage.watchers import lagging_steps
 from petcd.api.v3.header import header_message
 from petcd.base.scheduler import Wakeup
 from petcd.core.auth import Identity
-from petcd.core.mvcc.watch_hub import WatchHub
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.hub import WatchHub
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.transport.call_meter import Sampler
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError

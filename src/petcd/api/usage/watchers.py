@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from petcd.api.usage.tally import LIMIT_MAX, NAME_BYTES_MAX
 from petcd.base.steps import STEP_KEYS
-from petcd.core.mvcc.watch_hub import WatchHub
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.hub import WatchHub
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.wire.usage import LaggingWatcher
 
 # A client that keeps up has fewer unsent bytes than this most of the time.

@@ -15,7 +15,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.watch_permissions import WatchPermissions, range_to_watch
 from petcd.base.memory_budget import Account, holder_of
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.transport.grpc_status import status_text
 from petcd.transport.http2.call import Call
 from petcd.transport.limits import STREAM_OUTPUT_HIGH_BYTES

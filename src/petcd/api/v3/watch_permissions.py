@@ -16,7 +16,7 @@ from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
 from petcd.base.steps import STEP_ROWS
 from petcd.core.auth import AuthError, Identity
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
 

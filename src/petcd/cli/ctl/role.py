@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
-from petcd.cli.ctl.print_simple import range_text
+from petcd.cli.ctl.output.simple_format import range_text
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, Flag, FlagSet

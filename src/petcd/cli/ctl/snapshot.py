@@ -11,8 +11,8 @@ from typing import BinaryIO
 from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, CommandError
-from petcd.cli.ctl.printers import SnapshotStatus, load_printer
-from petcd.cli.ctl.progress import BYTES, Progress, terminal_columns
+from petcd.cli.ctl.output.printers import SnapshotStatus, load_printer
+from petcd.cli.ctl.output.progress import BYTES, Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet

@@ -22,7 +22,7 @@ from typing import BinaryIO, Final
 
 from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, IO_ERROR, CommandError
-from petcd.cli.ctl.progress import BYTES
+from petcd.cli.ctl.output.progress import BYTES
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag

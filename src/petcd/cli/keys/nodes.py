@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager
 from typing import Final
 
 from petcd.cli.ctl.exits import ERROR, CommandError
-from petcd.cli.ctl.progress import BYTES
+from petcd.cli.ctl.output.progress import BYTES
 from petcd.cli.ctl.session import Session
 from petcd.cli.keys.bar import Bar
 from petcd.client.v2.cluster import Cluster, Settings

@@ -77,14 +77,15 @@ IDs into the payloads for that.
 Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended
 version, cited as "Raft section n"), and Ongaro's dissertation (cited as "dissertation section n").
 
-Modules, in layers. A module imports only modules that are listed before it:
+Modules, in layers. No module imports from a later line:
 
     kinds types errors logger quoting sizes changes    value types, their text and encoding
-    quorum inflights progress tracker changer          quorums and replication progress
+    tracking/* changer                                 quorums and replication progress
     storage unstable log                               the Raft log
     config read_only core                              node state
-    replication reads membership election              node operations
-    leader follower candidate storage_acks step        message handlers
+    roles/{replication,reads,election} membership      node operations
+    roles/{leader,follower,candidate}                  message handlers
+    storage_acks step                                  message dispatch
     start ready status rawnode describe                the caller's interface
 """
 
@@ -128,12 +129,12 @@ from petcd.core.raft.kinds import (
     StateType,
 )
 from petcd.core.raft.logger import DEBUG, ERROR, INFO, SILENT, WARNING, Logger, SilentLogger
-from petcd.core.raft.progress import Progress, ProgressState
 from petcd.core.raft.rawnode import RawNode
 from petcd.core.raft.ready import Ready
 from petcd.core.raft.start import Peer
 from petcd.core.raft.status import Status
 from petcd.core.raft.storage import MemoryStorage, Storage
+from petcd.core.raft.tracking.progress import Progress, ProgressState
 from petcd.core.raft.types import (
     ConfChange,
     ConfChangeSingle,

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.core.raft import leader, reads
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.config import Config
 from petcd.core.raft.core import Raft
@@ -23,6 +22,7 @@ from petcd.core.raft.kinds import (
 )
 from petcd.core.raft.membership import apply_conf_change
 from petcd.core.raft.ready import Ready, storage_append_message, storage_apply_message
+from petcd.core.raft.roles import leader, reads
 from petcd.core.raft.sizes import payloads_size
 from petcd.core.raft.start import Peer, bootstrap, make_raft
 from petcd.core.raft.status import Status, make_status

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import StateType
-from petcd.core.raft.progress import Progress
-from petcd.core.raft.tracker import GroupConfig
+from petcd.core.raft.tracking.progress import Progress
+from petcd.core.raft.tracking.tracker import GroupConfig
 from petcd.core.raft.types import HardState
 
 

@@ -6,7 +6,7 @@ from petcd.api.http import PrefixHandler
 from petcd.api.usage.metering import MeteredHandler, meter_methods
 from petcd.api.usage.storage import StorageUsage
 from petcd.api.usage.top import TOP_PATH, Respond, Top
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.peers.network import PeerCalls

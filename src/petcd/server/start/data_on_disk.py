@@ -16,7 +16,7 @@ from petcd.server.peers.peer_port import peer_dial_timeout_s
 from petcd.server.process.certificates import PeerTls, peer_tls_for
 from petcd.server.start.bootstrap import check_unused, create_member, has_run, restart
 from petcd.server.start.bootstrap_only import bootstrap_only
-from petcd.server.start.discovery import discovered
+from petcd.server.start.discovery.methods import discovered
 from petcd.server.start.first_start import FirstStart, check_restored, first_start
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.join_link import join_cluster, read_record

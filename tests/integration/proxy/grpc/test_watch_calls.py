@@ -4,7 +4,7 @@ import pytest
 
 from petcd.api.v3.watch import CallSink
 from petcd.core.mvcc.store import Store
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.proxy.grpc import watch_calls
 from petcd.proxy.grpc.reconnecting_stream import NO_LEADER
 from petcd.proxy.grpc.watch_calls import NEEDS_LEADER, WATCH

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from petcd.core.raft import candidate, election
 from petcd.core.raft.log import RaftLog
+from petcd.core.raft.roles import candidate, election
 from sim.bugs import EXHIBITS, expected, names, switched
 from sim.bugs.switch import Patch, Rotten, applied, everywhere
 

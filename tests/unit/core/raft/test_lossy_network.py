@@ -11,10 +11,11 @@ from typing import Any
 import pytest
 from raft_world import Disk, Node, Violation, World
 
-from petcd.core.raft import Entry, HardState, MemoryStorage, reads
+from petcd.core.raft import Entry, HardState, MemoryStorage
 from petcd.core.raft.core import Raft
 from petcd.core.raft.log import RaftLog
 from petcd.core.raft.read_only import ReadRequest
+from petcd.core.raft.roles import reads
 from sim.check.invariants import Broken
 
 pytestmark = pytest.mark.slow

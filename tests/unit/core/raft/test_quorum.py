@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from petcd.core.raft import ConfChangeRejected, ConfChangeSingle, ConfChangeType, ConfState
 from petcd.core.raft.changer import Changer, restore
-from petcd.core.raft.quorum import (
+from petcd.core.raft.tracking.quorum import (
     INDEX_MAX,
     JointVoters,
     VoteResult,
@@ -18,7 +18,7 @@ from petcd.core.raft.quorum import (
     majority_committed,
     majority_vote,
 )
-from petcd.core.raft.tracker import GroupConfig, Tracker
+from petcd.core.raft.tracking.tracker import GroupConfig, Tracker
 
 IDS = st.sets(st.integers(1, 9), max_size=7)
 ACKED = st.dictionaries(st.integers(1, 9), st.integers(0, 20))

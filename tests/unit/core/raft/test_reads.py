@@ -15,8 +15,8 @@ from petcd.core.raft import (
     ReadOnlyOption,
     StateType,
 )
-from petcd.core.raft.quorum import JointVoters
 from petcd.core.raft.read_only import ReadOnly, ReadRequest
+from petcd.core.raft.tracking.quorum import JointVoters
 
 HEARTBEAT, HEARTBEAT_RESP = MessageType.HEARTBEAT, MessageType.HEARTBEAT_RESP
 

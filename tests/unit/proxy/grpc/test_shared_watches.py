@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from petcd.core.mvcc.store import Store
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.proxy.grpc.shared_watches import NO_WATCH_ID, SharedWatches
 from petcd.proxy.grpc.watch_clients import QUEUED_BYTES_MAX, REASON_DUPLICATE_ID, WatchClient
 from petcd.storage.memory import MemoryBackend

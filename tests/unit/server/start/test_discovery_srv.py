@@ -8,8 +8,8 @@ from fake_dns import name_server
 from petcd.client.srv import resolver
 from petcd.server.config.settings import load_config
 from petcd.server.start import host_lookup
-from petcd.server.start.discovery import _from_dns
-from petcd.server.start.discovery_registry import DiscoveryFailed
+from petcd.server.start.discovery.methods import _from_dns
+from petcd.server.start.discovery.registry import DiscoveryFailed
 
 
 class Notes:

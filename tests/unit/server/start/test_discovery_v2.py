@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 import pytest
 from certificates import Authority
 
-from petcd.server.start.discovery_registry import DiscoveryFailed, Entry, ServiceUnavailable
-from petcd.server.start.discovery_v2 import V2Registry
+from petcd.server.start.discovery.registry import DiscoveryFailed, Entry, ServiceUnavailable
+from petcd.server.start.discovery.v2 import V2Registry
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls.contexts import ServerTls, TlsSettings

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from petcd.core.mvcc.revision import DELETE, PUT, Change
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.wire.fast.hot import encode_kv
 from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchCreateRequest, WatchResponse

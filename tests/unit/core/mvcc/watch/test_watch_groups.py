@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.core.mvcc.watch_groups import Outlet, Watcher, WatcherGroup
+from petcd.core.mvcc.watch.groups import Outlet, Watcher, WatcherGroup
 
 
 @pytest.fixture

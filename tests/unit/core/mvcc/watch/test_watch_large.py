@@ -3,8 +3,9 @@
 import pytest
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.core.mvcc import watch_delivery, watch_events
 from petcd.core.mvcc.revision import DELETE, Change
+from petcd.core.mvcc.watch import delivery as watch_delivery
+from petcd.core.mvcc.watch import events as watch_events
 from petcd.wire.fast.hot import encode_kv
 
 KEYS = 20_000

@@ -13,7 +13,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.core.mvcc import watch_delivery, watch_events, watch_hub, watch_output, watch_stream
+from petcd.core.mvcc.watch import delivery as watch_delivery
+from petcd.core.mvcc.watch import events as watch_events
+from petcd.core.mvcc.watch import hub as watch_hub
+from petcd.core.mvcc.watch import output as watch_output
+from petcd.core.mvcc.watch import stream as watch_stream
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.watch import FilterType, WatchResponse
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.core.mvcc.watch_ranges import PREFIX_LENGTHS_MAX, RangeIndex, _Node, prefix_of
+from petcd.core.mvcc.watch.ranges import PREFIX_LENGTHS_MAX, RangeIndex, _Node, prefix_of
 
 
 def holds(start, end, key):

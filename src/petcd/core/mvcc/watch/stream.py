@@ -26,9 +26,9 @@ from typing import Final, Protocol
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.steps import STEP_KEYS
-from petcd.core.mvcc.watch_events import HeaderFactory
-from petcd.core.mvcc.watch_groups import FRAGMENT, NO_DELETE, NO_PUT, PREV_KV, Outlet, Watcher
-from petcd.core.mvcc.watch_output import WatchOutput, WatchSink
+from petcd.core.mvcc.watch.events import HeaderFactory
+from petcd.core.mvcc.watch.groups import FRAGMENT, NO_DELETE, NO_PUT, PREV_KV, Outlet, Watcher
+from petcd.core.mvcc.watch.output import WatchOutput, WatchSink
 from petcd.wire.fast.hot import watch_response
 from petcd.wire.watch import FilterType, WatchCreateRequest, WatchRequest
 
@@ -285,7 +285,7 @@ class WatchStream:
 def options_of(request: WatchCreateRequest) -> int:
     """Return the request's options as a bit mask of NO_PUT, NO_DELETE, PREV_KV and FRAGMENT.
 
-    The bits are defined in ``watch_groups``. Unknown filters are ignored.
+    The bits are defined in ``groups``. Unknown filters are ignored.
     """
     options = 0
     if FilterType.NOPUT in request.filters:

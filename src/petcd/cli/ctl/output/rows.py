@@ -8,7 +8,7 @@ from petcd.base.go_text.units import format_size
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from petcd.cli.ctl.printers import Health, SnapshotStatus
+    from petcd.cli.ctl.output.printers import Health, SnapshotStatus
     from petcd.wire.cluster import MemberListResponse
     from petcd.wire.maintenance import HashKVResponse, StatusResponse
 

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from petcd.client.v2.cluster import json_object
 from petcd.client.v2.errors import InvalidResponse
 from petcd.client.v2.keys import Node
-from petcd.server.start.discovery_registry import (
+from petcd.server.start.discovery.registry import (
     BAD_ENDPOINT,
     INVALID_URL,
     SIZE_NOT_FOUND,

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from petcd.base.go_text.quoting import quote
-from petcd.cli.ctl.print_simple import alarm_name, event_type
-from petcd.cli.ctl.printers import Health, Printer, SnapshotStatus
-from petcd.cli.ctl.rows import truth
+from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
+from petcd.cli.ctl.output.rows import truth
+from petcd.cli.ctl.output.simple_format import alarm_name, event_type
 from petcd.wire.auth import PermissionType
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import KeyValue
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from petcd.cli.ctl.printers import AccessChange
+    from petcd.cli.ctl.output.printers import AccessChange
     from petcd.client.watch_session import WatchUpdate
     from petcd.wire.auth import AuthRoleGetResponse, AuthRoleListResponse
     from petcd.wire.cluster import MemberListResponse

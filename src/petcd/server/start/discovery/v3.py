@@ -17,7 +17,7 @@ from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import AUTH_NOT_ENABLED
 from petcd.client.ranges import prefix_end
 from petcd.client.tls import ClientTls
-from petcd.server.start.discovery_registry import (
+from petcd.server.start.discovery.registry import (
     SIZE_NOT_FOUND,
     DiscoveryFailed,
     Entry,

@@ -17,7 +17,7 @@ from __future__ import annotations
 from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import NONE, MessageType, ReadOnlyOption
 from petcd.core.raft.read_only import ReadRequest
-from petcd.core.raft.replication import broadcast_heartbeat
+from petcd.core.raft.roles.replication import broadcast_heartbeat
 from petcd.core.raft.types import Entry, Message, ReadState
 
 

@@ -11,9 +11,9 @@ configuration:
 
 from __future__ import annotations
 
-from petcd.core.raft.inflights import Inflights
-from petcd.core.raft.progress import Progress
-from petcd.core.raft.quorum import JointVoters, VoteResult, format_ids
+from petcd.core.raft.tracking.inflights import Inflights
+from petcd.core.raft.tracking.progress import Progress
+from petcd.core.raft.tracking.quorum import JointVoters, VoteResult, format_ids
 from petcd.core.raft.types import ConfState
 
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from petcd.client.srv import SERVERS, Lookup, LookupFailed, Target, join_host_port, service_of
-from petcd.server.start.discovery_registry import DiscoveryFailed, Log
+from petcd.server.start.discovery.registry import DiscoveryFailed, Log
 from petcd.server.start.host_lookup import look_up_hosts
 from petcd.transport.name_lookups import NameLookups
 

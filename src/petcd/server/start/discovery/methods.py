@@ -2,9 +2,9 @@
 
 | flag | members are found | module |
 | --- | --- | --- |
-| `--discovery` | under a v2 API URL of any etcd or petcd | `discovery_v2` |
-| `--discovery-endpoints`, `--discovery-token` | under keys of the v3 API | `discovery_v3` |
-| `--discovery-srv` | in SRV records of a DNS domain | `discovery_srv` |
+| `--discovery` | under a v2 API URL of any etcd or petcd | `v2` |
+| `--discovery-endpoints`, `--discovery-token` | under keys of the v3 API | `v3` |
+| `--discovery-srv` | in SRV records of a DNS domain | `srv` |
 
 Each method produces a value for --initial-cluster. The discovery URL or token also replaces
 --initial-cluster-token, so that two clusters with the same peer URLs get different IDs.
@@ -20,10 +20,10 @@ from petcd.client.srv import Lookup, resolver
 from petcd.client.tls import ClientTls, TlsError
 from petcd.core.cluster import format_id, member_id
 from petcd.server.config.settings import DiscoveryConfig, ServerConfig
-from petcd.server.start.discovery_registry import DiscoveryFailed, DiscoverySession, Log, Registry
-from petcd.server.start.discovery_srv import check_local, srv_cluster
-from petcd.server.start.discovery_v2 import V2Registry
-from petcd.server.start.discovery_v3 import V3Registry
+from petcd.server.start.discovery.registry import DiscoveryFailed, DiscoverySession, Log, Registry
+from petcd.server.start.discovery.srv import check_local, srv_cluster
+from petcd.server.start.discovery.v2 import V2Registry
+from petcd.server.start.discovery.v3 import V3Registry
 from petcd.storage.wal.log import Wal
 
 

@@ -10,7 +10,7 @@ The events of a large response wait in memory until their revision has been read
 other responses have used up the memory budget for watches, a response that exceeds its share is
 dropped and its watchers are postponed. They get the revision again from the store's history.
 
-`watch_hub` reads the changes, and tracks the position of each group.
+`hub` reads the changes, and tracks the position of each group.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from typing import Final, Protocol
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.steps import STEP_ITEMS, StepBudget
 from petcd.core.mvcc.revision import Change
-from petcd.core.mvcc.watch_events import (
+from petcd.core.mvcc.watch.events import (
     EventEncoder,
     Events,
     HeaderFactory,
     PrevReader,
     header_field,
 )
-from petcd.core.mvcc.watch_groups import FRAGMENT, PREV_KV, Outlet, Topic, Watcher, WatcherGroup
-from petcd.core.mvcc.watch_output import WatchOutput
+from petcd.core.mvcc.watch.groups import FRAGMENT, PREV_KV, Outlet, Topic, Watcher, WatcherGroup
+from petcd.core.mvcc.watch.output import WatchOutput
 
 # Costs in quarters of an item (see `STEP_ITEMS`). Each KiB that is copied costs one more unit.
 EVENT_WORK: Final = 4

@@ -15,8 +15,8 @@ from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import Compacted, SnapshotTemporarilyUnavailable, broken
 from petcd.core.raft.kinds import NO_LIMIT, MessageType
 from petcd.core.raft.logger import DEBUG
-from petcd.core.raft.progress import Progress, ProgressState
 from petcd.core.raft.sizes import payloads_size
+from petcd.core.raft.tracking.progress import Progress, ProgressState
 from petcd.core.raft.types import Entry, Message
 
 _APP: Final = MessageType.APP

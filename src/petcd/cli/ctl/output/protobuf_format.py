@@ -8,13 +8,13 @@ output depend on them.
 from __future__ import annotations
 
 from petcd.cli.ctl.exits import BAD_FEATURE, CommandError
-from petcd.cli.ctl.printers import Printer
+from petcd.cli.ctl.output.printers import Printer
 from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchResponse
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from petcd.cli.ctl.printers import AccessChange, MemberChange
+    from petcd.cli.ctl.output.printers import AccessChange, MemberChange
     from petcd.client.watch_session import WatchUpdate
     from petcd.wire.auth import (
         AuthRoleGetResponse,

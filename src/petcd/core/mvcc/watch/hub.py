@@ -29,7 +29,7 @@ bookmarkable):
   Only a parked watcher, which waits for its client, or a snapshot from the leader can make a
   watcher miss events. The watcher is then cancelled with a response that reports the compact
   revision. Events are never skipped silently.
-* A stream's backlog is bounded (see `watch_output`), so memory use does not grow with the lag.
+* A stream's backlog is bounded (see `output`), so memory use does not grow with the lag.
 
 The hub has no timers. When it has work, it calls the server's `on_unsynced` callback, and the
 server then calls `catch_up_step` until that returns False. Each stream's sink (`WatchSink`) handles
@@ -52,11 +52,11 @@ from sortedcontainers import SortedDict
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.steps import STEP_BYTES, STEP_ROWS
 from petcd.core.mvcc.revision import Change
-from petcd.core.mvcc.watch_delivery import Delivery, Steps
-from petcd.core.mvcc.watch_events import HeaderFactory, PrevReader
-from petcd.core.mvcc.watch_groups import Outlet, Watcher, WatcherGroup
-from petcd.core.mvcc.watch_output import WatchSink
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.delivery import Delivery, Steps
+from petcd.core.mvcc.watch.events import HeaderFactory, PrevReader
+from petcd.core.mvcc.watch.groups import Outlet, Watcher, WatcherGroup
+from petcd.core.mvcc.watch.output import WatchSink
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.wire.fast.hot import watch_response
 
 # The size above which a watch response is split, if the watcher requested fragments. As in etcd, it

@@ -7,11 +7,11 @@ may match, which refines the optimization in dissertation section 3.5.
 from __future__ import annotations
 
 from petcd.core.raft.core import Raft
-from petcd.core.raft.election import TRANSFER, start_election
 from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import NONE, MessageType, ReadOnlyOption
 from petcd.core.raft.logger import DEBUG, ERROR, INFO
 from petcd.core.raft.membership import restore_snapshot
+from petcd.core.raft.roles.election import TRANSFER, start_election
 from petcd.core.raft.types import Message, ReadState, Snapshot
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.core.raft import reads
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ProposalDropped, RaftError, broken
@@ -21,9 +20,9 @@ from petcd.core.raft.kinds import (
     MessageType,
 )
 from petcd.core.raft.logger import DEBUG, INFO, WARNING
-from petcd.core.raft.progress import Progress, ProgressState
 from petcd.core.raft.quoting import quote_bytes
-from petcd.core.raft.replication import (
+from petcd.core.raft.roles import reads
+from petcd.core.raft.roles.replication import (
     broadcast_append,
     broadcast_heartbeat,
     maybe_commit,
@@ -31,6 +30,7 @@ from petcd.core.raft.replication import (
     send_append,
     send_timeout_now,
 )
+from petcd.core.raft.tracking.progress import Progress, ProgressState
 from petcd.core.raft.types import ConfChangeV2, Entry, Message
 
 _APP_RESP: Final = MessageType.APP_RESP

@@ -16,7 +16,7 @@ Invariants:
 * A watcher belongs to at most one topic, and a topic with watchers belongs to exactly one group.
 * A topic's `hits` and `unfinished` are empty except during a delivery to its group.
 
-`watch_delivery` sends the responses, and `watch_hub` moves watchers between groups.
+`delivery` sends the responses, and `hub` moves watchers between groups.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from itertools import islice
 from typing import Final
 
 from petcd.core.mvcc.revision import Change
-from petcd.core.mvcc.watch_events import Events
-from petcd.core.mvcc.watch_output import WatchOutput
-from petcd.core.mvcc.watch_ranges import RangeIndex
+from petcd.core.mvcc.watch.events import Events
+from petcd.core.mvcc.watch.output import WatchOutput
+from petcd.core.mvcc.watch.ranges import RangeIndex
 from petcd.wire.fast.hot import watch_response
 
 # Watcher option bits. NO_PUT equals 1 << PUT, and NO_DELETE equals 1 << DELETE.

@@ -1,4 +1,4 @@
-"""The interface of an output format. Each format is implemented in a `print_*` module.
+"""The interface of an output format. Each format is implemented in a `*_format` module.
 
 A format overrides the methods for the responses that it supports. The inherited methods raise an
 error.
@@ -72,11 +72,11 @@ if TYPE_CHECKING:
     )
 
 _FORMATS = {
-    "simple": "petcd.cli.ctl.print_simple:SimplePrinter",
-    "fields": "petcd.cli.ctl.print_fields:FieldsPrinter",
-    "json": "petcd.cli.ctl.print_json:JsonPrinter",
-    "protobuf": "petcd.cli.ctl.print_protobuf:ProtobufPrinter",
-    "table": "petcd.cli.ctl.print_table:TablePrinter",
+    "simple": "petcd.cli.ctl.output.simple_format:SimplePrinter",
+    "fields": "petcd.cli.ctl.output.fields_format:FieldsPrinter",
+    "json": "petcd.cli.ctl.output.json_format:JsonPrinter",
+    "protobuf": "petcd.cli.ctl.output.protobuf_format:ProtobufPrinter",
+    "table": "petcd.cli.ctl.output.table_format:TablePrinter",
 }
 
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from petcd.base.go_text.json_strings import json_string
-from petcd.cli.ctl.printers import Health, Printer, SnapshotStatus
-from petcd.cli.ctl.rows import truth
+from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
+from petcd.cli.ctl.output.rows import truth
 from petcd.cli.framework.json_text import bytes_json, message_json
 from petcd.wire.codec import Message
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from petcd.cli.ctl.printers import AccessChange, MemberChange
+    from petcd.cli.ctl.output.printers import AccessChange, MemberChange
     from petcd.client.watch_session import WatchUpdate
     from petcd.wire.auth import (
         AuthRoleGetResponse,

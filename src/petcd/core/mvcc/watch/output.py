@@ -10,7 +10,7 @@ Invariants:
 * The fragments of one response are consecutive on the stream, as etcd's clients require.
 * The batch is empty between two steps of the hub.
 
-`watch_delivery` decides which responses a stream gets.
+`delivery` decides which responses a stream gets.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from collections import deque
 from typing import Final, Protocol
 
 from petcd.base.memory_budget import Account
-from petcd.core.mvcc.watch_events import FRAGMENT_FIELD, Events
+from petcd.core.mvcc.watch.events import FRAGMENT_FIELD, Events
 
 # Once a batch has this many bytes, it is passed to the sink, and the sink is asked again whether it
 # can accept more.

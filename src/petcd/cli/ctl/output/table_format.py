@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from petcd.cli.ctl import rows
-from petcd.cli.ctl.printers import Health, Printer, SnapshotStatus
+from petcd.cli.ctl.output import rows
+from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
 from petcd.cli.framework.text_table import render
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl

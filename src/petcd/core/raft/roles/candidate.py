@@ -5,14 +5,14 @@ Source: Raft section 5.2, dissertation section 9.6 (pre-vote).
 
 from __future__ import annotations
 
-from petcd.core.raft import follower
 from petcd.core.raft.core import Raft
-from petcd.core.raft.election import ELECTION, campaign, poll
 from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import NONE, STATE_NAMES, MessageType, StateType
 from petcd.core.raft.logger import DEBUG, INFO
-from petcd.core.raft.quorum import VoteResult
-from petcd.core.raft.replication import broadcast_append
+from petcd.core.raft.roles import follower
+from petcd.core.raft.roles.election import ELECTION, campaign, poll
+from petcd.core.raft.roles.replication import broadcast_append
+from petcd.core.raft.tracking.quorum import VoteResult
 from petcd.core.raft.types import Message
 
 

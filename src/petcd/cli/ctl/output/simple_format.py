@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from petcd.cli.ctl import rows
-from petcd.cli.ctl.printers import Health, Printer, SnapshotStatus
+from petcd.cli.ctl.output import rows
+from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
 from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.kv import EventType, KeyValue
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from petcd.cli.ctl.printers import AccessChange, MemberChange
+    from petcd.cli.ctl.output.printers import AccessChange, MemberChange
     from petcd.client.watch_session import WatchUpdate
     from petcd.wire.auth import (
         AuthRoleGetResponse,

@@ -24,7 +24,7 @@ from __future__ import annotations
 from typing import Final
 
 from petcd.core.raft.errors import broken
-from petcd.core.raft.inflights import Inflights
+from petcd.core.raft.tracking.inflights import Inflights
 
 
 class ProgressState:
