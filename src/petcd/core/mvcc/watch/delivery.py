@@ -20,7 +20,7 @@ from collections.abc import Generator
 from typing import Final, Protocol
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.base.steps import STEP_ITEMS, StepBudget
+from petcd.base.steps import STEP_ROWS, StepBudget
 from petcd.core.mvcc.revision import Change
 from petcd.core.mvcc.watch.events import (
     EventEncoder,
@@ -32,7 +32,7 @@ from petcd.core.mvcc.watch.events import (
 from petcd.core.mvcc.watch.groups import FRAGMENT, PREV_KV, Outlet, Topic, Watcher, WatcherGroup
 from petcd.core.mvcc.watch.output import WatchOutput
 
-# Costs in quarters of an item (see `STEP_ITEMS`). Each KiB that is copied costs one more unit.
+# Costs in twentieths of a row (see `STEP_ROWS`). Each KiB that is copied costs one more unit.
 EVENT_WORK: Final = 4
 PREV_KV_WORK: Final = 20
 RESPONSE_WORK: Final = 4
@@ -106,7 +106,7 @@ class Delivery:
         self._header_revision = header_revision
         self._head = b""
         self._head_revision = 0
-        self._budget = StepBudget(4 * STEP_ITEMS)
+        self._budget = StepBudget(20 * STEP_ROWS)
         self._batched: list[WatchOutput] = []
         self._unfinished: dict[Topic, None] = {}
         self._has_split_revision = False

@@ -117,7 +117,7 @@ def test_a_slice_ends_between_revisions(world, client):
 
 
 def test_a_step_for_very_many_watchers_ends_early_and_loses_nothing(world, client, monkeypatch):
-    monkeypatch.setattr("petcd.core.mvcc.watch.delivery.STEP_ITEMS", 22)
+    monkeypatch.setattr("petcd.core.mvcc.watch.delivery.STEP_ROWS", 4)
     for _ in range(10):
         world.txn((b"a", b"v"), (b"k", b"v"))
     for _ in range(10):

@@ -329,7 +329,7 @@ def make_limits_small(limits: pytest.MonkeyPatch) -> None:
     """So that a handful of changes reaches every bound."""
     limits.setattr(watch_hub, "STEP_ROWS", 1)
     limits.setattr(watch_stream, "STEP_KEYS", 3)
-    limits.setattr(watch_delivery, "STEP_ITEMS", 15)
+    limits.setattr(watch_delivery, "STEP_ROWS", 3)
     limits.setattr(watch_delivery, "LARGE_RESPONSE_WORK", 10)
     limits.setattr(watch_delivery, "PREV_KV_WORK", 4)
     limits.setattr(watch_delivery, "HITS_MAX", 3)
