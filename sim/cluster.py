@@ -18,6 +18,7 @@ from typing import Any, NoReturn
 
 import bcrypt
 
+from petcd.api.interceptors import intercepted
 from petcd.api.interceptors.leader_gate import Gate
 from petcd.api.service_host import ContextT, Done
 from petcd.api.v2.endpoints import V2Endpoints
@@ -200,8 +201,9 @@ class Run:
         runtime, member = engine.runtime, engine.member
         for service in (AuthService, LoginService):
             service(runtime).register(self.router)
-        gate = Gate(runtime, self.router, self.config.election_ms / 1000)
-        runtime.after_cycle += [watches.refresh, gate.refresh]
+        gate = Gate(runtime, self.config.election_ms / 1000)
+        self.router = intercepted(self.router, [gate.intercept])
+        engine.cycles.hooks += [watches.refresh, gate.refresh]
         users, number = member.applier.users, self.slot.number
         record.look(number, self.process.now_s(), users)
         users.changed = lambda: record.changed(

@@ -400,7 +400,6 @@ class Engine:
             backend=self.opened.backend,
             proposals=self.proposals,
             reads=self.reads,
-            after_cycle=self.cycles.hooks,
             mailbox=self.mailbox,
             maintenance=self.maintenance,
             member_changes=self.member_changes,

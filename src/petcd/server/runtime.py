@@ -4,8 +4,6 @@
 `raft_cycles` drives both.
 """
 
-from collections.abc import Callable
-
 from petcd.api import service_host
 from petcd.api.large_responses import LargeResponses
 from petcd.api.service_host import Applied, ContextT, Done
@@ -45,7 +43,6 @@ class Runtime:
         backend: Buckets,
         proposals: Proposals,
         reads: LinearReads,
-        after_cycle: list[Callable[[], None]],
         mailbox: Mailbox,
         maintenance: service_host.Maintenance,
         member_changes: service_host.MemberChanges,
@@ -56,7 +53,6 @@ class Runtime:
         passwords: PasswordHashing,
         slow_requests: SlowRequests,
     ) -> None:
-        """`after_cycle` is the list `RaftCycles.hooks`."""
         self.member = member
         self.scheduler = scheduler
         self.memory = memory
@@ -66,7 +62,6 @@ class Runtime:
             )
             for account in (memory.responses, memory.write_responses)
         ]
-        self.after_cycle = after_cycle
         self.maintenance = maintenance
         self.member_changes = member_changes
         self.joins = joins

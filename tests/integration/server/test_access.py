@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from petcd.api.errors import INVALID_ARGUMENT, PERMISSION_DENIED, UNAUTHENTICATED, status_of
-from petcd.api.interceptors.access_gate import BY_KEY, IN_CALL, OPEN, ROOT, TABLE
 from petcd.client.errors import ClientError
 from petcd.core.auth.errors import InvalidToken
 from petcd.server.config.settings import default_config
@@ -31,6 +30,7 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
 )
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
+from petcd.wire.rpcs import BY_KEY, CONSOLE, IN_CALL, OPEN, ROOT, RPCS
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 ALL = b"/etcdserverpb."
@@ -100,13 +100,12 @@ def secured(plain) -> Secured:
 
 
 def test_every_method_has_a_row_and_asks_who_calls(secured) -> None:
-    """A new method without a row in the table of `access_gate` fails here."""
     methods = secured.member.server._listener.router.methods()
-    named = {(service, name) for service, rows in TABLE.items() for name in rows}
-    assert {(method.service, method.name) for method in methods} == named
+    console = {rpc.path for rpc in CONSOLE.values()}
+    assert {method.path for method in methods} == RPCS.keys() - console
     for method in methods:
         path = method.path.removeprefix(ALL).decode()
-        need = TABLE[method.service][method.name]
+        need = RPCS[method.path].access
         assert (need == IN_CALL) == (method.kind != UNARY and need != OPEN)
         if need in (IN_CALL, OPEN):
             continue

@@ -208,7 +208,7 @@ def test_a_lock_is_not_kept_for_a_client_that_has_left(start, connect) -> None:
     body = json.dumps({"name": FOO})
     head = f"POST /v3/lock/lock HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n"
     leaver.socket.sendall((head + body).encode())
-    waiting = running.server._queues.waiting
+    waiting = running.server._services.queues.waiting
     poll(other, lambda: waiting)
     leaver.close()
     poll(other, lambda: not waiting)

@@ -10,7 +10,8 @@ from open_api import misfit
 from running_member import Running
 
 from petcd.api.json_gateway.key_requests import PARAMETERS
-from petcd.api.json_gateway.routes import PREFIX, TABLE
+from petcd.api.json_gateway.routes import PREFIX
+from petcd.wire.rpcs import json_routes
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +37,7 @@ def operations(document: dict) -> Iterator[tuple[str, str, dict]]:
 
 
 def test_every_path_is_described(document) -> None:
-    served = {PREFIX + path for paths in TABLE.values() for path in paths}
+    served = set(json_routes(PREFIX))
     assert document["paths"].keys() == served | {"/v3/keys", "/v3/keys/{key}"}
 
 

@@ -22,9 +22,8 @@ import pytest
 from running_member import Running
 
 from petcd.api.interceptors import request_gate
-from petcd.api.interceptors.request_gate import REQUEST_KINDS
 from petcd.api.json_gateway import calls
-from petcd.api.json_gateway.routes import PREFIX, TABLE
+from petcd.api.json_gateway.routes import PREFIX
 from petcd.client.errors import ClientError
 from petcd.core.auth.store import ROLES, USERS
 from petcd.server.server import Server
@@ -37,6 +36,7 @@ from petcd.wire.doctor import DoctorRequest
 from petcd.wire.election import LeaderRequest
 from petcd.wire.lock import LockRequest
 from petcd.wire.maintenance import MoveLeaderRequest
+from petcd.wire.rpcs import RPCS, json_routes
 from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_cases
@@ -103,7 +103,7 @@ GENERATED_ONLY = """
 
 # These routes may never complete their response.
 ENDLESS = ("/v3/watch", "/v3/election/observe", "/v3/election/campaign", "/v3/lock/lock")
-GATEWAY = {PREFIX + path: entry for paths in TABLE.values() for path, entry in paths.items()}
+GATEWAY = json_routes(PREFIX)
 CONSOLE: dict[str, type[Message]] = {
     "/console/api/children": console.ChildrenRequest,
     "/console/api/search": console.SearchRequest,
@@ -298,7 +298,7 @@ def test_every_rpc_and_route_has_a_case(member: Metered) -> None:
 
 def test_no_http_request_makes_a_long_step(member: Metered) -> None:
     random = Random(SEED)
-    kinds = {path: entry[1] for path, entry in GATEWAY.items()} | CONSOLE
+    kinds = {path: rpc.request for path, rpc in GATEWAY.items()} | CONSOLE
     for route in member.server._endpoints.routes():
         if route in kinds:
             for name, body in json_cases(kinds[route], random, REQUEST_BYTES):
@@ -331,7 +331,7 @@ def test_no_grpc_request_makes_a_long_step(member: Metered) -> None:
     assert watch.receive(60) is not None
     methods = sorted(member.methods(), key=lambda method: method.name == "Compact")
     for method in methods:
-        for name, body in protobuf_cases(REQUEST_KINDS[method.path], random, REQUEST_BYTES):
+        for name, body in protobuf_cases(RPCS[method.path].request, random, REQUEST_BYTES):
             member.grpc(method, name, body)
         if method.service != "grpc.health.v1.Health":
             for number, request in enumerate(ON_THE_STORE.get(method.name, list)()):

@@ -59,7 +59,10 @@ async def calls_and_spans(samples_per_million: int) -> list[Any]:
     host, port = await collector.start("127.0.0.1", 0)
     config = TracingConfig(f"{host}:{port}", "etcd", "m1", samples_per_million)
     tracer = tracing.start_tracing(config, Lines())
-    server = Listener(traced(service(), tracer))
+    router = Router()
+    for method in service().methods():
+        router.add(traced(tracer, method))
+    server = Listener(router)
     address = "http://{}:{}".format(*await server.start("127.0.0.1", 0))
     client = await connect(parse_endpoint(address), b"test", 10, Dialer())
     assert await client.unary(b"/kv.KV/Put", b"body") == b"body"

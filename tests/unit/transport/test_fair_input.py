@@ -20,13 +20,13 @@ from petcd.transport.http2.call import Call
 from petcd.transport.limits import OUTPUT_CHUNK_BYTES
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
-from petcd.transport.router import BIDI, UNARY, URGENT_PATHS, Method, Router
+from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.transport.scheduled_connection import ByteQueue
 from tests.integration.transport.test_listener import Loop, Socket
 
 REQUEST_S = 0.0005
 REQUESTS_PER_ITERATION_MAX = 20  # the budgets of inline input, output and queued steps
-KEEP_ALIVE, HEALTH = URGENT_PATHS
+KEEP_ALIVE, HEALTH = b"/t.T/UrgentStream", b"/t.T/UrgentNow"
 GET = b"GET /flood HTTP/1.1\r\nHost: h\r\n\r\n"
 
 
@@ -62,10 +62,17 @@ class Site:
         self.scheduler = Scheduler(self.loop, lambda: self.spent_s, self._long_step)
         router = Router()
         for path in (b"/t.T/Now", HEALTH):
-            router.add(Method(path, UNARY, lambda call, body: call.reply(self._work(body))))
+            router.add(
+                Method(
+                    path,
+                    UNARY,
+                    lambda call, body: call.reply(self._work(body)),
+                    is_urgent=b"Urgent" in path,
+                )
+            )
         router.add(Method(b"/t.T/Later", UNARY, lambda call, body: self.calls.append(call)))
         for path in (b"/t.T/Stream", KEEP_ALIVE):
-            router.add(Method(path, BIDI, self._stream))
+            router.add(Method(path, BIDI, self._stream, is_urgent=b"Urgent" in path))
 
         async def create() -> Listener:
             return Listener(router, self._http, limits, scheduler=self.scheduler, **options)

@@ -20,14 +20,11 @@ from petcd.client.ranges import FROM_KEY
 from petcd.core.auth import Identity
 from petcd.transport.grpc_status import CANCELLED
 from petcd.transport.http2.call import CancellableCall
-from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import ChildrenRequest, ChildrenResponse, SearchRequest, SearchResponse
 from petcd.wire.fast.hot import kv_value
 from petcd.wire.kv import KeyValue
 
-CHILDREN: Final = b"/petcd.Console/Children"
-SEARCH: Final = b"/petcd.Console/Search"
 KEYS_PER_SCAN: Final = 5_000
 """How many keys one step of `_search_unordered` matches, all in one call."""
 KEYS_PER_READ: Final = 2_000
@@ -48,11 +45,6 @@ class Lookups:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._store = host.member.store
-
-    def register(self, router: Router) -> None:
-        """Add the methods to the router."""
-        router.add(Method(CHILDREN, UNARY, self.children))
-        router.add(Method(SEARCH, UNARY, self.search))
 
     def children(self, call: CancellableCall, body: bytes) -> None:
         """Handle Children, which lists one level of the key tree."""

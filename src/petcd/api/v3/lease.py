@@ -16,7 +16,8 @@ from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE
 from petcd.core.member.errors import NoSpace
 from petcd.core.member.quota import LEASE_OVERHEAD_BYTES
 from petcd.transport.http2.call import Call
-from petcd.transport.router import BIDI, UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import (
     LeaseGrantRequest,
@@ -30,7 +31,6 @@ from petcd.wire.lease import (
     LeaseTimeToLiveResponse,
 )
 
-_SERVICE = b"/etcdserverpb.Lease/"
 _POSITIVE_IDS = (1 << 63) - 1
 # The cost of checking the permissions for one key or lease, in `StepBudget` items.
 _CHECK_ITEMS = 6
@@ -47,14 +47,14 @@ class LeaseService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        for name, handler in (
-            (b"LeaseGrant", self.grant),
-            (b"LeaseRevoke", self.revoke),
-            (b"LeaseTimeToLive", self.time_to_live),
-            (b"LeaseLeases", self.leases),
-        ):
-            router.add(Method(_SERVICE + name, UNARY, handler))
-        router.add(Method(_SERVICE + b"LeaseKeepAlive", BIDI, self.keep_alive))
+        router.serve(
+            rpcs.LEASE,
+            LeaseGrant=self.grant,
+            LeaseRevoke=self.revoke,
+            LeaseTimeToLive=self.time_to_live,
+            LeaseLeases=self.leases,
+            LeaseKeepAlive=self.keep_alive,
+        )
 
     def grant(self, call: Call, body: bytes) -> None:
         """Handle LeaseGrant. If the ID is 0, the server chooses a positive ID."""

@@ -19,7 +19,8 @@ from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.transport.grpc_status import status_text
 from petcd.transport.http2.call import Call
 from petcd.transport.limits import STREAM_OUTPUT_HIGH_BYTES
-from petcd.transport.router import BIDI, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchRequest
 
@@ -84,7 +85,7 @@ class WatchService:
 
     def register(self, router: Router) -> None:
         """Add the method to the router."""
-        router.add(Method(b"/etcdserverpb.Watch/Watch", BIDI, self.watch))
+        router.serve(rpcs.WATCH, Watch=self.watch)
 
     def refresh(self) -> None:
         """Recheck the watches' permissions if users or roles changed.

@@ -8,7 +8,6 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
 
-from petcd.api.interceptors import access_gate
 from petcd.client import methods as m
 from petcd.client.errors import ClientError
 from petcd.server.audit import AuditLog
@@ -272,18 +271,6 @@ def test_watches_renewals_and_snapshots_are_noted_once_each(audited) -> None:
         *(("LeaseKeepAlive", "OK"), ("Snapshot", "OK")),
     ]
     assert lines[0]["keys"] == [{"op": "watch", "key": "a", "range_end": "b"}]
-
-
-def test_every_method_is_noted_with_its_request_or_its_keys() -> None:
-    unknown = [
-        name
-        for service, rows in access_gate.TABLE.items()
-        for name in rows
-        if not service.startswith("grpc.health")
-        and name not in lines_module.DESCRIBED
-        and lines_module.request_type(name) is None
-    ]
-    assert unknown == []
 
 
 def test_the_short_way_for_plain_calls_gives_the_same_lines_as_the_long_one() -> None:

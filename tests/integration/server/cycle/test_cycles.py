@@ -216,7 +216,7 @@ def test_a_lone_answer_does_not_wait_for_the_end_of_its_turn(start, by):
 
     # On a busy machine, reading the request could use up the iteration's time for the response.
     engine.scheduler.stopwatch_s = lambda: 0.0
-    engine.runtime.after_cycle.insert(0, end_of_cycle)
+    engine.cycles.hooks.insert(0, end_of_cycle)
     for _ in range(3):
         answered.clear()
         if by == "gRPC":

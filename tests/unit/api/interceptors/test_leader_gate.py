@@ -2,6 +2,7 @@
 
 import pytest
 
+from petcd.api.interceptors import intercepted
 from petcd.api.interceptors.leader_gate import ELECTIONS_WITHOUT_LEADER, Gate
 from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.wire.kv import RangeRequest
@@ -66,8 +67,8 @@ class Rig:
         router.add(Method(b"/etcdserverpb.Maintenance/Status", UNARY, self._serve_unary))
         router.add(Method(b"/etcdserverpb.Watch/Watch", BIDI, self.served.append))
         router.add(Method(b"/etcdserverpb.Maintenance/Snapshot", BIDI, self.served.append))
-        self.router = router
-        self.gate = Gate(self.host, router, ELECTION_S)
+        self.gate = Gate(self.host, ELECTION_S)
+        self.router = intercepted(router, [self.gate.intercept])
         self.plain = router.find(b"/etcdserverpb.KV/Put").handler
 
     def _serve_unary(self, call, body):

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 
 from petcd.api.json_gateway import writing
 from petcd.api.json_gateway.reading import InvalidMessage, read_message
-from petcd.api.json_gateway.routes import TABLE
 from petcd.api.json_gateway.shapes import Shape, lower_camel, shape_of
 from petcd.api.json_gateway.writing import write_message
 from petcd.wire.auth import AuthUserAddRequest
@@ -27,6 +26,7 @@ from petcd.wire.kv import (
     TxnRequest,
 )
 from petcd.wire.maintenance import AlarmRequest
+from petcd.wire.rpcs import json_routes
 from petcd.wire.watch import WatchCreateRequest
 from tests.unit.wire.conftest import CLASSES, twin  # noqa: F401
 from tests.unit.wire.test_messages import check
@@ -158,10 +158,7 @@ def in_slices(shape: Shape, body: bytes) -> bytes:
                 return b"".join(end.value)
 
 
-SPOKEN = {
-    kind for paths in TABLE.values() for _, request, answer in paths.values()
-    for kind in (request, answer)
-}  # fmt: skip
+SPOKEN = {kind for rpc in json_routes("/v3/").values() for kind in (rpc.request, rpc.response)}
 MESSAGES = sorted(name for name, kind in CLASSES.items() if kind in SPOKEN)
 
 
