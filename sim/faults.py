@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING
 
 from sim.admin import Admin
 from sim.check.history import Note
@@ -24,9 +23,7 @@ from sim.damage import misplaced_write, rotten_bits, rotten_row
 from sim.disk import Disk
 from sim.network import FAIR, Weather
 from sim.small_steps import prolong_entry
-
-if TYPE_CHECKING:
-    from sim.world import World
+from sim.state import WorldState
 
 Links = set[tuple[int, int]]
 
@@ -36,9 +33,10 @@ RESTART_S = (0.1, 4.0)
 class Nemesis:
     """Chooses and carries out faults. `counts` tells how often each kind was used."""
 
-    def __init__(self, world: World, random: Random) -> None:
+    def __init__(self, world: WorldState, random: Random, admin: Admin | None = None) -> None:
         self.counts: dict[str, int] = {}
         self._world = world
+        self._admin = admin
         self._random = random
         self._stopped = False
         kinds = [kind for kind in FAULTS if kind not in (*LATER_KINDS, *NAMED_KINDS, FIREWALL)]
@@ -217,7 +215,7 @@ class Nemesis:
 
     def _spoil(self, spoil: Callable[[Disk], object]) -> bool:
         """Do harm to what was synced, to one member at a time, which is started again."""
-        admin, slot = self._world.admin, self._victim()
+        admin, slot = self._admin, self._victim()
         if admin is None or slot is None or not admin.can_spare_a_disk():
             return False
         self._end(slot, power_lost=False)
@@ -363,7 +361,7 @@ class Nemesis:
 
     def administer(self, what: Callable[[Admin], bool]) -> bool:
         """Something that a person asks for, and not at the best of times."""
-        admin = self._world.admin
+        admin = self._admin
         return admin is not None and what(admin)
 
     # -- the end ------------------------------------------------------------------------------

@@ -74,7 +74,7 @@ def _shared_leases() -> list[Patch]:
     """Make the clients renew and revoke each other's leases, and do little else."""
 
     def any_lease(client: workload.Client) -> int:
-        leases = [lease for each in client._world.clients for lease in each.leases]
+        leases = [lease for each in client._world.client_states for lease in each.leases]
         return client.random.choice(leases)
 
     mix: list[tuple[float, workload.Maker]] = [

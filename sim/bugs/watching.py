@@ -9,7 +9,7 @@ from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.cycle.change_listeners import ChangeListeners
 from petcd.wire.fast.hot import watch_response
-from sim import world
+from sim import state
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
 
@@ -67,7 +67,7 @@ def _often_progress() -> list[Patch]:
     def config(data_dir: str, **changes: object) -> ServerConfig:
         return default_config(data_dir, **{**changes, "watch_progress_interval_s": 0.3})
 
-    return [Patch(world, "default_config", config)]
+    return [Patch(state, "default_config", config)]
 
 
 EXHIBITS = (

@@ -1,4 +1,4 @@
-"""Checks that no modules in src/petcd import each other, directly or through other modules.
+"""Checks that no modules of petcd or its test tools import each other, even indirectly.
 
 Every import statement counts, including those under `if TYPE_CHECKING:` and inside functions.
 Python's implicit import of a module's parent packages does not count.
@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
-SRC = Path(__file__).resolve().parents[2] / "src"
+ROOT = Path(__file__).resolve().parents[2]
+# Each of these packages may import only those before it.
+TOOLS = ("testkit", "sim", "faults", "bench")
 
 
 def imports_of(module: str, sources: Mapping[str, str]) -> Iterator[str]:
@@ -47,13 +49,24 @@ def find_cycles(sources: Mapping[str, str]) -> set[frozenset[str]]:
     }
 
 
-def test_petcd_has_no_import_cycles() -> None:
-    sources = {
-        ".".join(path.relative_to(SRC).with_suffix("").parts).removesuffix(".__init__"): (
-            path.read_text()
-        )
-        for path in (SRC / "petcd").rglob("*.py")
+def sources_of(package: Path) -> dict[str, str]:
+    return {
+        ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(
+            ".__init__"
+        ): path.read_text()
+        for path in package.rglob("*.py")
     }
+
+
+def test_the_test_tools_import_each_other_in_one_direction() -> None:
+    sources = {name: text for tool in TOOLS for name, text in sources_of(ROOT / tool).items()}
+    rank = {module: TOOLS.index(module.partition(".")[0]) for module in sources}
+    assert not [(a, b) for a in sources for b in imports_of(a, sources) if rank[b] > rank[a]]
+
+
+@pytest.mark.parametrize("package", ["src/petcd", *TOOLS])
+def test_a_package_has_no_import_cycles(package: str) -> None:
+    sources = sources_of(ROOT / package)
     found = {
         " ".join(sorted(module.removeprefix("petcd.") for module in cycle))
         for cycle in find_cycles(sources)
