@@ -1,18 +1,23 @@
-"""Starts several servers as one cluster and finds the leader."""
+"""The harness for clusters of real processes. `proxied_cluster` adds network faults."""
 
 import asyncio
 import contextlib
+import signal
+import subprocess
 import time
 from collections.abc import AsyncIterator, Iterable, Sequence
+from functools import partial
 
-from petcd.wire.maintenance import StatusRequest, StatusResponse
+from petcd.wire.maintenance import HashKVRequest, HashKVResponse, StatusRequest, StatusResponse
 from testkit.connection import GrpcError
+from testkit.polling import WaitTimeout, async_wait_until
 from testkit.ports import free_port
-from testkit.requests import STATUS
+from testkit.requests import HASH_KV, RANGE, STATUS, one_range
 from testkit.servers import Server, ServerFailed
 
 ANSWER_TIMEOUT_S = 2.0
 LEADER_TIMEOUT_S = 30.0
+EXIT_TIMEOUT_S = 10.0
 POLL_S = 0.02
 UNREACHABLE = (OSError, GrpcError, TimeoutError)
 
@@ -28,11 +33,20 @@ async def call(server: Server, path: str, body: bytes, timeout_s: float) -> byte
 
 
 async def status(server: Server) -> StatusResponse | None:
-    """What a member says about itself; None when it does not answer."""
+    """Returns the member's status, or None if it does not respond."""
     with contextlib.suppress(*UNREACHABLE):
         reply = await call(server, STATUS, StatusRequest().encode(), ANSWER_TIMEOUT_S)
         return StatusResponse.decode(reply)
     return None
+
+
+async def serves(member: Server) -> bool:
+    """Returns whether a linearizable read succeeds."""
+    try:
+        await call(member, RANGE, one_range(), 1)
+    except UNREACHABLE:
+        return False
+    return True
 
 
 def member_id(answer: StatusResponse) -> int:
@@ -41,7 +55,7 @@ def member_id(answer: StatusResponse) -> int:
 
 
 async def leader_of(members: Iterable[Server]) -> Server | None:
-    """The member that holds itself for the leader, in the highest term if there are several."""
+    """Returns the member that reports itself as leader in the highest term."""
     running = [member for member in members if member.process is not None]
     answers = await asyncio.gather(*(status(member) for member in running))
     leading = [
@@ -72,30 +86,110 @@ def enable_tls(member: Server) -> str:
 
 
 class Cluster:
-    """Members that are to know each other from the start."""
+    """Members that bootstrap one cluster together."""
 
     def __init__(self, members: list[Server]) -> None:
         self.members = members
+        self.paused: set[str] = set()
         self.introduce()
 
     def introduce(self) -> None:
-        """Tells each member of all."""
+        """Sets every member's `--initial-cluster`."""
         everyone = ",".join(f"{member.name}={member.peer_url}" for member in self.members)
         for member in self.members:
             member.initial_cluster = everyone
 
     async def start(self) -> None:
-        """All at once; returns when each answers a linearizable read."""
+        """Starts all members, and waits until each serves a linearizable read."""
         await asyncio.gather(*(member.start() for member in self.members))
 
-    async def leader(self) -> Server:
-        """Waits for one. Raises ServerFailed when nobody leads for long."""
+    def running(self) -> list[Server]:
+        return [member for member in self.members if member.process is not None]
+
+    def active(self) -> list[Server]:
+        """Returns the running members that are not paused."""
+        return [member for member in self.running() if member.name not in self.paused]
+
+    def spawn(self, member: Server) -> None:
+        member.spawn()
+
+    def kill(self, member: Server) -> None:
+        member.kill()
+        self.paused.discard(member.name)
+
+    def pause(self, member: Server) -> None:
+        assert member.process is not None
+        member.process.send_signal(signal.SIGSTOP)
+        self.paused.add(member.name)
+
+    def resume(self, member: Server) -> None:
+        if member.process is not None:
+            member.process.send_signal(signal.SIGCONT)
+        self.paused.discard(member.name)
+
+    async def restart(self, member: Server) -> None:
+        """Stops the member gracefully and starts it, without waiting for it to serve."""
+        await asyncio.to_thread(member.stop)
+        self.spawn(member)
+
+    async def wait_exited(self, member: Server) -> None:
+        """Waits for a member that must exit by itself. Raises ServerFailed."""
+        assert member.process is not None
+        try:
+            await asyncio.to_thread(member.process.wait, EXIT_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            raise ServerFailed(f"{member.name} did not exit: {member.log()}") from None
+        self.kill(member)
+
+    async def wait_healthy(self, timeout_s: float) -> float:
+        """Returns the seconds until every member serves linearizable reads. Raises ServerFailed."""
+
+        async def is_healthy(member: Server) -> bool:
+            assert member.process is not None
+            if member.process.poll() is not None:
+                raise ServerFailed(f"{member.name} exited unexpectedly: {member.log()}")
+            return await serves(member)
+
         begin = time.monotonic()
-        while (found := await leader_of(self.members)) is None:
-            if time.monotonic() - begin > LEADER_TIMEOUT_S:
-                raise ServerFailed(f"no leader was elected within {LEADER_TIMEOUT_S:.0f} s")
-            await asyncio.sleep(POLL_S)
-        return found
+        for member in self.members:
+            left_s = begin + timeout_s - time.monotonic()
+            try:
+                await async_wait_until(partial(is_healthy, member), timeout_s=left_s)
+            except WaitTimeout:
+                raise ServerFailed(
+                    f"{member.name} is not serving after {timeout_s:.0f} s: {member.log()}"
+                ) from None
+        return time.monotonic() - begin
+
+    async def statuses(self) -> dict[str, StatusResponse]:
+        """Returns the status of each active member that responds, by name."""
+        members = self.active()
+        found = await asyncio.gather(*(status(member) for member in members))
+        return {member.name: each for member, each in zip(members, found, strict=True) if each}
+
+    async def term(self) -> int:
+        """Returns the highest Raft term."""
+        return max((each.raftTerm for each in (await self.statuses()).values()), default=0)
+
+    async def hashes(self, revision: int) -> dict[str, HashKVResponse]:
+        """Returns every member's HashKV response at `revision`, by name."""
+        body = HashKVRequest(revision=revision).encode()
+        return {
+            member.name: HashKVResponse.decode(await call(member, HASH_KV, body, 10))
+            for member in self.members
+        }
+
+    async def current_leader(self) -> Server | None:
+        return await leader_of(self.active())
+
+    async def leader(self, timeout_s: float = LEADER_TIMEOUT_S) -> Server:
+        """Waits until an active member is the leader, and returns it. Raises ServerFailed."""
+        try:
+            return await async_wait_until(
+                self.current_leader, timeout_s=timeout_s, interval_s=POLL_S
+            )
+        except WaitTimeout:
+            raise ServerFailed(f"no leader was elected within {timeout_s:.0f} s") from None
 
     async def follower(self) -> Server:
         leader = await self.leader()
@@ -110,7 +204,7 @@ class Cluster:
 
 @contextlib.asynccontextmanager
 async def running_cluster(kinds: Sequence[str], *flags: str) -> AsyncIterator[Cluster]:
-    """A started cluster on fresh data directories, which go at the end."""
+    """A started cluster on fresh data directories, which are removed afterwards."""
     cluster = Cluster(fresh_members(kinds, *flags))
     try:
         await cluster.start()

@@ -16,17 +16,17 @@ CATCH_UP_OF_OLDER_ETCD = {
 
 
 class Member(Server):
-    """A server whose disk and clock do what `set_faults` says. Only petcd has them in our hands."""
+    """A server with injectable disk and clock faults. The faults have no effect on etcd."""
 
     def command(self) -> list[str]:
         words = [*super().command(), *CATCH_UP_OF_OLDER_ETCD.get(self.kind, (CATCH_UP,))]
         if self.kind != "petcd":
             return words
-        behind = [sys.executable, "-P", str(SHIM), str(self.folder / "faults")]
-        return [*behind, *words[len(command_of(self.kind)) :]]
+        shim = [sys.executable, "-P", str(SHIM), str(self.folder / "faults")]
+        return [*shim, *words[len(command_of(self.kind)) :]]
 
     def set_faults(self, **faults: object) -> None:
-        """From now on; see `shim`. Without anything: all is well again."""
+        """Replaces the active faults, which `shim` lists. Without arguments, clears them."""
         path = self.folder / "faults"
         if faults:
             new = path.with_suffix(".new")

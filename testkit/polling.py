@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TypeVar
+from typing import TypeVar, overload
 
 T = TypeVar("T")
 Description = str | Callable[[], object]
@@ -40,18 +40,38 @@ def wait_until(
     return value
 
 
+@overload
 async def async_wait_until(
-    condition: Callable[[], Awaitable[T | None] | T | None],
+    condition: Callable[[], Awaitable[T | None]],
+    describe: Description = ...,
+    *,
+    timeout_s: float = ...,
+    interval_s: float = ...,
+) -> T: ...
+
+
+@overload
+async def async_wait_until(
+    condition: Callable[[], T | None],
+    describe: Description = ...,
+    *,
+    timeout_s: float = ...,
+    interval_s: float = ...,
+) -> T: ...
+
+
+async def async_wait_until(
+    condition: Callable[[], object],
     describe: Description = "",
     *,
     timeout_s: float = TIMEOUT_S,
     interval_s: float = INTERVAL_S,
-) -> T:
+) -> object:
     """Like `wait_until`, without blocking the event loop. `condition` may return an awaitable."""
     pauses = _pauses(describe, timeout_s, interval_s)
     while True:
         result = condition()
-        value: T | None = await result if isinstance(result, Awaitable) else result
+        value = await result if isinstance(result, Awaitable) else result
         if value:
             return value
         await asyncio.sleep(next(pauses))

@@ -23,7 +23,6 @@ from external_tools import etcd_kind
 from released import extract_release
 from secure_members import SecureMember
 
-from faults.stand import Stand
 from petcd.api.console.standalone import Standalone
 from petcd.api.doctor.checks import CHECKS
 from petcd.cli import etcdctl, petcd_runner
@@ -37,6 +36,7 @@ from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from testkit.clusters import Cluster, call, fresh_members
 from testkit.member import Member
 from testkit.ports import free_port, free_ports
+from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import PASSING
 from testkit.requests import PUT
 from testkit.servers import Server, command_of
@@ -287,7 +287,7 @@ def while_writing(ask: Ask, member: Server, count: int, value: bytes = b"") -> A
 
 
 class Faulty(NamedTuple):
-    stand: Stand
+    cluster: ProxiedCluster
     leader: Any
     follower: Any
     other: Any
@@ -298,26 +298,26 @@ class Faulty(NamedTuple):
 
 
 @pytest.fixture(scope="class")
-def stand(background: Background) -> Iterator[Stand]:
+def cluster(background: Background) -> Iterator[ProxiedCluster]:
     flags = ("--quota-backend-bytes=4000000", "--strict-reconfig-check=false")
     members: list[Server] = [Member("petcd", *flags, name=f"m{n}") for n in (1, 2, 3)]
-    stand = Stand(members, free_ports(3))
+    cluster = ProxiedCluster(members, free_ports(3))
     try:
-        background.run(stand.start())
-        yield stand
+        background.run(cluster.start())
+        yield cluster
     finally:
-        background.run(stand.close())
+        background.run(cluster.aclose())
 
 
 class TestPlainCluster:
     """Three members without TLS, whose disks and peer links can be made to fail."""
 
     @pytest.fixture
-    def faulty(self, stand: Stand, background: Background) -> Faulty:
-        background.call(stand.heal)
-        background.run(stand.healthy(WAIT_S))
-        leader = background.run(stand.leader_soon(WAIT_S))
-        return Faulty(stand, leader, *(each for each in stand.members if each is not leader))
+    def faulty(self, cluster: ProxiedCluster, background: Background) -> Faulty:
+        background.call(cluster.heal)
+        background.run(cluster.wait_healthy(WAIT_S))
+        leader = background.run(cluster.leader(WAIT_S))
+        return Faulty(cluster, leader, *(each for each in cluster.members if each is not leader))
 
     def test_missing_security_and_backups_are_warnings(self, faulty: Faulty) -> None:
         for ask in faulty.both():
@@ -382,7 +382,7 @@ class TestPlainCluster:
         finding(own_route(faulty.leader), "slow_network", heartbeat="100ms")
 
     def test_a_partitioned_member_is_named(self, faulty: Faulty, background: Background) -> None:
-        name, network = faulty.follower.name, faulty.stand.network
+        name, network = faulty.follower.name, faulty.cluster.network
         for each in (faulty.leader, faulty.other):
             for link in network.both(name, each.name):
                 link.cut = True
@@ -393,14 +393,14 @@ class TestPlainCluster:
     def test_frozen_and_dead_members_use_up_the_failure_tolerance(
         self, faulty: Faulty, background: Background
     ) -> None:
-        background.call(faulty.stand.pause, faulty.follower)
+        background.call(faulty.cluster.pause, faulty.follower)
         with background.console(faulty.leader) as remote:
             asks = [*faulty.both(), remote]
             for ask in asks:
                 report = finding(ask, "no_failure_tolerance", "warning", healthy="2")
                 assert has(report, "member_unreachable", "warning", member=faulty.follower.name)
                 assert "lag" in reasons(report)
-            background.call(faulty.stand.kill, faulty.other)
+            background.call(faulty.cluster.kill, faulty.other)
             for ask in asks:
                 report = finding(ask, "no_quorum", "critical", responding="1", voters="3")
                 assert has(report, "member_unreachable", member=faulty.other.name)
@@ -426,7 +426,7 @@ class TestPlainCluster:
         backend.commit()
         backend.close()
         assert rows
-        background.call(faulty.stand.heal)
+        background.call(faulty.cluster.heal)
         for ask in (command(faulty.leader), own_route(faulty.leader, compare_hashes=True)):
             finding(ask, "hash_mismatch", "critical", members=victim.name)
         assert reasons(own_route(faulty.leader)())["hashes"] == "not_requested"

@@ -46,7 +46,7 @@ def test_v2_writes_are_refused_while_a_member_of_etcd_is_there() -> None:
     async def write() -> tuple[int, str]:
         kinds = ["petcd", "petcd", "etcd"]
         async with loaded(fresh_members(kinds, *FLAGS), SEED) as run:
-            port = run.stand.members[0].port
+            port = run.cluster.members[0].port
             return await asyncio.to_thread(put_v2, port)
 
     status, text = asyncio.run(write())

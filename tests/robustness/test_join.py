@@ -10,12 +10,11 @@ from certificates import Authority
 from released import extract_release
 from secure_members import AUTH, SecureMember
 
-from faults.stand import serves
 from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
 from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
 from petcd.wire.kv import RangeResponse
-from testkit.clusters import call
+from testkit.clusters import call, serves
 from testkit.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
 from testkit.servers import Server
 

@@ -54,8 +54,8 @@ class Migration:
 
     def __init__(self, run: Run, series: str) -> None:
         self.run = run
-        self.stand = run.stand
-        self.members: list[SecureMember] = run.stand.members
+        self.cluster = run.cluster
+        self.members: list[SecureMember] = run.cluster.members
         self.series = series
 
     async def wait_for_version(self) -> None:
@@ -91,8 +91,8 @@ class Migration:
 
     async def lead(self, member: SecureMember) -> None:
         async def leads() -> bool:
-            await self.stand.lead(member)
-            return await self.stand.leader() is member
+            await self.cluster.move_leader(member)
+            return await self.cluster.current_leader() is member
 
         await until(f"{member.name} leads", leads)
 
@@ -107,7 +107,7 @@ class Migration:
         await self.lead(leader)
         log = member.folder / "log"
         received = log.read_text().count(SNAPSHOT_RECEIVED)
-        await self.stand.replace(member, kind)
+        await self.cluster.replace(member, kind)
         await self.verify()
         assert log.read_text().count(SNAPSHOT_RECEIVED) > received
 
@@ -118,10 +118,10 @@ class Migration:
 
     async def crash(self, member: SecureMember, *, take_over: bool = False) -> None:
         """Kills `member` and restarts it. With `take_over`, petcd starts on etcd's directory."""
-        self.stand.kill(member)
+        self.cluster.kill(member)
         if take_over:
             member.kind, member.flags = "petcd", (*member.flags, "--take-over")
-        self.stand.spawn(member)
+        self.cluster.spawn(member)
         await self.verify()
 
 
@@ -272,10 +272,10 @@ def test_a_downgrade_from_3_7_to_3_6_completes_while_petcd_leads(tmp_path: Path)
             for member in theirs:
                 assert await downgrading() - {None} == {True}
                 member.kind = older
-                await migration.stand.restart(member)
+                await migration.cluster.restart(member)
                 await migration.verify()
             await until("the downgrade is complete", is_complete)
-            assert await migration.stand.leader() is ours
+            assert await migration.cluster.current_leader() is ours
             await migration.replace(theirs[0], older, leader=ours)
 
     asyncio.run(downgrade())
@@ -291,7 +291,7 @@ def test_release_0_1_0_is_upgraded_member_by_member(tmp_path: Path) -> None:
         async with migrating(members, "3.5") as migration:
             for member in members:
                 member.source = None
-                await migration.stand.restart(member)
+                await migration.cluster.restart(member)
                 await migration.verify()
                 if member is m1:  # Each version leads, and sends a snapshot to the other.
                     await migration.replace(m2, "petcd", leader=m1)
