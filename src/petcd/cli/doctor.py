@@ -57,16 +57,23 @@ def run(session: Session) -> None:
 
 
 async def _examine(session: Session, options: Options) -> DoctorResponse:
-    """Raises ClientError or CommandError."""
+    if options.backup_age_max_s <= 0:
+        raise UsageError("--max-backup-age: all durations must be positive")
+    async with aclosing(open_source(session)) as source:
+        return await examine(source, options)
+
+
+def open_source(session: Session) -> ClientSource:
+    """Return a source for the cluster that the global flags name. Raises CommandError."""
     endpoints = [session.parsed(text) for text in session.endpoint_texts]
     flags, credentials = session.flags, session.credentials
     timeouts = Timeouts(flags.seconds("dial-timeout"), session.timeout_s)
-    if not endpoints or min(timeouts) <= 0 or options.backup_age_max_s <= 0:
+    if not endpoints or min(timeouts) <= 0:
         raise UsageError("--endpoints must not be empty, and all durations must be positive")
     if "command-timeout" in flags.given:
         timeouts = timeouts._replace(hash_s=session.timeout_s)
     token = credentials.token if credentials else b""
-    source = ClientSource(
+    return ClientSource(
         endpoints=endpoints,
         tls=session.tls_for(endpoints),
         page_tls=session.tls_for(endpoints, "http/1.1"),
@@ -76,8 +83,6 @@ async def _examine(session: Session, options: Options) -> DoctorResponse:
         if credentials and not token
         else None,
     )
-    async with aclosing(source):
-        return await examine(source, options)
 
 
 def _described(report: DoctorResponse) -> dict[str, object]:

@@ -76,7 +76,7 @@ ROOT = Group(
                 Entry(
                     "check",
                     "Check an etcd cluster, and print its migration steps",
-                    "petcd.cli.migrate.check:CHECK",
+                    "petcd.cli.migrate:CHECK",
                 ),
             ),
         ),
@@ -116,7 +116,7 @@ ROOT = Group(
             "petcd.cli.recipes.register:REGISTER",
         ),
         Entry("dns", "Serve DNS records for registered services", "petcd.cli.dns:DNS"),
-        Entry("completion", "Print a shell completion script", _KEYS + "completion:COMPLETION"),
+        Entry("completion", "Print a shell completion script", "petcd.cli.ctl.completion:PETCD"),
         _local("version", "Print the version of petcd", _BUILTIN + "VERSION"),
         _local("help", "Show the help of a command", _BUILTIN + "HELP"),
     ),

@@ -2,10 +2,10 @@
 
 import pytest
 
-from petcd.cli.ctl.lock_queue import Waiter, WaiterKeyLost, keep_lease, observe
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import NO_LEADER
+from petcd.tools.lock_queue import Waiter, WaiterKeyLost, keep_lease, observe
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, EventType, KeyValue, RangeResponse, ResponseOp, TxnResponse
 from petcd.wire.watch import WatchRequest, WatchResponse

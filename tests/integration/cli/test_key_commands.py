@@ -15,10 +15,11 @@ from petcd.cli import petcd_runner as program
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import FlagSet
-from petcd.cli.keys import load, nodes
-from petcd.cli.keys.cluster import Cluster
+from petcd.cli.keys import load
+from petcd.cli.keys.connection import open_cluster
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.v2.keys import Keys
+from petcd.tools.keys import loader
 
 Run = Callable[..., tuple[int, str, str]]
 
@@ -65,7 +66,7 @@ def test_a_cluster_that_has_answered_gets_more_time_unless_the_flag_says_how_muc
     flags.parse([f"--endpoints={petcd_server.endpoint}", *words])
     console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     with closing(Session(flags, ROOT.flags, {}, console)) as session:
-        cluster = Cluster(session)
+        cluster = open_cluster(session)
         assert cluster.timeout_s == min(later_s, 5.0)
         cluster.count(b"")
         assert cluster.timeout_s == later_s
@@ -188,7 +189,7 @@ def test_keys_whose_lease_ends_during_a_load_are_reported(
             client.leases.revoke(7)
 
     monkeypatch.setattr(load.Loader, "put", put_and_end)
-    monkeypatch.setattr(load, "RENEWALS", 1e9)
+    monkeypatch.setattr(loader, "RENEWALS", 1e9)
     code, _, err = command("load", "--max-txn-ops=1", "-", stdin=lines)
     assert (code, list(content(client))) == (1, [b"b"])
     assert "1 lease(s) expired during the load" in err
@@ -223,7 +224,7 @@ def dump_of_nodes(*lines: str) -> bytes:
 def test_nodes_that_others_write_during_a_load_are_decided_on_anew(
     command: Run, monkeypatch: pytest.MonkeyPatch, existing: str, code: int, value: str
 ) -> None:
-    name, read = f"/written-{existing}", nodes._read_tree
+    name, read = f"/written-{existing}", load.read_tree
 
     def read_and_write(keys: Keys, top: str, timeout_s: float) -> object:
         found = read(keys, top, timeout_s)
@@ -231,7 +232,7 @@ def test_nodes_that_others_write_during_a_load_are_decided_on_anew(
             keys.set(name, "theirs", None)
         return found
 
-    monkeypatch.setattr(nodes, "_read_tree", read_and_write)
+    monkeypatch.setattr(load, "read_tree", read_and_write)
     dump = dump_of_nodes(f'{{"key":"{name}","value":"1"}}')
     assert command("load", f"--existing={existing}", "-", stdin=dump)[0] == code
     assert f'{{"key":"{name}","value":"{value}"}}' in command("dump", "--api=2")[1].splitlines()

@@ -4,13 +4,13 @@ import io
 
 import pytest
 
+from petcd.api.doctor.pages import Metrics
 from petcd.cli.ctl.check import RandomPut, verdict
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.load import Load, LoadDriver, Outcome
 from petcd.cli.ctl.output.progress import Progress
-from petcd.cli.ctl.server_metrics import MetricFault, metric
 from petcd.client.dialing import DialError
 from petcd.client.endpoint import parse_endpoint
+from petcd.tools.load_driver import Load, LoadDriver, Outcome
 from petcd.wire.kv import PutRequest
 
 PATH = b"/t.T/Put"
@@ -187,8 +187,6 @@ def test_on_a_terminal_there_is_a_bar() -> None:
 
 def test_a_metric_is_found_in_the_text_format() -> None:
     text = '# HELP x y\nx_total 5\nx 1.5e+07\nx{a="b"} 3\n'
-    assert metric(text, "x") == 15_000_000.0
-    with pytest.raises(MetricFault, match="could not find: z"):
-        metric(text, "z")
-    with pytest.raises(MetricFault, match="parse error"):
-        metric("x y\n", "x")
+    metrics = Metrics(text.replace("x", "process_x") + "process_bad y\n")
+    assert metrics.value("process_x") == 15_000_000.0
+    assert metrics.value("process_z") is None and metrics.value("process_bad") is None

@@ -6,12 +6,11 @@ import sys
 
 import pytest
 
-from petcd.cli.ctl.exits import CommandError
-from petcd.cli.ctl.make_mirror import MAKE_MIRROR, Mirror, Names, _follow
-from petcd.cli.framework.flags import FlagSet
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import NO_LEADER
+from petcd.tools import ToolError
+from petcd.tools.mirror import Mirror
 from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchRequest, WatchResponse
 
@@ -35,8 +34,8 @@ def test_a_quiet_watch_goes_on_over_lost_leaders_and_compactions(serve) -> None:
         call.on_message = on_message
 
     channel = Channel(endpoints=[serve().stream(methods.WATCH, watch).start().endpoint])
-    with pytest.raises(CommandError, match="enough"):
-        _follow(channel, Names(FlagSet(MAKE_MIRROR.flags)), Mirror(channel, 1), 3)
+    with pytest.raises(ToolError, match="enough"):
+        Mirror(channel, 1, prefix=b"", new_prefix=b"").follow(channel, 3)
     channel.close()
     assert asked == [3, 9]
 

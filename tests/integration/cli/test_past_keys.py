@@ -11,8 +11,9 @@ from commands import Ran, run
 import petcd
 from petcd.cli import etcdutl
 from petcd.cli import petcd_runner as program
-from petcd.cli.keys import nodes
+from petcd.cli.keys import load
 from petcd.client.v2.keys import Node as Found
+from petcd.tools.keys import v2_tree
 from petcd.tools.keys.lines import Node
 
 Run = Callable[..., Ran]
@@ -132,20 +133,20 @@ def test_a_file_in_a_v2_directory_with_a_ttl_gets_a_lease_from_a_snapshot(
 
 def test_a_v2_node_that_is_about_to_be_deleted_is_dumped_with_a_ttl() -> None:
     found = Found({"key": "/a", "value": "1", "expiration": "2020-01-01T00:00:00Z"})
-    assert list(nodes._below(found)) == [Node("/a", "1", 1)]
+    assert list(v2_tree.nodes_below(found)) == [Node("/a", "1", 1)]
 
 
 def test_a_v2_directory_that_expires_during_a_load_does_not_become_permanent(
     command: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    write = nodes._write
+    write = v2_tree.write_node
 
     def write_after_expiry(keys, node: Node, *rest) -> str:
-        while node.key == "/a/b" and nodes._read_tree(keys, "/a", 60):
+        while node.key == "/a/b" and v2_tree.read_tree(keys, "/a", 60):
             time.sleep(0.1)
         return write(keys, node, *rest)
 
-    monkeypatch.setattr(nodes, "_write", write_after_expiry)
+    monkeypatch.setattr(load, "write_node", write_after_expiry)
     dump = v2_dump('{"key":"/a","dir":true,"ttl":1}', '{"key":"/a/b","value":"1"}')
     assert command("load", "-", stdin=dump).code == 0
     assert '{"key":"/a","dir":true}' not in command("dump", "--api=2").out

@@ -14,9 +14,9 @@ import pytest
 import petcd
 from petcd.cli.ctl.console import Console
 from petcd.cli.petcd_runner import run
-from petcd.cli.recipes.checks import command_check, http_check, tcp_check, with_timeout
 from petcd.cli.recipes.register import parse_service, reporting, weight_problem
 from petcd.cli.recipes.service_file import read_services
+from petcd.tools.health_checks import command_check, http_check, tcp_check, with_timeout
 
 
 def test_services_are_found_until_the_program_is_ended(
@@ -71,7 +71,7 @@ def test_a_page_is_well_when_its_code_says_so(
 
 
 def test_a_check_has_one_limit_for_all_that_it_does(monkeypatch) -> None:
-    monkeypatch.setattr("petcd.cli.recipes.checks.TIMEOUT_S", 0.01)
+    monkeypatch.setattr("petcd.tools.health_checks.TIMEOUT_S", 0.01)
     ended, asked = Event(), []
     check = with_timeout(lambda: asked.append(1) or ended.wait())
     for _ in range(2):

@@ -12,7 +12,6 @@ from commands import Ran, run
 import petcd
 from petcd.cli import petcd_runner as program
 from petcd.cli.ctl.console import Console
-from petcd.cli.keys.cluster import Cluster
 from petcd.client.blocking.channel import Channel
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import Unavailable
@@ -20,6 +19,7 @@ from petcd.storage.backup.catalog import read_catalog
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.tools.backup_agent.snapshots import download, store
 from petcd.tools.backup_agent.source import Source
+from petcd.tools.keys.cluster import Cluster
 
 
 class Terminal(io.BytesIO):

@@ -18,11 +18,12 @@ from petcd.cli.ctl.exits import ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.cluster import Cluster
+from petcd.cli.keys.connection import open_cluster
 from petcd.client.errors import ClientError
 from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.core.mvcc.revision import row_key
 from petcd.storage.backup.replay import State
+from petcd.tools.keys.cluster import Cluster
 from petcd.tools.keys.history import StoredKey, current_keys
 from petcd.tools.keys.lines import Pair
 from petcd.tools.keys.names import shown, shown_value
@@ -55,7 +56,7 @@ def run_undo(session: Session, state: State, backup_read: Callable[[], None]) ->
     """
     prefix = os.fsencode(session.flags.string("prefix"))
     try:
-        cluster = Cluster(session)
+        cluster = open_cluster(session)
         warning = _other_cluster_warning(cluster, state, prefix)
         backup = _backup_keys(state, prefix)
         backup_read()

@@ -22,7 +22,7 @@ ROOT = Group(
                 ),
             ),
         ),
-        Entry("completion", "Print a shell completion script", _HERE + "completion:COMPLETION"),
+        Entry("completion", "Print a shell completion script", "petcd.cli.ctl.completion:ETCDUTL"),
         Entry("defrag", "Defragment a stopped member's database", _HERE + "defrag:DEFRAG"),
         Entry("hashkv", "Show a hash of a snapshot file's key history", _HERE + "hashkv:HASHKV"),
         Entry(
@@ -61,7 +61,7 @@ ROOT = Group(
             "Check a stopped member's database and WAL for corruption",
             _HERE + "verify:VERIFY",
         ),
-        Entry("version", "Show the version", _HERE + "version:VERSION"),
+        Entry("version", "Show the version", "petcd.cli.ctl.version:ETCDUTL"),
         Entry("help", "Show the help of a command", "petcd.cli.ctl.version:HELP"),
     ),
     (

@@ -16,7 +16,8 @@ from commands import Ran, run
 import petcd.cli.etcdctl
 import petcd.cli.etcdutl
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.snapshot import SaveFailed, fetch
+from petcd.cli.ctl.snapshot import fetch
+from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
 from petcd.core.raft.types import Entry
 from petcd.server.config.settings import default_config
@@ -342,16 +343,30 @@ class Stream:
         return self.messages.pop(0) if self.messages else None
 
 
-def test_a_stream_that_is_cut_or_changed_saves_nothing() -> None:
+def test_a_stream_that_is_cut_or_changed_saves_nothing(tmp_path) -> None:
     console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     for blobs, why in (
         ((bytes(1024),), "checksum not found"),
-        ((bytes(1024), bytes(32)), "does not match"),
+        ((bytes(1024), bytes(32)), "checksum mismatch"),
         ((), "checksum not found"),
     ):
         stream: Any = Stream(*blobs)
-        with pytest.raises(SaveFailed, match=why):
-            fetch(stream, io.BytesIO(), None, console)
+        with pytest.raises(SnapshotCorrupt, match=why), SnapshotFile(tmp_path / "db") as file:
+            fetch(stream, file, None, console)
+        assert not list(tmp_path.iterdir())
     data = bytes(1024)
     whole: Any = Stream(data, hashlib.sha256(data).digest())
-    assert fetch(whole, io.BytesIO(), None, console) == 1024 + 32
+    with SnapshotFile(tmp_path / "db") as file:
+        assert fetch(whole, file, None, console) == 1024 + 32
+
+
+def test_a_failed_flush_leaves_no_partial_snapshot(tmp_path) -> None:
+    (tmp_path / "readable").touch()
+    with (
+        pytest.raises(OSError, match="Bad file"),
+        SnapshotFile(tmp_path / "db") as file,
+        open(tmp_path / "readable") as readable,
+    ):
+        file.write(b"buffered")
+        os.dup2(readable.fileno(), file._file.fileno())
+    assert not (tmp_path / "db.part").exists()

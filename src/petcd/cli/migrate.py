@@ -1,22 +1,29 @@
 """`petcd migrate check`: runs the checks, and prints the steps or the blockers."""
 
+import asyncio
 import shlex
 import textwrap
 from collections.abc import Iterable, Iterator
+from contextlib import aclosing
 
 from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
+from petcd.cli.doctor import open_source
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import STRING, Flag
-from petcd.cli.migrate import steps
-from petcd.cli.migrate.cluster import check_cluster, check_command_line, dotted, v2_finding
-from petcd.cli.migrate.host import V2_VERSION_MAX, HostReport, check_host
-from petcd.cli.migrate.steps import Step
-from petcd.cli.migrate.survey import Survey, SurveyedMember, needs_login, survey_cluster
 from petcd.client.errors import ClientError
-from petcd.tools.migrate.findings import Finding, Level
+from petcd.tools.migrate import steps
+from petcd.tools.migrate.cluster import (
+    Finding,
+    Level,
+    check_cluster,
+    dotted,
+)
+from petcd.tools.migrate.host import HostReport, check_host, remote_findings
+from petcd.tools.migrate.steps import Step
+from petcd.tools.migrate.survey import Survey, SurveyedMember, needs_login, survey_cluster
 
 METHODS = ("in-place", "replace")
 WIDTH = 100
@@ -29,7 +36,7 @@ def run(session: Session) -> None:
     if session.args and not name:
         raise UsageError(f"unexpected argument {session.args[0]!r}: etcd's flags require --member")
     is_in_place = method == METHODS[0]
-    survey = _survey(session)
+    survey = asyncio.run(_survey(session))
     local = _local_member(survey, name) if name else None
     host = HostReport([])
     if local is not None:
@@ -40,12 +47,12 @@ def run(session: Session) -> None:
         session.console.line("\nAll members already run petcd.")
         return
     has_v2_keys = host.has_v2_keys
-    if survey.v2_names is not None:
-        has_v2_keys = has_v2_keys or survey.v2_names > 0
+    if survey.has_v2_keys is not None:
+        has_v2_keys = has_v2_keys or survey.has_v2_keys
     findings = [
         *check_cluster(survey, is_in_place=is_in_place),
         *host.findings,
-        *_remote_findings(survey, local, has_v2_keys),
+        *remote_findings(survey, local, has_v2_keys),
     ]
     _print_findings(session, findings)
     if blockers := sum(each.level is Level.BLOCKER for each in findings):
@@ -65,9 +72,10 @@ def run(session: Session) -> None:
     )
 
 
-def _survey(session: Session) -> Survey:
+async def _survey(session: Session) -> Survey:
     try:
-        return survey_cluster(session)
+        async with aclosing(open_source(session)) as source:
+            return await survey_cluster(source)
     except ClientError as error:
         advice = "Check --endpoints and the TLS flags, and that the cluster has a quorum"
         if needs_login(error):
@@ -81,34 +89,6 @@ def _local_member(survey: Survey, name: str) -> SurveyedMember:
             return each
     names = ", ".join(each.name for each in survey.etcd_members) or "none"
     raise CommandError(ERROR, f"--member {name} is not a running etcd member; these are: {names}")
-
-
-def _remote_findings(
-    survey: Survey, local: SurveyedMember | None, has_v2_keys: bool | None
-) -> Iterator[Finding]:
-    """Check the members on other hosts, and list what is not visible from here."""
-    remote = [each for each in survey.etcd_members if each is not local]
-    for each in remote:
-        if each.arguments is not None:
-            yield from check_command_line(each.name, each.arguments)
-    if has_v2_keys is not None:
-        yield v2_finding(has_v2_keys)
-    elif any(each.series <= V2_VERSION_MAX for each in survey.etcd_members):
-        text = "the v2 API is disabled or denies access. --member reads the v2 keys from the disk"
-        yield Finding(Level.UNCHECKED, "v2 keys", text)
-    if hidden := [each.name for each in remote if each.arguments is None]:
-        text = (
-            f"the command line of {', '.join(hidden)} is not available at /debug/vars. Use "
-            "--member NAME, and pass the member's flags after --"
-        )
-        yield Finding(Level.UNCHECKED, "flags", text)
-    if remote:
-        text = (
-            "ETCD_* variables, configuration files, certificates and free disk space are not "
-            "visible over the network. Repeat this command on each member's host, with etcd's "
-            f"variables set, and add: {', '.join(f'--member {each.name}' for each in remote)}"
-        )
-        yield Finding(Level.UNCHECKED, "hosts", text)
 
 
 def _connection_step(session: Session) -> Iterator[Step]:

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from typing import Final, NamedTuple
 
-from petcd.cli.ctl.session import Session
-from petcd.cli.keys.cluster import Cluster
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.tools.keys.etcdctl_json import open_dump
@@ -35,30 +32,18 @@ class Side(NamedTuple):
     pairs: Iterator[Pair]
 
 
-def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> Side:
-    """Open `text` as a file if that file exists, and as a list of endpoints otherwise.
-
-    Opened files and connections are registered with `files`, which closes them. Raises InvalidDump,
-    ClientError, CommandError or OSError.
-    """
-    if os.path.exists(text):
-        file = files.enter_context(open(text, "rb"))  # noqa: SIM115
-        if file.peek(3).lstrip().startswith(_DUMP_STARTS):
-            dump, warnings = open_dump(file, text, leased_keys="permanent", allow_empty_values=True)
-            files.callback(dump.close)
-            for warning in warnings:
-                session.warn(warning)
-            return Side(text, dump.head.revision, dump.head.api, _dumped(dump, prefix))
-        if not file.seekable():
-            raise InvalidDump(f"{text} is not a dump, and a snapshot cannot be read from a pipe")
-        return _snapshot(text, prefix, files)
-    if ":" not in text:
-        raise InvalidDump(f"{text}: no such file; to compare a cluster, pass HOST:PORT or a URL")
-    channel = session.open_channel(text.split(","))
-    files.callback(channel.close)
-    cluster = Cluster(session, channel)
-    revision = cluster.count(prefix).revision
-    return Side(text, revision, 3, cluster.pairs(prefix, revision))
+def open_file(path: str, prefix: bytes, files: ExitStack, warn: Callable[[str], None]) -> Side:
+    """Open a dump or a snapshot, which `files` closes. Raises InvalidDump or OSError."""
+    file = files.enter_context(open(path, "rb"))  # noqa: SIM115
+    if file.peek(3).lstrip().startswith(_DUMP_STARTS):
+        dump, warnings = open_dump(file, path, leased_keys="permanent", allow_empty_values=True)
+        files.callback(dump.close)
+        for warning in warnings:
+            warn(warning)
+        return Side(path, dump.head.revision, dump.head.api, _dumped(dump, prefix))
+    if not file.seekable():
+        raise InvalidDump(f"{path} is not a dump, and a snapshot cannot be read from a pipe")
+    return _snapshot(path, prefix, files)
 
 
 def _snapshot(path: str, prefix: bytes, files: ExitStack) -> Side:

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from petcd.cli.migrate.survey import Survey, SurveyedMember
+from petcd.tools.migrate.survey import Survey, SurveyedMember
 
 RETRY = "If etcdctl reports `unhealthy cluster`, retry after five seconds."
 

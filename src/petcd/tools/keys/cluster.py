@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final, TypeVar
 
-from petcd.cli.ctl.session import Session
 from petcd.client import methods
 from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
@@ -48,12 +47,10 @@ LEASE_EXISTS: Final = "etcdserver: lease already exists"
 class Cluster:
     """Reads and writes the keys and leases of one cluster."""
 
-    def __init__(self, session: Session, channel: Channel | None = None) -> None:
-        """Connect through `channel`, or to `--endpoints`. Raises CommandError or ClientError."""
-        self._channel = session.channel if channel is None else channel
-        self._calls = Calls(self._channel, session.timeout_s)
-        given = "command-timeout" in session.flags.given
-        self._later_timeout_s = session.timeout_s if given else LATER_TIMEOUT_S
+    def __init__(self, channel: Channel, timeout_s: float, later_timeout_s: float) -> None:
+        self._channel = channel
+        self._calls = Calls(channel, timeout_s)
+        self._later_timeout_s = later_timeout_s
         self._view = View(BYTES)
 
     @property

@@ -6,16 +6,22 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from petcd.base.go_text.units import format_size
-from petcd.cli.ctl.exits import ERROR, CommandError
-from petcd.cli.migrate.cluster import rejected_flag, txn_depth_findings
-from petcd.cli.migrate.survey import SurveyedMember
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.storage.wal.reader import read_metadata
-from petcd.tools.migrate.findings import Finding, Level
+from petcd.tools import ToolError
+from petcd.tools.migrate.cluster import (
+    Finding,
+    Level,
+    check_command_line,
+    rejected_flag,
+    txn_depth_findings,
+    v2_finding,
+)
+from petcd.tools.migrate.survey import Survey, SurveyedMember
 from petcd.transport.tls import self_check
 from petcd.transport.tls.cipher_suites import warnings_about
 from petcd.transport.tls.settings import TlsError
@@ -38,7 +44,7 @@ def check_host(
 ) -> HostReport:
     """Check the member as petcd would start it with `arguments` and `env`.
 
-    Raises CommandError if the configuration does not lead to this member's data directory.
+    Raises ToolError if the configuration does not lead to this member's data directory.
     """
     name = member.name
     try:
@@ -74,8 +80,7 @@ def _require_owner(member: SurveyedMember, wal_path: str) -> None:
         if owner == member.member.ID:
             return
         problem = f"the WAL belongs to member {owner:x}"
-    raise CommandError(
-        ERROR,
+    raise ToolError(
         f"cannot read the WAL of {member.name} in {wal_path}: {problem}. Run this command on the "
         "member's host, as the user that runs etcd, in etcd's working directory and with etcd's "
         "ETCD_* variables. To override etcd's command line, pass the flags after --",
@@ -122,3 +127,31 @@ def _disk_space(member: SurveyedMember, data_dir: str, wal_path: str) -> Finding
         advice = f"Free up {format_size(2 * size)} more, so that the member can receive a snapshot"
         return Finding(Level.WARNING, "disk space", f"{text}. {advice}")
     return Finding(Level.OK, "disk space", text)
+
+
+def remote_findings(
+    survey: Survey, local: SurveyedMember | None, has_v2_keys: bool | None
+) -> Iterator[Finding]:
+    """Check the members on other hosts, and list what is not visible from here."""
+    remote = [each for each in survey.etcd_members if each is not local]
+    for each in remote:
+        if each.arguments is not None:
+            yield from check_command_line(each.name, each.arguments)
+    if has_v2_keys is not None:
+        yield v2_finding(has_v2_keys)
+    elif any(each.series <= V2_VERSION_MAX for each in survey.etcd_members):
+        text = "the v2 API is disabled or denies access. --member reads the v2 keys from the disk"
+        yield Finding(Level.UNCHECKED, "v2 keys", text)
+    if hidden := [each.name for each in remote if each.arguments is None]:
+        text = (
+            f"the command line of {', '.join(hidden)} is not available at /debug/vars. Use "
+            "--member NAME, and pass the member's flags after --"
+        )
+        yield Finding(Level.UNCHECKED, "flags", text)
+    if remote:
+        text = (
+            "ETCD_* variables, configuration files, certificates and free disk space are not "
+            "visible over the network. Repeat this command on each member's host, with etcd's "
+            f"variables set, and add: {', '.join(f'--member {each.name}' for each in remote)}"
+        )
+        yield Finding(Level.UNCHECKED, "hosts", text)

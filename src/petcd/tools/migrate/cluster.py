@@ -1,10 +1,11 @@
 """The migration checks that need only the facts from `survey`."""
 
 from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import Enum
 from typing import Final
 
 from petcd.base.go_text.units import format_size
-from petcd.cli.migrate.survey import Survey, SurveyedMember
 from petcd.core.cluster.versions import NEWEST
 from petcd.server.config.checks import reject_unsupported
 from petcd.server.config.command_line import parse_arguments
@@ -12,13 +13,31 @@ from petcd.server.config.feature_gates import apply_gates
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.membership.old_members import PATCH_MIN, checks_permissions
 from petcd.server.start.versions import MEMBER_VERSION_MIN
-from petcd.tools.migrate.findings import Finding, Level
+from petcd.tools.migrate.survey import Survey, SurveyedMember
 
 OLDEST: Final = (3, 4)
 NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}
 """The first releases that reject a put in a nested transaction during a NOSPACE alarm."""
 TXN_DEPTH_MAX: Final = 149
 QUOTA_WARNING_RATIO: Final = 0.8
+
+
+class Level(Enum):
+    """The result of a check. The value is the label in the report."""
+
+    OK = "ok"
+    WARNING = "warning"
+    UNCHECKED = "not checked"
+    BLOCKER = "BLOCKER"
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One line of the report. Unless `level` is OK, `text` says what to do."""
+
+    level: Level
+    topic: str
+    text: str
 
 
 def dotted(series: tuple[int, int]) -> str:
@@ -70,17 +89,17 @@ def _availability(survey: Survey, is_in_place: bool) -> Iterator[Finding]:
 def _hashes(survey: Survey) -> Iterator[Finding]:
     if survey.voters < 2:
         return
-    hashes = [each.hashkv for each in survey.members if each.hashkv is not None]
-    if len(hashes) < survey.voters or len({each.compact_revision for each in hashes}) > 1:
+    hashes = [(each.name, each.hash) for each in survey.members if each.hash is not None]
+    if len({value for _, value in hashes}) > 1:
+        listed = ", ".join(f"{name} {value}" for name, value in hashes)
+        text = f"the members' hashes differ ({listed}). Replace the corrupt member first"
+        yield Finding(Level.BLOCKER, "data", text)
+    elif len(hashes) < survey.voters:
         text = (
             "the members' hashes could not be compared. Retry as a user with the root role, and "
             "raise --command-timeout if the database is large"
         )
         yield Finding(Level.UNCHECKED, "data", text)
-    elif len({each.hash for each in hashes}) > 1:
-        listed = ", ".join(f"{m.name} {m.hashkv.hash}" for m in survey.members if m.hashkv)
-        text = f"the members' hashes differ ({listed}). Replace the corrupt member first"
-        yield Finding(Level.BLOCKER, "data", text)
     else:
         yield Finding(Level.OK, "data", "all voting members have the same hash")
 
@@ -154,10 +173,10 @@ def _authentication(survey: Survey) -> Iterator[Finding]:
 
 def _size(survey: Survey) -> Iterator[Finding]:
     largest = max(survey.members, key=lambda each: each.status.dbSize)
-    size, quota = largest.status.dbSize, largest.quota_bytes
+    size, quota = largest.status.dbSize, largest.status.dbSizeQuota
     text = f"the largest database has {format_size(size)}"
-    text += "" if largest.keys is None else f" and {largest.keys:,} keys"
-    text += f"; the quota is {format_size(quota)}" if quota and quota > 0 else ""
+    text += "" if largest.keys is None else f" and {largest.keys:,.0f} keys"
+    text += f"; the quota is {format_size(quota)}" if quota > 0 else ""
     if quota and size > QUOTA_WARNING_RATIO * quota > 0:
         advice = "Compact and defragment, or raise --quota-backend-bytes, to avoid a NOSPACE alarm"
         yield Finding(Level.WARNING, "size", f"{text}. {advice}")
