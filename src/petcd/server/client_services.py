@@ -176,6 +176,8 @@ class ClientServices:
             return None
         settings = TenantSettings(config.user_rate_limits, bytes_max, keys_max)
         limits = TenantLimits(settings, self._engine.runtime, self._loop)
+        if limits.usage.prefixes:
+            self._engine.runtime.filter_proposals(limits.propose)
         self._metrics.add(lambda: tenant_families(limits))
         return limits
 

@@ -4,6 +4,9 @@
 `raft_cycles` drives both.
 """
 
+from collections.abc import Callable
+from functools import partial
+
 from petcd.api import service_host
 from petcd.api.large_responses import LargeResponses
 from petcd.api.service_host import Applied, ContextT, Done
@@ -75,6 +78,7 @@ class Runtime:
         self._loop = loop
         self._backend = backend
         self._proposals = proposals
+        self._filtered: service_host.Propose | None = None
         self._reads = reads
         self._mailbox = mailbox
         self._passwords = passwords
@@ -107,7 +111,14 @@ class Runtime:
         caller: object = None,
     ) -> None:
         """Queue an encoded internal request for the Raft log."""
-        self._proposals.propose(request_id, data, finish, context, caller)
+        if self._filtered is None or caller is None:
+            self._proposals.propose(request_id, data, finish, context, caller)
+        else:
+            self._filtered(request_id, data, finish, context, caller)
+
+    def filter_proposals(self, check: Callable[..., None]) -> None:
+        """Send each client's proposal to `check(propose, *arguments)`, which may pass it on."""
+        self._filtered = partial(check, self._proposals.propose)
 
     def read(
         self,
