@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from certificates import Authority
 from external_tools import etcd_kind
-from released import extract_release
+from released import RELEASES, extract_release
 from secure_members import PASSWORD_CLIENTS, SecureMember, enable_authentication, log_in
 
 from faults.cycles import Run, loaded
@@ -281,9 +281,10 @@ def test_a_downgrade_from_3_7_to_3_6_completes_while_petcd_leads(tmp_path: Path)
     asyncio.run(downgrade())
 
 
-def test_release_0_1_0_is_upgraded_member_by_member(tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", RELEASES)
+def test_a_release_is_upgraded_member_by_member(version: str, tmp_path: Path) -> None:
     members = m1, m2, m3 = cluster_of("petcd", tmp_path)
-    source = extract_release(tmp_path / "release", "src") / "src"
+    source = extract_release(tmp_path / "release", "src", version=version) / "src"
     for member in members:
         member.source = source
 

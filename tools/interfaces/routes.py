@@ -8,13 +8,13 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
-from bench.ports import free_port
+from testkit.polling import wait_until
+from testkit.ports import free_port
 
 TIMEOUT_S = 120
 # The source code builds some paths from one of these prefixes and a string literal.
@@ -58,14 +58,11 @@ def _routes(ports: dict[str, int], paths: list[str]) -> Iterator[str]:
                 yield f"route {name} {path}"
 
 
-def _wait_until_healthy(member: "subprocess.Popen[bytes]", port: int) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while member.poll() is None and time.monotonic() < deadline:
-        with suppress(OSError):
-            if _get(port, "/health")[0] == 200:
-                return
-        time.sleep(0.1)
-    raise SystemExit("the member did not start")
+def _is_healthy(member: "subprocess.Popen[bytes]", port: int) -> bool:
+    assert member.poll() is None, "the member exited"
+    with suppress(OSError):
+        return _get(port, "/health")[0] == 200
+    return False
 
 
 def main() -> None:
@@ -80,7 +77,7 @@ def main() -> None:
         subprocess.Popen(command, cwd=directory, stdout=sys.stderr) as member,
     ):
         try:
-            _wait_until_healthy(member, ports["client"])
+            wait_until(lambda: _is_healthy(member, ports["client"]), timeout_s=TIMEOUT_S)
             print("\n".join(_routes(ports, sys.stdin.read().split())))
         finally:
             member.kill()

@@ -411,9 +411,9 @@ class Watch(Generic[T]):
         return self._is_entering and self._state is not None and self._state.id is not None
 
     def has_news(self) -> bool:
-        """Deprecated. Return whether the watch has buffered events or a change of state."""
-        warn("has_news() is deprecated; use has_update()", DeprecationWarning, stacklevel=2)
-        return self.has_update()
+        """Deprecated. Return whether the watch has buffered events or has ended."""
+        warn("has_news() is deprecated; iterate over the watch", DeprecationWarning, stacklevel=2)
+        return bool(self._events) or self._end is not None or self._is_cancelled
 
     def take(self, update: WatchUpdate) -> None:
         """Buffer an update from the server, and pause the watch if the buffer is full."""

@@ -14,7 +14,6 @@ from unittest.mock import Mock
 import pytest
 
 import petcd
-from bench.connection import GrpcError, connect, literal
 from petcd.api.tenants.limits import (
     PROMPT_REJECTIONS_PER_S,
     LimitExceeded,
@@ -31,6 +30,7 @@ from petcd.server.config.settings import load_config
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.fast.hot import internal_put
 from petcd.wire.kv import PutRequest, RangeRequest
+from testkit.connection import GrpcError, connect, literal
 
 
 def http(server, method, path, body=None, headers=()):
