@@ -31,6 +31,7 @@ from petcd.storage.memory import MemoryBackend
 from petcd.wire.fast.hot import internal_put
 from petcd.wire.kv import PutRequest, RangeRequest
 from testkit.connection import GrpcError, connect, literal
+from testkit.polling import wait_until
 
 
 def http(server, method, path, body=None, headers=()):
@@ -141,6 +142,17 @@ def test_concurrent_writes_of_a_user_fill_a_prefix_exactly():
                 await alice.transaction(then=[petcd.Delete("/a/first"), petcd.Put("/a/new", "x")])
 
     asyncio.run(run())
+
+
+def test_a_transaction_that_takes_several_steps_is_checked_and_released():
+    def puts(name, count):
+        keys = [b64(f"/a/{name}{number}".encode()) for number in range(count)]
+        return {"request_txn": {"success": [{"request_put": {"key": key}} for key in keys]}}
+
+    with petcd.Server(prefix_keys_limits="/a/=100") as server:
+        assert txn(server, puts("x", 101))[0] == 429
+        wait_until(lambda: txn(server, puts("y", 100))[0] == 200)
+        wait_for_usage(server, "keys", "/a/", 100)
 
 
 def test_a_write_that_timed_out_keeps_its_reservation_until_a_read_succeeds():
