@@ -138,6 +138,8 @@ def render(arguments: list[str]) -> int:
 def faults(arguments: list[str]) -> int:
     ensure("runtime", "bench")
     env = {**with_checkout_on_path(), "PETCD_REAL_ETCD": str(ensure_real_etcd())}
+    if builds.has_compiled_petcd():
+        env["PETCD_COMPILED"] = str(COMPILED)
     exec_command([str(PYTHON), "-m", "faults", *arguments], env)
 
 

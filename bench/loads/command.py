@@ -8,8 +8,9 @@ from statistics import median
 
 from bench.loads.setups import LOADS, SETUPS, SOURCE, Figures, running_target
 from bench.measures import Unit
-from bench.report import machine, shown, write_between_marks
+from bench.report import machine, shown
 from testkit.go_programs import GoUnavailable, build_go_program
+from testkit.results import write_between_marks
 from testkit.servers import ROOT, ServerFailed, real_version
 
 KEYS, QUICK_KEYS = 100_000, 2_000
