@@ -29,6 +29,9 @@ def pytest_output(*arguments: str, **variables: str) -> str:
     [
         ("unit/new_package/test_new.py", "fast"),
         ("unit/client/test_new.py", "fast wheel"),
+        ("integration/cli/test_new.py", "fast wheel"),
+        ("integration/server/test_new.py", "fast"),
+        ("tooling/test_new.py", "fast"),
         ("smoke/test_new.py", "fast wheel"),
         ("fuzz/test_new.py", "slow"),
         ("simulation/test_seeded_bugs.py", "seeded-bugs"),
@@ -44,6 +47,12 @@ def test_the_directory_decides_the_phases_of_a_new_file(path: str, phases: str) 
 def test_a_long_unit_test_moves_to_the_slow_tier() -> None:
     assert tiers.phases_of("unit/mvcc/test_new.py", {"slow"}) == {"slow"}
     assert tiers.may_run("unit/mvcc/test_new.py", "slow")
+
+
+def test_a_file_marker_chooses_the_phase_without_an_import() -> None:
+    source = "pytestmark = [\n    pytest.mark.wheel_only,\n]\n@pytest.mark.slow\ndef test(): ..."
+    assert tiers.file_markers(source) == {"wheel_only"}
+    assert tiers.phases_of("integration/server/test_new.py", {"wheel_only"}) == {"wheel"}
 
 
 def test_a_phase_omits_only_files_that_the_wheel_phase_runs_completely() -> None:

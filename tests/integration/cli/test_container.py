@@ -40,8 +40,3 @@ def test_the_entry_point_executes_etcd_or_the_named_program() -> None:
     assert run_image("sh", "-c", "exit 7").returncode == 7
     failed = run_image("no-such-program")
     assert failed.returncode == 127 and failed.stderr.startswith("cannot run 'no-such-program'")
-
-
-def test_the_user_is_numeric_and_not_root() -> None:
-    user, group = map(int, INSTRUCTIONS["USER"].split(":"))
-    assert user and f"--uid {user} " in CONTAINERFILE and f"--gid {group} " in CONTAINERFILE

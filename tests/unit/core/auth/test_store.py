@@ -1,6 +1,6 @@
 """Users and roles: what changes the revision, and what is refused while authentication is on.
 
-Random changes are compared with the real etcd in `tests/conformance/test_auth_rules.py`.
+Random changes are compared with the real etcd in `tests/conformance/`.
 """
 
 import pytest
