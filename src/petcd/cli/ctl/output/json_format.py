@@ -12,30 +12,17 @@ from petcd.wire.codec import Message
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from petcd.cli.ctl.output.printers import AccessChange, MemberChange
     from petcd.client.watch_session import WatchUpdate
-    from petcd.wire.auth import (
-        AuthRoleGetResponse,
-        AuthRoleListResponse,
-        AuthStatusResponse,
-        AuthUserGetResponse,
-        AuthUserListResponse,
-    )
     from petcd.wire.cluster import MemberListResponse
     from petcd.wire.header import ResponseHeader
-    from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
     from petcd.wire.lease import (
         LeaseGrantResponse,
         LeaseKeepAliveResponse,
         LeaseLeasesResponse,
-        LeaseRevokeResponse,
         LeaseTimeToLiveResponse,
     )
     from petcd.wire.maintenance import (
-        AlarmResponse,
-        DowngradeResponse,
         HashKVResponse,
-        MoveLeaderResponse,
         StatusResponse,
     )
 
@@ -62,20 +49,8 @@ class JsonPrinter(Printer):
 
     name = "json"
 
-    def _message(self, message: Message) -> None:
+    def message(self, message: Message) -> None:
         self.console.line(message_json(message))
-
-    def get(self, response: RangeResponse) -> None:
-        self._message(response)
-
-    def put(self, response: PutResponse) -> None:
-        self._message(response)
-
-    def delete(self, response: DeleteRangeResponse) -> None:
-        self._message(response)
-
-    def txn(self, response: TxnResponse) -> None:
-        self._message(response)
 
     def watch(self, update: WatchUpdate) -> None:
         events = "null"
@@ -92,9 +67,6 @@ class JsonPrinter(Printer):
         self.console.line(
             _flat(response.header, f'"ID":{response.ID},"TTL":{response.TTL},"Error":{error}')
         )
-
-    def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
-        self._message(response)
 
     def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
         self.console.line(_flat(response.header, f'"ID":{response.ID},"TTL":{response.TTL}'))
@@ -115,7 +87,7 @@ class JsonPrinter(Printer):
 
     def member_list(self, response: MemberListResponse) -> None:
         if not self.hex_bytes:
-            self._message(response)
+            self.message(response)
             return
         header = response.header
         ids = (header.cluster_id, header.member_id) if header is not None else (0, 0)
@@ -130,18 +102,6 @@ class JsonPrinter(Printer):
             f'{{"header":{{"cluster_id":"{ids[0]:x}","member_id":"{ids[1]:x}","raft_term":{term}}}'
         )
         self.console.line(start + (f',"members":{_array(members)}' if members else "") + "}")
-
-    def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
-        self._message(response)
-
-    def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:
-        self._message(response)
-
-    def downgraded(self, what: str, response: DowngradeResponse) -> None:
-        self._message(response)
-
-    def alarms(self, response: AlarmResponse) -> None:
-        self._message(response)
 
     def endpoint_health(self, found: Sequence[Health]) -> None:
         items = []
@@ -169,24 +129,6 @@ class JsonPrinter(Printer):
             f'{{"hash":{status.hash},"revision":{status.revision},'
             f'"totalKey":{status.total_keys},"totalSize":{status.size}}}'
         )
-
-    def auth_status(self, response: AuthStatusResponse) -> None:
-        self._message(response)
-
-    def access_changed(self, what: str, response: AccessChange) -> None:
-        self._message(response)
-
-    def user_get(self, name: str, response: AuthUserGetResponse) -> None:
-        self._message(response)
-
-    def user_list(self, response: AuthUserListResponse) -> None:
-        self._message(response)
-
-    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
-        self._message(response)
-
-    def role_list(self, response: AuthRoleListResponse) -> None:
-        self._message(response)
 
     def _by_endpoint(self, name: str, found: Sequence[tuple[str, Message]]) -> None:
         items = [

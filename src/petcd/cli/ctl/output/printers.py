@@ -1,8 +1,4 @@
-"""The interface of an output format. Each format is implemented in a `*_format` module.
-
-A format overrides the methods for the responses that it supports. The inherited methods raise an
-error.
-"""
+"""The interface of an output format. Each format is implemented in a `*_format` module."""
 
 from __future__ import annotations
 
@@ -40,6 +36,7 @@ if TYPE_CHECKING:
         MemberRemoveResponse,
         MemberUpdateResponse,
     )
+    from petcd.wire.codec import Message
     from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
     from petcd.wire.lease import (
         LeaseGrantResponse,
@@ -111,7 +108,7 @@ class SnapshotStatus:
 class Printer:
     r"""The base class of output formats.
 
-    Each print method raises an "unsupported format" error unless a subclass overrides it.
+    Unless a format overrides a print method or `message`, the method raises CommandError.
     `hex_bytes` is the value of `--hex`, with which the simple format prints keys and values as
     `\xNN` escapes.
     """
@@ -126,38 +123,42 @@ class Printer:
         """Raise CommandError because this format cannot print the response."""
         raise CommandError(BAD_FEATURE, f"{self.name} not supported as output format")
 
-    def get(self, response: RangeResponse) -> None:
+    def message(self, message: Message) -> None:
+        """Print a response that has no layout of its own in this format."""
         self.unsupported()
+
+    def get(self, response: RangeResponse) -> None:
+        self.message(response)
 
     def put(self, response: PutResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def delete(self, response: DeleteRangeResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def txn(self, response: TxnResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def watch(self, update: WatchUpdate) -> None:
         self.unsupported()
 
     def grant(self, response: LeaseGrantResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
-        self.unsupported()
+        self.message(response)
 
     def leases(self, response: LeaseLeasesResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def member_list(self, response: MemberListResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
         """Print the result of a membership change.
@@ -165,20 +166,20 @@ class Printer:
         `what` is the phrase that describes the change to the cluster in the printed message: "added
         to", "removed from", "updated in" or "promoted in".
         """
-        self.unsupported()
+        self.message(response)
 
     def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def downgraded(self, what: str, response: DowngradeResponse) -> None:
         """Print a downgrade response.
 
         `what` is the message to print with `--write-out=simple`.
         """
-        self.unsupported()
+        self.message(response)
 
     def alarms(self, response: AlarmResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def endpoint_health(self, found: Sequence[Health]) -> None:
         self.unsupported()
@@ -196,26 +197,26 @@ class Printer:
         self.unsupported()
 
     def auth_status(self, response: AuthStatusResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def access_changed(self, what: str, response: AccessChange) -> None:
         """Print the result of a change to a user or role.
 
         `what` is the message to print with `--write-out=simple`.
         """
-        self.unsupported()
+        self.message(response)
 
     def user_get(self, name: str, response: AuthUserGetResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def user_list(self, response: AuthUserListResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
     def role_list(self, response: AuthRoleListResponse) -> None:
-        self.unsupported()
+        self.message(response)
 
 
 def load_printer(name: str, console: Console, hex_bytes: bool) -> Printer:

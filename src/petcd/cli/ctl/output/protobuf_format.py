@@ -14,18 +14,8 @@ from petcd.wire.watch import WatchResponse
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from petcd.cli.ctl.output.printers import AccessChange, MemberChange
     from petcd.client.watch_session import WatchUpdate
-    from petcd.wire.auth import (
-        AuthRoleGetResponse,
-        AuthRoleListResponse,
-        AuthStatusResponse,
-        AuthUserGetResponse,
-        AuthUserListResponse,
-    )
-    from petcd.wire.cluster import MemberListResponse
     from petcd.wire.codec import Message
-    from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
     from petcd.wire.lease import (
         LeaseGrantResponse,
         LeaseKeepAliveResponse,
@@ -33,7 +23,6 @@ if TYPE_CHECKING:
         LeaseRevokeResponse,
         LeaseTimeToLiveResponse,
     )
-    from petcd.wire.maintenance import AlarmResponse, DowngradeResponse, MoveLeaderResponse
 
 
 class ProtobufPrinter(Printer):
@@ -41,24 +30,12 @@ class ProtobufPrinter(Printer):
 
     name = "protobuf"
 
-    def _message(self, message: Message | None) -> None:
+    def message(self, message: Message | None) -> None:
         if message is not None:
             self.console.write(message.encode())
 
-    def get(self, response: RangeResponse) -> None:
-        self._message(response)
-
-    def put(self, response: PutResponse) -> None:
-        self._message(response)
-
-    def delete(self, response: DeleteRangeResponse) -> None:
-        self._message(response)
-
-    def txn(self, response: TxnResponse) -> None:
-        self._message(response)
-
     def watch(self, update: WatchUpdate) -> None:
-        self._message(
+        self.message(
             WatchResponse(
                 header=update.header,
                 events=update.events or [],
@@ -68,7 +45,7 @@ class ProtobufPrinter(Printer):
         )
 
     def grant(self, response: LeaseGrantResponse) -> None:
-        self._message(response.header)
+        self.message(response.header)
 
     def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
         header = response.header or ResponseHeader()
@@ -80,43 +57,10 @@ class ProtobufPrinter(Printer):
         )
 
     def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
-        self._message(response.header)
+        self.message(response.header)
 
     def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
-        self._message(response.header)
+        self.message(response.header)
 
     def leases(self, response: LeaseLeasesResponse) -> None:
-        self._message(response.header)
-
-    def member_list(self, response: MemberListResponse) -> None:
-        self._message(response)
-
-    def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
-        self._message(response)
-
-    def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:
-        self._message(response)
-
-    def downgraded(self, what: str, response: DowngradeResponse) -> None:
-        self._message(response)
-
-    def alarms(self, response: AlarmResponse) -> None:
-        self._message(response)
-
-    def auth_status(self, response: AuthStatusResponse) -> None:
-        self._message(response)
-
-    def access_changed(self, what: str, response: AccessChange) -> None:
-        self._message(response)
-
-    def user_get(self, name: str, response: AuthUserGetResponse) -> None:
-        self._message(response)
-
-    def user_list(self, response: AuthUserListResponse) -> None:
-        self._message(response)
-
-    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
-        self._message(response)
-
-    def role_list(self, response: AuthRoleListResponse) -> None:
-        self._message(response)
+        self.message(response.header)
