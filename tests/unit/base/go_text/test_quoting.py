@@ -1,11 +1,8 @@
 """Strings as Go quotes and reads them."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from petcd.base.go_text.quoting import SyntaxFault, quote, unquote
-from petcd.core.raft.quoting import quote_bytes
 
 
 @pytest.mark.parametrize(
@@ -27,12 +24,6 @@ def test_a_value_is_quoted_as_go_does(value: bytes | str, literal: str) -> None:
     assert quote(value) == literal
     if isinstance(value, bytes):
         assert unquote(literal) == value
-
-
-@given(st.binary() | st.text().map(str.encode))
-def test_raft_quotes_alike(value: bytes) -> None:
-    """Raft imports nothing of ours, so it has a few lines of its own."""
-    assert quote_bytes(value) == quote(value)
 
 
 @pytest.mark.parametrize(

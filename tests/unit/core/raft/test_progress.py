@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from petcd.core.raft import InvariantBroken
 from petcd.core.raft.tracking.inflights import Inflights
-from petcd.core.raft.tracking.progress import Progress, ProgressState, describe_progress
+from petcd.core.raft.tracking.progress import Progress, ProgressState
+from sim.traces.describe import describe_progress
 
 PROBE, REPLICATE, SNAPSHOT = (
     ProgressState.PROBE,

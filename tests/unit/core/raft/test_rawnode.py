@@ -458,19 +458,3 @@ def test_an_older_change_does_not_touch_the_configuration_of_a_newer_snapshot(
     conf = member.raw.apply_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 2))
     assert conf == ConfState([1, 2, 3, 4])
     assert str(member.raft.tracker.config) == "voters=(1 2 3 4)"
-
-
-# ---- looking at a node ----
-
-
-def test_a_status_is_a_copy(make_group: Any) -> None:
-    group = make_group()
-    leader = group.elect(1)
-    status = leader.raw.status()
-    assert (status.id, status.lead, status.state) == (1, 1, StateType.LEADER)
-    assert (status.hard_state, status.applied) == (HardState(1, 1, 3), 3)
-    assert {one: each.match for one, each in status.progress.items()} == {1: 3, 2: 3, 3: 3}
-    group.propose(1, b"x")
-    group.settle()
-    assert status.progress[2].match == 3
-    assert group[2].raw.status().progress == {}

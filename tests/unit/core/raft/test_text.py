@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from petcd.base.go_text.quoting import quote
 from petcd.core.raft import (
     ConfChange,
     ConfChangeCorrupt,
@@ -23,13 +24,10 @@ from petcd.core.raft import (
     SnapshotMetadata,
     SoftState,
     decode_conf_change,
-    describe_entry,
-    describe_message,
-    describe_ready,
     encode_conf_change,
 )
 from petcd.core.raft.changes import decode_v1, decode_v2
-from petcd.core.raft.quoting import quote_bytes
+from sim.traces.describe import describe_entry, describe_message, describe_ready
 
 U64 = st.integers(0, (1 << 64) - 1)
 V1 = st.builds(ConfChange, st.integers(0, 3), U64, st.binary(max_size=9), U64)
@@ -121,7 +119,7 @@ def test_changes_know_how_they_are_carried_out() -> None:
     ],
 )
 def test_bytes_are_quoted_as_go_does(data: bytes, text: str) -> None:
-    assert quote_bytes(data) == text
+    assert quote(data) == text
 
 
 def test_entries_show_their_data_or_their_change() -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from petcd.base.go_text.quoting import quote
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ProposalDropped, RaftError, broken
@@ -20,7 +21,6 @@ from petcd.core.raft.kinds import (
     MessageType,
 )
 from petcd.core.raft.logger import DEBUG, INFO, WARNING
-from petcd.core.raft.quoting import quote_bytes
 from petcd.core.raft.roles import reads
 from petcd.core.raft.roles.replication import (
     broadcast_append,
@@ -198,7 +198,7 @@ def _describe_change(change: ConfChangeV2) -> str:
         name = CONF_CHANGE_TYPE_NAMES[single.type]
         text += f" changes:{{type:{name} node_id:{single.node_id}}}"
     if change.context:
-        text += f" context:{quote_bytes(change.context)}"
+        text += f" context:{quote(change.context)}"
     return text
 
 

@@ -248,8 +248,3 @@ class Progress:
             if self.inflights.is_full():
                 text += "[full]"
         return text
-
-
-def describe_progress(progress: dict[int, Progress]) -> str:
-    """Format one line per node, sorted by ID. IDs are in decimal."""
-    return "".join([f"{one}: {progress[one]}\n" for one in sorted(progress)])

@@ -29,9 +29,6 @@ class VoteResult:
     WON: Final = 3
 
 
-VOTE_RESULT_NAMES: Final = ("", "VotePending", "VoteLost", "VoteWon")
-
-
 def majority_committed(voters: Collection[int], acked: Mapping[int, int]) -> int:
     """Return the largest index that a majority of `voters` has acknowledged. A voter that is
     missing from `acked` counts as having acknowledged index 0."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from petcd.base.go_text.quoting import quote
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import ConfChangeCorrupt
 from petcd.core.raft.kinds import (
@@ -19,8 +20,8 @@ from petcd.core.raft.kinds import (
     ConfChangeType,
     EntryType,
 )
-from petcd.core.raft.quoting import quote_bytes
 from petcd.core.raft.ready import Ready
+from petcd.core.raft.tracking.progress import Progress
 from petcd.core.raft.types import (
     ConfChangeSingle,
     ConfState,
@@ -31,6 +32,7 @@ from petcd.core.raft.types import (
     SoftState,
 )
 
+VOTE_RESULT_NAMES: Final = ("", "VotePending", "VoteLost", "VoteWon")
 _CHANGE_LETTERS: Final = {
     ConfChangeType.ADD_NODE: "v",
     ConfChangeType.ADD_LEARNER_NODE: "l",
@@ -73,7 +75,7 @@ def describe_snapshot(snapshot: Snapshot) -> str:
 def describe_entry(entry: Entry) -> str:
     """Format as `1/11 EntryNormal "put"`: term, index, type, and data or configuration change."""
     if entry.type == EntryType.NORMAL:
-        text = quote_bytes(entry.data)
+        text = quote(entry.data)
     else:
         text = _describe_conf_change(entry)
     head = f"{entry.term}/{entry.index} {ENTRY_TYPE_NAMES[entry.type]}"
@@ -157,3 +159,8 @@ def describe_ready(ready: Ready) -> str:
         return "<empty Ready>"
     sync = "true" if ready.must_sync else "false"
     return f"Ready MustSync={sync}:\n{''.join(parts)}"
+
+
+def describe_progress(progress: dict[int, Progress]) -> str:
+    """Format one line per node, sorted by ID. IDs are in decimal."""
+    return "".join([f"{one}: {progress[one]}\n" for one in sorted(progress)])
