@@ -17,7 +17,6 @@ from operator import attrgetter
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import Watcher
-from petcd.client.ranges import prefix_end
 from petcd.tools import ToolError
 from petcd.wire.kv import (
     DeleteRangeRequest,
@@ -29,6 +28,7 @@ from petcd.wire.kv import (
     RequestOp,
     TxnRequest,
 )
+from petcd.wire.ranges import prefix_end
 from petcd.wire.watch import WatchCreateRequest
 
 PAGE_KEYS = 1_000

@@ -16,7 +16,6 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.base.steps import STEP_BYTES, STEP_KEYS, STEP_ROWS, StepBudget
-from petcd.client.ranges import FROM_KEY
 from petcd.core.auth import Identity
 from petcd.transport.grpc_status import CANCELLED
 from petcd.transport.http2.call import CancellableCall
@@ -24,6 +23,7 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.console import ChildrenRequest, ChildrenResponse, SearchRequest, SearchResponse
 from petcd.wire.fast.hot import kv_value
 from petcd.wire.kv import KeyValue
+from petcd.wire.ranges import FROM_KEY
 
 KEYS_PER_SCAN: Final = 5_000
 """How many keys one step of `_search_unordered` matches, all in one call."""

@@ -20,7 +20,6 @@ from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster
 from petcd.client.errors import ClientError
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.core.mvcc.revision import row_key
 from petcd.storage.backup.replay import State
 from petcd.tools.keys.cluster import Cluster
@@ -29,6 +28,7 @@ from petcd.tools.keys.lines import Pair
 from petcd.tools.keys.names import shown, shown_value
 from petcd.tools.keys.undo_plan import Action, Plan, Step, compare
 from petcd.wire.fast.hot import decode_kv_key_meta
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 CACHED_LEASES: Final = 100_000
 """The maximum number of lease lookups that the preview caches."""

@@ -16,7 +16,6 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.dialing import DialError
 from petcd.client.errors import ClientError
-from petcd.client.ranges import prefix_end
 from petcd.tools.load_driver import Load, LoadDriver, Outcome
 from petcd.wire.kv import (
     CompactionRequest,
@@ -28,6 +27,7 @@ from petcd.wire.kv import (
     RangeResponse,
 )
 from petcd.wire.maintenance import DefragmentRequest
+from petcd.wire.ranges import prefix_end
 
 PERF_S = 60
 PERF_KEY_BYTES, PERF_VALUE_BYTES = 256, 1024

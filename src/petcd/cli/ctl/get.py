@@ -13,7 +13,6 @@ from petcd.cli.ctl.session import Session, decode
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, Flag, FlagSet
 from petcd.client import methods
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.kv import (
     KeyValue,
     RangeRequest,
@@ -22,6 +21,7 @@ from petcd.wire.kv import (
     SortOrder,
     SortTarget,
 )
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 FLAGS = (
     Flag(

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from petcd.client.ranges import prefix_end
 from petcd.proxy.grpc.rewriting import Rewriting, unchanged
 from petcd.wire.election import (
     CampaignRequest,
@@ -43,6 +42,7 @@ from petcd.wire.kv import (
 )
 from petcd.wire.lease import LeaseTimeToLiveResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
+from petcd.wire.ranges import prefix_end
 from petcd.wire.rpcs import GLOBAL, REJECTED, RPCS
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 

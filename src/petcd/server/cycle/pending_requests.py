@@ -20,13 +20,34 @@ from typing import Final
 from petcd.base.memory_budget import ESSENTIAL_BYTES_MAX, Account, holder_of
 from petcd.base.scheduler import RAFT, Scheduler
 from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
-from petcd.core.member.apply import Outcome
+from petcd.core.member.apply import LEASE_GRANT, PUT, TXN, V2, Outcome, is_removal
 from petcd.core.member.errors import Stopped, TimedOutByLeaderFailure, TooManyRequests
-from petcd.server.cycle.essential_requests import is_essential
+from petcd.core.member.quota import txn_cost
 from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Lane, Proposal, ProposalQueue
+from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import parse_internal
+from petcd.wire.kv import TxnRequest
+from petcd.wire.stepwise import is_light
 
 # A connection may have as many pending requests as this limit has free, which is at most half.
 PENDING_MAX: Final = 200_000
+
+
+def is_essential(data: bytes) -> bool:
+    """Whether the entry payload `data` is known to add no keys and no leases.
+
+    Such a request is accepted even when the memory budget is exhausted, so that an operator can log
+    in, delete keys and compact.
+    """
+    try:
+        _, field_number, body = parse_internal(data)
+        if field_number == TXN:
+            return is_light(TxnRequest, body) and not txn_cost(TxnRequest.decode(body))
+        if field_number == V2:
+            return is_removal(body)
+    except DecodeError:  # the member's own attributes, in the form that etcd 3.4 understands
+        return True
+    return field_number not in (PUT, LEASE_GRANT)
 
 
 class PendingRequests:

@@ -21,7 +21,7 @@ from petcd.server.observability.log import Logger, reason
 from petcd.server.peers.network import Network, PeerCalls
 from petcd.server.peers.peer_port import PeerPort
 from petcd.server.process.certificates import PeerTls
-from petcd.server.process.cpu_quota import processors
+from petcd.server.process.cgroups import processors
 from petcd.server.process.file_descriptors import connections_max
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.server.start.data_on_disk import DataOnDisk

@@ -18,7 +18,6 @@ from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.codecs import BYTES
 from petcd.client.errors import ClientError, FailedPrecondition, PermissionDenied
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.client.requests import kv, leases, txn
 from petcd.client.requests.call import Call
 from petcd.client.requests.listing import Listing
@@ -30,6 +29,7 @@ from petcd.tools.keys.lines import Lease, Pair
 from petcd.wire.cluster import MemberListResponse
 from petcd.wire.fast.hot_client import read_range
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
+from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.varint import read_varint
 
 T = TypeVar("T")

@@ -1,4 +1,4 @@
-"""The migration checks that need only the facts from `survey`."""
+"""Findings, and the migration checks that need only the facts from `survey`."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

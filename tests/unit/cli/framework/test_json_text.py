@@ -2,7 +2,7 @@
 
 import json
 
-from petcd.cli.framework.json_text import message_json
+from petcd.cli.ctl.output.json_format import message_json
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     KeyValue,

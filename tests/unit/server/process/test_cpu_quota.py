@@ -5,7 +5,7 @@ import os
 import pytest
 
 from petcd.server.process import cgroups as module
-from petcd.server.process.cpu_quota import processors
+from petcd.server.process.cgroups import processors
 
 
 @pytest.fixture

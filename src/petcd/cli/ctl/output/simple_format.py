@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 
 from petcd.cli.ctl.output import rows
 from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.kv import EventType, KeyValue
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

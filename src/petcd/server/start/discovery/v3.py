@@ -15,7 +15,6 @@ from petcd.client import methods
 from petcd.client.aio.connection import Connection, connect
 from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import AUTH_NOT_ENABLED
-from petcd.client.ranges import prefix_end
 from petcd.client.tls import ClientTls
 from petcd.server.start.discovery.registry import (
     SIZE_NOT_FOUND,
@@ -30,6 +29,7 @@ from petcd.version import PETCD_VERSION
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
+from petcd.wire.ranges import prefix_end
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 PREFIX = "/_etcd/registry"
