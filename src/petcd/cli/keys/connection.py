@@ -36,4 +36,4 @@ def open_cluster(session: Session, channel: Channel | None = None) -> Cluster:
     """Connect through `channel`, or to `--endpoints`. Raises CommandError or ClientError."""
     timeout_s = session.timeout_s
     later_s = timeout_s if "command-timeout" in session.flags.given else LATER_TIMEOUT_S
-    return Cluster(channel or session.channel, timeout_s, later_s)
+    return Cluster(channel or session.channel, timeout_s, later_timeout_s=later_s)

@@ -47,7 +47,7 @@ LEASE_EXISTS: Final = "etcdserver: lease already exists"
 class Cluster:
     """Reads and writes the keys and leases of one cluster."""
 
-    def __init__(self, channel: Channel, timeout_s: float, later_timeout_s: float) -> None:
+    def __init__(self, channel: Channel, timeout_s: float, *, later_timeout_s: float) -> None:
         self._channel = channel
         self._calls = Calls(channel, timeout_s)
         self._later_timeout_s = later_timeout_s

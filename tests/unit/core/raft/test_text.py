@@ -130,7 +130,7 @@ def test_entries_show_their_data_or_their_change() -> None:
     assert describe_entry(Entry(2, 1, 2, data)) == "1/2 EntryConfChangeV2 v1 r2 u3 l4"
     assert describe_entry(Entry(2, 1, 2)) == "1/2 EntryConfChangeV2"
     damaged = describe_entry(Entry(EntryType.CONF_CHANGE, 1, 2, b"\x08"))
-    assert damaged == "1/2 EntryConfChange unexpected EOF"
+    assert damaged == "1/2 EntryConfChange ConfChange: truncated"
 
 
 def test_messages_show_what_is_set() -> None:
