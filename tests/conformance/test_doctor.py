@@ -502,6 +502,9 @@ def test_etcd_is_checked_as_far_as_its_api_allows(
         enable_auth(member)
         report = until(command(member, "--user=app:secret"), lambda r: "auth" in r["passed"])
         assert {"members", "lag", "quota"} <= set(report["passed"])
+        login = ("--user=root:secret", "--dial-timeout=30s", "--command-timeout=30s")
+        code, out = run(petcd_runner, "migrate", "check", *flags_of(member), *login)
+        assert code == 0 and "petcd accepts the command line" in out and "enabled; users" in out
         request = AlarmRequest(
             action=AlarmAction.ACTIVATE,
             memberID=int(report["members"][0]["id"], 16),

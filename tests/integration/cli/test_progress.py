@@ -14,6 +14,7 @@ from petcd.cli.ctl import snapshot
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.output.progress import BYTES, KEYS, Progress
 from petcd.cli.keys import bar
+from petcd.client.snapshot_file import SnapshotFile
 from petcd.wire.maintenance import SnapshotResponse
 
 
@@ -47,7 +48,9 @@ def test_each_key_command_shows_its_unit_on_a_terminal(
     assert f" / {size} B [" in run(program, "load", "-", stdin=dumped.out.encode(), env=env).err
 
 
-def test_snapshot_save_counts_bytes_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_snapshot_save_counts_bytes_on_a_terminal(
+    tmp_path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(snapshot, "terminal_columns", lambda fd: 80)
     half = bytes(1024)
     responses = [
@@ -58,5 +61,6 @@ def test_snapshot_save_counts_bytes_on_a_terminal(monkeypatch: pytest.MonkeyPatc
     ]
     stream: Any = SimpleNamespace(receive=iter(responses).__next__)
     out = io.BytesIO()
-    snapshot.fetch(stream, io.BytesIO(), None, Console(io.BytesIO(), out, io.BytesIO()))
+    with SnapshotFile(tmp_path / "db") as file:
+        snapshot.fetch(stream, file, None, Console(io.BytesIO(), out, io.BytesIO()))
     assert b" 1.0 kB / 2.0 kB [" in out.getvalue()

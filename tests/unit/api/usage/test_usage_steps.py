@@ -1,4 +1,4 @@
-"""No step of a usage scan or of a traffic report is long. `test_slices` defines the limits."""
+"""No step of a usage scan or of a traffic report is long. `test_steps` defines the limits."""
 
 from types import SimpleNamespace
 
@@ -8,20 +8,20 @@ from petcd.api.usage.row_scan import RowScan, _read
 from petcd.api.usage.traffic import merge_steps, traffic_steps
 from petcd.transport.call_meter import SAMPLES_MAX, Sample
 from petcd.wire.usage import TopRequest, UsageRequest
-from tests.unit.base import test_slices as slices
+from tests.unit.base import test_steps
 
 
 def assert_short(meter):
-    calls, read_bytes, taken_bytes = map(max, zip(*meter.slices, strict=True))
-    assert calls <= slices.CALLS_MAX
-    assert read_bytes <= slices.READ_BYTES_MAX and taken_bytes <= slices.TAKEN_BYTES_MAX
+    calls, read_bytes, taken_bytes = map(max, zip(*meter.steps, strict=True))
+    assert calls <= test_steps.CALLS_MAX
+    assert read_bytes <= test_steps.READ_BYTES_MAX and taken_bytes <= test_steps.TAKEN_BYTES_MAX
 
 
-@pytest.mark.parametrize("length", slices.LENGTHS)
+@pytest.mark.parametrize("length", test_steps.LENGTHS)
 def test_no_step_of_a_scan_is_long(length, tmp_path):
-    meter = slices.Meter()
-    world = slices.World(tmp_path / "db", meter)
-    world.fill(length, slices.LENGTHS[length])
+    meter = test_steps.Meter()
+    world = test_steps.World(tmp_path / "db", meter)
+    world.fill(length, test_steps.LENGTHS[length])
 
     def steps():
         scan = RowScan(world.store, world.backend, UsageRequest(), recent_after=0, may_read=None)
@@ -46,6 +46,6 @@ def test_no_step_of_a_report_on_many_clients_is_long():
         report = yield from traffic_steps(samples, TopRequest(), samples[0].at_s)
         yield from merge_steps([report] * 5, 100)
 
-    meter = slices.Meter()
+    meter = test_steps.Meter()
     meter.run(steps())
     assert_short(meter)

@@ -1,4 +1,4 @@
-"""No slice of work takes more than a few milliseconds or MiB, however long the values are.
+"""No step of work takes more than a few milliseconds or MiB, however long the values are.
 
 Time is counted, not measured: calls of functions, bytes read from the backend, and the most memory
 taken. Whatever pauses in the source, or has steps, has to be run by one of the rows of WORK.
@@ -97,7 +97,7 @@ TESTED_ELSEWHERE = (
 LENGTHS = {1_000: 2_400, 100_000: 60, 1_000_000: 12}
 PAST = 10  # a revision at which all or many of the keys have another value than now
 NOTES = 300
-# A slice with the row that fills it, of what is stored and of what is pending, and a look ahead.
+# A step with the row that fills it, of what is stored and of what is pending, and a look ahead.
 READ_BYTES_MAX = 3 << 20
 TAKEN_BYTES_MAX = 6 << 20
 # At 0.1 to 0.3 us each.
@@ -105,11 +105,11 @@ CALLS_MAX = 15_000
 
 
 class Meter:
-    """What each slice cost: (calls, bytes read, most bytes taken)."""
+    """What each step cost: (calls, bytes read, most bytes taken)."""
 
     def __init__(self) -> None:
         self.calls = self.read_bytes = 0
-        self.slices: list[tuple[int, int, int]] = []
+        self.steps: list[tuple[int, int, int]] = []
         self.passed: set[tuple[str, str, int]] = set()  # (file, function, line it was left at)
         self._before_bytes = 0
 
@@ -132,7 +132,7 @@ class Meter:
 
     def end(self) -> None:
         taken_bytes = tracemalloc.get_traced_memory()[1] - self._before_bytes
-        self.slices.append((self.calls, self.read_bytes, taken_bytes))
+        self.steps.append((self.calls, self.read_bytes, taken_bytes))
         self.begin()
 
     def _note(self, frame: Any, event: str, what: object) -> None:
@@ -527,7 +527,7 @@ WORK: dict[str, Work] = {
 @pytest.fixture(scope="module")
 def measured(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str, int], Meter]:
     """Runs work over values of a length, once."""
-    directory = tmp_path_factory.mktemp("slices")
+    directory = tmp_path_factory.mktemp("steps")
 
     @cache
     def filled(length: int) -> Path:
@@ -558,10 +558,10 @@ def measured(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str, int], M
 
 @pytest.mark.parametrize("length", LENGTHS)
 @pytest.mark.parametrize("work", WORK)
-def test_no_slice_is_long(measured: Callable[[str, int], Meter], work: str, length: int) -> None:
-    slices = measured(work, length).slices
-    calls, read_bytes, taken_bytes = map(max, zip(*slices, strict=True))
-    print(f"{len(slices)} slices: {calls} calls, {read_bytes >> 10} KiB, {taken_bytes >> 10} KiB")
+def test_no_step_is_long(measured: Callable[[str, int], Meter], work: str, length: int) -> None:
+    steps = measured(work, length).steps
+    calls, read_bytes, taken_bytes = map(max, zip(*steps, strict=True))
+    print(f"{len(steps)} steps: {calls} calls, {read_bytes >> 10} KiB, {taken_bytes >> 10} KiB")
     assert calls <= CALLS_MAX
     assert read_bytes <= READ_BYTES_MAX
     assert taken_bytes <= TAKEN_BYTES_MAX
@@ -580,7 +580,7 @@ def pauses() -> Iterator[tuple[str, str, int]]:
                 continue
             returns = ast.unparse(function.returns)
             if returns.startswith("Generator[Wait,"):
-                continue  # it waits for others, and is no work in slices
+                continue  # it waits for others, and is no work in steps
             if returns.startswith("Generator") or returns == "Steps":
                 for node in ast.walk(function):
                     if isinstance(node, ast.Yield):
@@ -589,7 +589,7 @@ def pauses() -> Iterator[tuple[str, str, int]]:
                 yield str(path), function.name, 0
 
 
-def test_all_work_in_slices_is_measured(measured: Callable[[str, int], Meter]) -> None:
+def test_all_work_in_steps_is_measured(measured: Callable[[str, int], Meter]) -> None:
     passed: set[tuple[str, str, int]] = set()
     for work in WORK:
         for length in LENGTHS:
