@@ -9,7 +9,7 @@ from typing import TypeVar, overload
 T = TypeVar("T")
 Description = str | Callable[[], object]
 
-TIMEOUT_S = 60.0  # generous, so that only a failure reaches it, even on a loaded machine
+TIMEOUT_S = 90.0  # generous, so that only a failure reaches it, even on a loaded machine
 FIRST_INTERVAL_S = 0.002
 INTERVAL_S = 0.05
 

@@ -200,17 +200,18 @@ class Server:
             self.process.send_signal(signal.SIGCONT)  # a paused process would not handle SIGTERM
             self.process.send_signal(signal.SIGTERM)
 
-    def stop(self) -> None:
-        """Sends SIGTERM, then SIGKILL if the process has not exited after STOP_TIMEOUT_S."""
+    def stop(self) -> int | None:
+        """Sends SIGTERM, and SIGKILL after STOP_TIMEOUT_S. Returns the exit code, if it ran."""
         if self.process is None:
-            return
+            return None
         self.terminate()
         try:
             self.process.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
-        self.process = None
+        code, self.process = self.process.returncode, None
+        return code
 
     def kill(self) -> None:
         """Sends SIGKILL, which leaves the data directory as it is at this moment."""
@@ -223,6 +224,16 @@ class Server:
         self.stop()
         if not self.is_kept:
             shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class ConfiguredServer(Server):
+    """A server that gets only `flags`, for tests of complete command lines and config files.
+
+    Use `spawn` instead of `start`, because this class does not know the server's ports.
+    """
+
+    def command(self) -> list[str]:
+        return [*command_of(self.kind), *self.flags]
 
 
 @contextlib.asynccontextmanager

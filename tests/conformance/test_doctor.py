@@ -35,6 +35,7 @@ from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from testkit.clusters import Cluster, call, fresh_members
 from testkit.member import Member
+from testkit.polling import wait_until
 from testkit.ports import free_port, free_ports
 from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import PASSING
@@ -110,11 +111,11 @@ def own_route(member: Server, **body: bool) -> Ask:
 
 
 def until(ask: Ask, is_wanted: Callable[[Report], object]) -> Report:
-    deadline = time.monotonic() + WAIT_S
-    while not is_wanted(report := ask()):
-        assert time.monotonic() < deadline, json.dumps(report, indent=1)
-        time.sleep(0.3)
-    return report
+    return wait_until(
+        lambda: is_wanted(report := ask()) and report,
+        lambda: json.dumps(ask(), indent=1),
+        interval_s=0.3,
+    )
 
 
 def has(report: Report, code: str, severity: str = "", **params: str) -> bool:

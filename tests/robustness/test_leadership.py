@@ -5,7 +5,6 @@
 
 import asyncio
 import json
-import time
 import urllib.request
 from pathlib import Path
 
@@ -23,6 +22,7 @@ from bench.failover.leadership import (
 from petcd.server.autopilot.gate import OFF, ON
 from petcd.wire.maintenance import MoveLeaderRequest
 from testkit.clusters import Cluster, call, member_id, status
+from testkit.polling import async_wait_until
 from testkit.requests import MOVE_LEADER
 from testkit.servers import Server
 
@@ -44,10 +44,7 @@ def metrics(server: Server) -> list[str]:
 
 
 async def until_logged(server: Server, message: str) -> None:
-    until_s = time.monotonic() + 60
-    while not lines(server, message):
-        assert time.monotonic() < until_s, f"{server.name} did not log: {message}"
-        await asyncio.sleep(0.1)
+    await async_wait_until(lambda: lines(server, message), f"{server.name} did not log: {message}")
 
 
 async def move_leader(cluster: Cluster, to: Server) -> None:

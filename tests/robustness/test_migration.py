@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
@@ -26,6 +25,7 @@ from petcd.wire.maintenance import DowngradeAction, DowngradeRequest, HashKVRequ
 from testkit.clusters import UNREACHABLE, call, status
 from testkit.connection import GrpcError
 from testkit.etcd_releases import SERIES
+from testkit.polling import async_wait_until
 from testkit.requests import HASH_KV, PUT, RANGE, one_range
 from testkit.servers import ServerFailed, binaries_of
 
@@ -40,13 +40,12 @@ pytestmark = pytest.mark.timeout(600)
 
 
 async def until(what: str, holds: Callable[[], Awaitable[bool]]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
+    async def attempt() -> bool:
         with contextlib.suppress(*UNREACHABLE):
-            if await holds():
-                return
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        await asyncio.sleep(0.1)
+            return await holds()
+        return False
+
+    await async_wait_until(attempt, f"waiting until {what}", interval_s=0.1)
 
 
 class Migration:

@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ import pytest
 from devtools import builds, commands, environment, testing
 from devtools.output import DevError
 from devtools.testing import Result
+from testkit.polling import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -240,8 +240,7 @@ def test_the_background_phase_starts_first_and_its_failure_fails_the_run(
     script = f"open({str(started)!r}, 'w').close(); print('a bug was missed'); raise SystemExit(1)"
 
     def wait_for_background(*_: object) -> int:
-        while not started.exists():
-            time.sleep(0.01)
+        wait_until(started.exists)
         return 0
 
     monkeypatch.setattr(testing, "ensure_real_etcd", lambda: tmp_path)

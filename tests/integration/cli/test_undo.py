@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from backup_runs import wait_until
 from commands import Ran, run
 
 import petcd
@@ -20,6 +19,7 @@ from petcd.storage.backup.writing import TimelineWriter
 from petcd.tools.backup_agent.snapshots import download, store
 from petcd.tools.backup_agent.source import Source
 from petcd.tools.keys.cluster import Cluster
+from testkit.polling import wait_until
 
 
 class Terminal(io.BytesIO):

@@ -10,7 +10,7 @@ import select
 import subprocess
 import sys
 import threading
-import time
+from functools import partial
 
 import pytest
 
@@ -18,6 +18,7 @@ import petcd
 from petcd.client import errors as e
 from petcd.client.blocking.io import Io
 from petcd.client.environment import client_arguments
+from testkit.polling import wait_until
 
 DEAD = "127.0.0.1:1"
 
@@ -28,11 +29,7 @@ def server():
         yield server
 
 
-def eventually(condition) -> None:
-    deadline = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
+eventually = partial(wait_until, timeout_s=20)
 
 
 class Interrupt(BaseException):

@@ -8,7 +8,6 @@ import signal
 import socket
 import sys
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ import petcd
 from petcd.embedded import exits, in_process, supervisor
 from petcd.errors import ClientError, MemberRemoved, ServerError
 from petcd.server.config.settings import load_config
+from testkit.polling import wait_until
 from testkit.ports import free_port, free_ports
 
 BOTH_MODES = pytest.mark.parametrize("process", [True, False])
@@ -33,13 +33,6 @@ def settings(folder: Path, name: str = "m1", scheme: str = "http", **more):
         "listen_peer_urls": [f"http://127.0.0.1:{peer}"],
         **more,
     }
-
-
-def until(condition) -> None:
-    deadline_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.01)
 
 
 def count(caplog, text: str) -> int:
@@ -151,7 +144,10 @@ def test_a_start_without_a_quorum_times_out_or_ends_with_close(process, tmp_path
     caplog.set_level(logging.INFO, "petcd")
     server = petcd.Server(initial_cluster=peers, **options)
     closing = threading.Thread(
-        target=lambda: (until(lambda: count(caplog, "starting an etcd server")), server.close())
+        target=lambda: (
+            wait_until(lambda: count(caplog, "starting an etcd server")),
+            server.close(),
+        )
     )
     closing.start()
     with pytest.raises(ServerError, match="is closed"):
@@ -177,7 +173,10 @@ def test_a_data_directory_in_use_is_awaited_and_then_named(tmp_path, monkeypatch
             patch.setattr(supervisor, "LOCK_WAIT_S", 0.0)
             petcd.Server(process=False, **settings(tmp_path)).start()
         closing = threading.Thread(
-            target=lambda: (until(lambda: count(caplog, "waiting for another") == 2), first.close())
+            target=lambda: (
+                wait_until(lambda: count(caplog, "waiting for another") == 2),
+                first.close(),
+            )
         )
         closing.start()
         with petcd.Server(process=False, **settings(tmp_path)):
@@ -237,7 +236,7 @@ def test_a_killed_member_restarts_with_its_data_once_its_port_is_free(
 
         caplog.handler.addFilter(take_port)
         os.kill(first, signal.SIGKILL)
-        until(lambda: count(caplog, "address already in use delay_s=0.2"))
+        wait_until(lambda: count(caplog, "address already in use delay_s=0.2"))
         caplog.handler.removeFilter(take_port)
         taken[0].close()
         assert client.get("a", timeout=60).value == "1"
@@ -269,7 +268,7 @@ def test_a_restart_with_unusable_data_ends_the_supervision(tmp_path, caplog):
     ):
         (tmp_path / "m1" / "member" / "format").write_text("9999\n")
         os.kill(server.pid, signal.SIGKILL)
-        until(lambda: count(caplog, "stopped permanently"))
+        wait_until(lambda: count(caplog, "stopped permanently"))
     assert count(caplog, "restarting") == 1
 
 

@@ -21,6 +21,7 @@ from petcd.transport.event_loop import new_event_loop
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
+from testkit.polling import async_wait_until
 
 
 class Notes:
@@ -243,9 +244,7 @@ class World:
     @staticmethod
     async def until(condition, timeout_s=10.0):
         """Give the loop turns until something holds."""
-        async with asyncio.timeout(timeout_s):
-            while not condition():
-                await asyncio.sleep(0.002)
+        await async_wait_until(condition, timeout_s=timeout_s, interval_s=0.002)
 
 
 @pytest.fixture

@@ -5,6 +5,7 @@ import json
 import shutil
 import socket
 import time
+from functools import partial
 
 import pytest
 
@@ -21,6 +22,7 @@ from petcd.storage.snapshots.file import write_snapshot
 from petcd.storage.snapshots.stream import SnapshotStream
 from petcd.wire import cluster as wire
 from petcd.wire import kv, lease, maintenance
+from testkit.polling import wait_until
 from tests.support.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
@@ -58,11 +60,7 @@ def members(cluster, name):
     return cluster.call(name, CLUSTER + b"MemberList", request, wire.MemberListResponse).members
 
 
-def wait_for(condition, limit_s=10.0):
-    until_s = time.monotonic() + limit_s
-    while not condition():
-        assert time.monotonic() < until_s, "not in time"
-        time.sleep(0.02)
+wait_for = partial(wait_until, timeout_s=10, interval_s=0.02)
 
 
 def refusal(cluster, name, path, request, answer):

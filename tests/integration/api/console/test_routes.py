@@ -1,7 +1,6 @@
 """What is served below /console, by a server in this process."""
 
 import json
-import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from hashlib import sha256
@@ -13,6 +12,7 @@ import petcd
 from petcd.api.console import samples
 from petcd.api.console.files import FOLDER, files
 from petcd.server.observability import chart_samples
+from testkit.polling import wait_until
 
 BROWSER = {"accept": "text/html,*/*;q=0.8", "user-agent": "Mozilla/5.0 (X11; Linux x86_64)"}
 WHOLE = {"range_end": "AA=="}
@@ -156,14 +156,11 @@ def test_a_member_samples_its_work_and_keeps_a_bounded_number_of_samples(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def wait_for(is_enough: Callable[[list[dict]], bool], after_ms: str = "0") -> list[dict]:
-        until_s = time.monotonic() + 60
-        while True:
+        def samples() -> list[dict]:
             _, data = ask(server, "POST", "/console/api/samples", {"after_ms": after_ms})
-            found = json.loads(data).get("samples", [])
-            if is_enough(found):
-                return found
-            assert time.monotonic() < until_s, found
-            time.sleep(0.02)
+            return json.loads(data).get("samples", [])
+
+        return wait_until(lambda: is_enough(found := samples()) and found, samples)
 
     def total(found: list[dict], name: str) -> int:
         return sum(int(sample.get(name, 0)) for sample in found)

@@ -11,6 +11,7 @@ import pytest
 
 import petcd
 from petcd.transport import buffer_budget
+from testkit.polling import wait_until
 
 ABORTED = "petcd_large_responses_aborted_total"
 KEYS, VALUE = 100, b"v" * 100_000
@@ -50,10 +51,8 @@ def metric(member, name):
 
 
 def wait_for_usage(member, is_expected, account="responses"):
-    until_s = time.monotonic() + 30
-    while not is_expected(metric(member, f'petcd_memory_budget_used_bytes{{account="{account}"}}')):
-        assert time.monotonic() < until_s
-        time.sleep(0.02)
+    name = f'petcd_memory_budget_used_bytes{{account="{account}"}}'
+    wait_until(lambda: is_expected(metric(member, name)), name, timeout_s=30, interval_s=0.02)
 
 
 @pytest.mark.parametrize("name", REQUESTS)

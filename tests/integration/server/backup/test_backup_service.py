@@ -24,16 +24,10 @@ from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.verification import verify
 from petcd.storage.backup.writing import FileWriter
 from petcd.wire.kv import KeyValue
+from testkit.polling import wait_until
 from tests.support.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
-
-
-def wait_until(condition):
-    until_s = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < until_s
-        time.sleep(0.02)
 
 
 class Site:

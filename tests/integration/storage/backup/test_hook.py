@@ -2,23 +2,15 @@
 
 import os
 import sys
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from petcd.storage.backup import hook
 from petcd.storage.backup.hook import Hook, parse_command
+from testkit.polling import wait_until
 
 APPEND = "import os, sys; print(sys.argv[2], os.environ['PETCD_BACKUP_NAME'], file=open(sys.argv[1], 'a'))"  # noqa: E501
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    until_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < until_s
-        time.sleep(0.01)
 
 
 def test_a_file_name_reaches_the_command_without_a_shell(tmp_path: Path) -> None:
