@@ -22,6 +22,7 @@ from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError
 from petcd.client.tls import ClientTls
 from petcd.wire.kv import PutRequest
+from testkit.polling import wait_until
 from testkit.servers import ConfiguredServer, real_etcd
 
 NAMES = ("m1", "m2", "m3")
@@ -68,6 +69,12 @@ class Deployment:
             assert found is not None
             return found
 
+    def is_listening(self) -> bool:
+        try:
+            return all(self.shown("server", name) for name in NAMES)
+        except OSError:
+            return False
+
     def show_their_files(self) -> bool:
         """Whether all members use the certificates that are in the folder now."""
         for name in NAMES:
@@ -105,6 +112,7 @@ def cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Depl
     try:
         for name in NAMES:
             cluster.start(name)
+        wait_until(cluster.is_listening, lambda: [each.log() for each in cluster.servers.values()])
         yield cluster
     finally:
         for server in cluster.servers.values():
