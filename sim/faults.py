@@ -19,7 +19,7 @@ from sim.admin import Admin
 from sim.check.history import Note
 from sim.check.v2_records import ClockSet
 from sim.cluster import WAL_DIR, Slot, leader_of, running
-from sim.damage import misplaced_write, rotten_bits, rotten_row
+from sim.damage import corrupt_row, misplaced_write, rotten_bits, rotten_row
 from sim.disk import Disk
 from sim.network import FAIR, Weather
 from sim.small_steps import prolong_entry
@@ -59,6 +59,7 @@ class Nemesis:
         """What a member has of its own, for all its life."""
         slot.drift = self.drift
         slot.compares_first = "rotten row" in self.kinds
+        slot.checks_integrity = "corrupt row" in self.kinds
         slot.power_lost = self._random.random() < 0.7
 
     def text(self) -> str:
@@ -212,6 +213,16 @@ class Nemesis:
         """A bit of the backend flips; members compare themselves with others when they start."""
         random = self._random
         return self._spoil(lambda disk: disk.rot(rotten_row(disk.store, random)))
+
+    def corrupt_a_row(self) -> bool:
+        """Corrupt a row of a running or a stopped member, which must notice it by itself."""
+        admin, slot = self._admin, self._victim()
+        if admin is None or slot is None or not admin.can_spare_a_disk():
+            return False
+        if self._random.random() < 0.3:
+            self._end(slot, power_lost=False)
+        slot.disk.had_corrupt_row = corrupt_row(slot.disk.store, self._random)
+        return slot.disk.had_corrupt_row
 
     def _spoil(self, spoil: Callable[[Disk], object]) -> bool:
         """Do harm to what was synced, to one member at a time, which is started again."""
@@ -413,6 +424,7 @@ NAMED_KINDS = (
     "member joined",
     "disk wiped",
     "member died",
+    "corrupt row",
 )
 # Only in runs with the feature `refused-ports`, or where the options name it.
 FIREWALL = "firewall"
@@ -431,6 +443,7 @@ FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "bit rot": Nemesis.rot,
     "misplaced write": Nemesis.misplace_a_write,
     "rotten row": Nemesis.rot_a_row,
+    "corrupt row": Nemesis.corrupt_a_row,
     "split": Nemesis.split,
     "leader isolated": Nemesis.isolate_the_leader,
     FIREWALL: Nemesis.refuse_the_leader,

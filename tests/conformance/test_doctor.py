@@ -460,6 +460,11 @@ def test_a_backup_that_is_corrupt_or_has_stopped_is_reported(tmp_path: Path) -> 
         finding(while_writing(ask, member, 1), "backup_stale", "warning", member=member.name)
 
 
+def test_a_member_that_does_not_scrub_is_reported() -> None:
+    with running([Server("petcd", "--scrub-interval=0")]) as (member,):
+        finding(command(member, "--max-scrub-delay=1ms"), "scrub_overdue", "warning")
+
+
 class Released(Server):
     """A member that runs petcd 0.1.0 from `source`."""
 
@@ -499,7 +504,11 @@ def test_etcd_is_checked_as_far_as_its_api_allows(
         report = finding(command(member), "auth_disabled")
         assert has(report, "certificate_expiring", "critical", use="--cert-file")
         assert report["members"][0]["etcd_version"].startswith(series)
-        assert reasons(report) == {"certificates": "hidden_certificates", "backups": "not_reported"}
+        assert reasons(report) == {
+            "certificates": "hidden_certificates",
+            "backups": "not_reported",
+            "scrub": "not_reported",
+        }
         enable_auth(member)
         report = until(command(member, "--user=app:secret"), lambda r: "auth" in r["passed"])
         assert {"members", "lag", "quota"} <= set(report["passed"])

@@ -106,7 +106,7 @@ def complaint(server: Server) -> dict[str, str]:
         (in_the_log, ("WAL is corrupt", ".wal at offset ")),
         (in_a_page_of_the_database, ("/snap/db: page ", " is corrupt: ")),
         (in_a_row_of_the_database, ("/snap/db: page ", " is corrupt: ")),
-        (in_a_value_of_the_database, ("/snap/db: DecodeError: ",)),
+        (in_a_value_of_the_database, ("has a wrong checksum", "at revision 22")),
         (in_the_head_of_the_database, ("/snap/db: page ", " is corrupt: ")),
     ],
 )

@@ -15,7 +15,7 @@ def extract_release(directory: Path, *paths: str, version: str = "0.1.0") -> Pat
     """Writes the release's `paths` to `directory`. Calls `missing_tool` in a shallow clone."""
     # In a CI container, another user owns the checkout.
     git = [require_tool("git"), "-c", f"safe.directory={ROOT}", "-C", str(ROOT)]
-    commit = RELEASES[version]
+    commit = RELEASES.get(version, version)  # A build without its own version is named by commit.
     command = [*git, "archive", commit, *paths]
     ended = subprocess.run(command, capture_output=True, check=False)
     if ended.returncode:

@@ -70,6 +70,13 @@ class RowRun(Protocol):
 class Buckets(Lookup, Rows, Protocol):
     """Full read and write access to the backend."""
 
+    def get_many(self, bucket: bytes, keys: list[bytes]) -> list[bytes]:
+        """Return the values of rows that must exist and never change, faster than `get` would.
+
+        The result ends early, with the value that exhausts one step's byte budget.
+        """
+        ...
+
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         """Set a key's value. The key must not be empty."""
         ...

@@ -155,6 +155,7 @@ class Server:
             die=process.die,
             calls=calls,
             ask_versions=port.ask_versions,
+            ask_hash=port.ask_hash,
             signed_tokens=tokens,
             memory=self._memory.budget,
         )

@@ -65,6 +65,15 @@ class Overlay:
             return None
         return dict(self.runs[n].rows()).get(key)
 
+    def without_written(self, keys: list[bytes]) -> list[bytes]:
+        """Return the `keys` that this overlay neither puts nor deletes."""
+        puts, deletes = self.puts, self.deletes
+        rest = [key for key in keys if key not in puts and key not in deletes]
+        if not self.runs:
+            return rest
+        first = self.runs[0].bounds()[0]
+        return [key for key in rest if key < first or self.get_from_runs(key) is None]
+
     def put_below(self, key: bytes) -> None:
         """Prepare for a put of a `key` that is not greater than `self.last`.
 

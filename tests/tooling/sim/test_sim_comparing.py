@@ -9,6 +9,7 @@ from petcd.core.mvcc.revision import row_key
 from petcd.core.mvcc.store import Store
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import KEY
+from petcd.storage.checksums import CHECKSUM_BYTES, seal
 from petcd.storage.errors import BackendCorrupt
 from petcd.wire.codec import DecodeError
 from sim.cluster import Slot
@@ -51,7 +52,9 @@ def test_a_member_with_another_history_does_not_start(world: World) -> None:
     slot = world.slots[0]
     rows = slot.disk.store.buckets[KEY]
     row, value = rows.items()[-1]
-    rows[row] = value[:-1] + bytes((value[-1] ^ 1,))
+    plain = value[:-CHECKSUM_BYTES]
+    ((_, changed),), _ = seal([(row, plain[:-1] + bytes((plain[-1] ^ 1,)))])
+    slot.disk.rot(RottenRow(row, value, changed))
     with pytest.raises(DataUnusable, match=f"{slot.id:x} found data inconsistency with peers"):
         compared(slot)
 

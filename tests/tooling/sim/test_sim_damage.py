@@ -140,7 +140,7 @@ def test_only_a_member_with_a_damaged_disk_may_say_that_its_log_is_damaged() -> 
     assert slot.deaths and not slot.is_lost
 
 
-@pytest.mark.parametrize("kind", ["bit-rot", "misplaced-write", "rotten-row"])
+@pytest.mark.parametrize("kind", ["bit-rot", "misplaced-write", "rotten-row", "corrupt-row"])
 def test_a_member_with_a_damaged_disk_is_replaced(kind: str) -> None:
     world = World(
         Options(seed=1, members=3, features="none", duration_s=20.0, kinds=kind, interval_s=1.0)

@@ -157,6 +157,11 @@ class Metered(LmdbBackend):
         self.meter.read_bytes += len(value or b"")
         return value
 
+    def stored_many(self, bucket: bytes, keys: list[bytes]) -> list[bytes]:
+        values = super().stored_many(bucket, keys)
+        self.meter.read_bytes += sum(map(len, values))
+        return values
+
     def scan_chunks(self, *of: Any) -> Iterator[list[Row]]:
         for rows in super().scan_chunks(*of):
             self.meter.read_bytes += sum([len(value) for _, value in rows])

@@ -179,4 +179,5 @@ def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
         heartbeat_ms=facts.heartbeat_ms,
         election_ms=facts.election_ms,
         backup=facts.backup,
+        scrub=facts.scrub,
     )

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.tls import ClientTls
-from petcd.wire.doctor import BackupFacts, CertificateExpiry, MemberFacts, RoundTrip
+from petcd.wire.doctor import BackupFacts, CertificateExpiry, MemberFacts, RoundTrip, ScrubFacts
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -165,6 +165,11 @@ def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
         for labels, value in metrics.all("petcd_certificate_expiry_timestamp_seconds")
     ]
     facts.backup = backup_of(metrics)
+    if metrics.value("petcd_scrub_age_seconds") is not None:
+        facts.scrub = ScrubFacts(
+            age_s=metrics.integer("petcd_scrub_age_seconds"),
+            interval_s=metrics.integer("petcd_scrub_interval_seconds"),
+        )
 
 
 def backup_of(metrics: Metrics) -> BackupFacts | None:

@@ -30,6 +30,11 @@ ROOT = Group(
             "Check the storage version for a target etcd version",
             _HERE + "migrate:MIGRATE",
         ),
+        Entry(
+            "remove-checksums",
+            "Convert a data directory back for petcd 0.2.0",
+            _HERE + "checksums:REMOVE",
+        ),
         Group(
             "snapshot",
             "Save, verify and restore snapshot files.",
@@ -38,6 +43,11 @@ ROOT = Group(
                     "restore",
                     "Create a member's data directory from a snapshot file",
                     _HERE + "snapshot:RESTORE",
+                ),
+                Entry(
+                    "salvage",
+                    "Save the intact rows of a corrupt database to a snapshot file",
+                    _HERE + "checksums:SALVAGE",
                 ),
                 Entry(
                     "save",

@@ -48,7 +48,7 @@ from petcd.base.untracked import untracked
 from petcd.core.mvcc.entry import Entry, unpack_entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.revision import SUB_END
+from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, row_key
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
 from petcd.wire.fast.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
@@ -498,8 +498,21 @@ class _Reader:
 
         Yield each time another ``STEP_BYTES`` bytes have been read from the backend.
         """
+        if self._request.keys_only:
+            yield from self._emit_keys(entries)
+            return
+        rows = [row_key(entry[2], entry[3]) for entry in entries]
+        while True:
+            kvs = self._space.backend.get_many(KEY_BUCKET, rows)
+            self._append(kvs)
+            if len(kvs) == len(rows):
+                return
+            rows = rows[len(kvs) :]
+            yield
+
+    def _emit_keys(self, entries: list[Entry]) -> Generator[None, None, None]:
+        """Append each entry's KeyValue without its value. Only past versions need a row."""
         space = self._space
-        keys_only = self._request.keys_only
         kvs: list[bytes] = []
         left = STEP_BYTES
         for entry in entries:
@@ -507,12 +520,11 @@ class _Reader:
                 self._append(kvs)
                 yield
                 kvs, left = [], STEP_BYTES
-            kv = kv_from_memory(space, entry) if keys_only else b""
+            kv = kv_from_memory(space, entry)
             if not kv:
                 kv = space.row(entry[2], entry[3])
                 left -= len(kv)
-                if keys_only:
-                    kv = kv_without_value(kv)
+                kv = kv_without_value(kv)
             kvs.append(kv)
         self._append(kvs)
 

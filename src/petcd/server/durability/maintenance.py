@@ -87,8 +87,8 @@ class Maintenance:
         return self._defragmenting
 
     def in_use_bytes(self) -> int:
-        """Bytes in use in the backend, pending writes included."""
-        return self._backend.size_in_use()
+        """Bytes in use in the backend, pending writes and checksums included."""
+        return self._backend.size_in_use() + self._backend.manifest_bytes()
 
     def file_bytes(self) -> int:
         """Size of the backend's file."""

@@ -216,12 +216,9 @@ def test_a_commit_in_a_thread_reads_right_at_every_moment(backend: LmdbBackend) 
 @pytest.mark.parametrize("content", [b"", b"not a database", bytes(8192), b"\xff" * 100_000])
 def test_a_file_that_is_no_database_is_refused(path: str, content: bytes) -> None:
     Path(path).write_bytes(content)
-    if content:
-        with pytest.raises(BackendCorrupt) as error:
-            LmdbBackend(path)
-        assert error.value.path == path
-    else:  # LMDB takes an empty file for a new one
-        LmdbBackend(path).close()
+    with pytest.raises(BackendCorrupt) as error:
+        LmdbBackend(path)
+    assert error.value.path == path
 
 
 def test_a_file_that_was_cut_short_is_an_error_and_not_a_crash(path: str) -> None:
@@ -238,21 +235,20 @@ def test_a_file_that_was_cut_short_is_an_error_and_not_a_crash(path: str) -> Non
 def test_pages_that_were_lost_are_an_error(path: str) -> None:
     backend = LmdbBackend(path)
     fill(backend, 1, 10_000)
-    backend.close()
     size = os.stat(path).st_size
     with open(path, "r+b") as file:
         file.seek(size // 4 // 4096 * 4096)
         file.write(bytes(size // 8))
-    backend = LmdbBackend(path)
     with pytest.raises(BackendCorrupt):
         for main in range(1, 10_000):
             backend.get(b"key", revision(main))
     view = backend.snapshot_view()
-    for rows in (backend.scan(b"key", b"", None), view.scan(b"key", b"", None)):
+    for source in (backend, view):
         with pytest.raises(BackendCorrupt):
-            for _ in rows:
-                pass
+            next(source.scan(b"key", revision(main), None))
     backend.close()
+    with pytest.raises(BackendCorrupt):
+        LmdbBackend(path)
 
 
 def test_what_is_not_the_files_fault_is_not_told_as_damage(tmp_path: Path) -> None:

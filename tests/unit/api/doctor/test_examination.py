@@ -17,7 +17,7 @@ from petcd.api.doctor.survey import KeyHash, Survey, Surveyed
 from petcd.api.doctor.texts import FINDINGS
 from petcd.cli import doctor as command
 from petcd.wire.cluster import Member
-from petcd.wire.doctor import DoctorResponse, MemberFacts
+from petcd.wire.doctor import DoctorResponse, MemberFacts, ScrubFacts
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -110,6 +110,17 @@ def test_a_member_behind_the_compaction_point_does_not_hide_a_mismatch_of_the_ot
         return KeyHash(revision, 800, member_id) if member_id < 3 and revision > 800 else None
 
     assert "hash_mismatch" in codes(report_of(Scripted([900, 900, 5], [900, 900, 5], hashes)))
+
+
+@pytest.mark.parametrize(
+    ("age_h", "interval_h", "is_late"), [(29, 6, False), (31, 6, True), (25, 0, True)]
+)
+def test_a_scrub_that_is_a_day_late_is_reported(age_h: int, interval_h: int, is_late: bool) -> None:
+    source = Scripted([5] * 3, [5] * 3, equal)
+    source.members[0].facts.scrub = ScrubFacts(age_s=age_h * 3600, interval_s=interval_h * 3600)
+    report = report_of(source)
+    assert ("scrub_overdue" in codes(report)) == is_late
+    assert f"{age_h * 60}m" in "".join(command._lines(report))
 
 
 def test_a_check_without_facts_does_not_pass() -> None:

@@ -114,7 +114,7 @@ def test_a_store_becomes_what_it_read_from_another_backend(written, keys, monkey
     other.put_plain(b"old", b"old")
     space = finished(other.read_steps(written.backend))
     assert other.revision == 2 and other.get(b"old") is not None
-    other.backend.store.buckets = written.restarted().backend.store.buckets
+    other.backend.store = written.restarted().backend.store
     finished(loading.attach_steps(space))
     other.adopt(space)
     again = written.restarted()

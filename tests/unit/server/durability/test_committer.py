@@ -129,7 +129,7 @@ def test_what_is_written_while_a_commit_runs_is_not_in_it_though_no_entry_was_ap
     rig.committer.maybe_commit()
     rig.backend.put(b"meta", b"note", b"x")
     told = []
-    rig.committer.when_synced(lambda: told.append(rig.backend.store.buckets[b"meta"].get(b"note")))
+    rig.committer.when_synced(lambda: told.append(rig.backend.stored_get(b"meta", b"note")))
     rig.finish()
     assert told == []
     rig.finish()
