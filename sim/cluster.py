@@ -77,7 +77,7 @@ CHECK_S = 0.06
 # The least that bcrypt does.
 BCRYPT_COST = 4
 # Short enough for a scrub to finish between the last fault and the end of a run.
-SCRUB_S = 0.3
+SCRUB_S = 1.0
 
 
 class RunLog(Logger):

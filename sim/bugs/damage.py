@@ -98,7 +98,8 @@ EXHIBITS = (
         "A member serves a value with a flipped bit.",
         DIVERGED,
         _checksum_ignored,
-        options={"kinds": "corrupt-row", "interval_s": 1.0},
+        options={"kinds": "corrupt-row", "interval_s": 1.0, "duration_s": 8.0},
+        first_seed=10,
     ),
     Exhibit(
         "log cut where it is damaged",

@@ -46,6 +46,16 @@ def start_and_put(server: Server, *pairs: tuple[str, str]) -> list[str]:
     return ctl(server, "get", "", "--prefix").stdout.split()
 
 
+def start_learner(leader: Server, learner: Server) -> str:
+    """Return the learner's ID once the learner serves `key`."""
+    added = ctl(leader, "member", "add", learner.name, "--learner", "--peer-urls", learner.peer_url)
+    learner.initial_cluster += "," + leader.initial_cluster
+    learner.initial_cluster_state = "existing"
+    learner.spawn()
+    wait_until(lambda: ctl(learner, "get", "key", "--consistency=s").stdout, timeout_s=WAIT_S)
+    return added.stdout.split()[1]
+
+
 @pytest.fixture
 def server() -> Iterator[Server]:
     with closing(Server("petcd")) as server:
@@ -101,16 +111,17 @@ def test_a_learner_with_another_hash_is_not_promoted(server: Server) -> None:
 
     start_and_put(server, ("key", "right"))
     with closing(Server("petcd", name="learner")) as learner:
-        added = ctl(
-            server, "member", "add", "learner", "--learner", "--peer-urls", learner.peer_url
-        )
-        member_id = added.stdout.split()[1]
-        learner.initial_cluster += "," + server.initial_cluster
-        learner.initial_cluster_state = "existing"
-        learner.spawn()
-        wait_until(lambda: ctl(learner, "get", "key", "--consistency=s").stdout, timeout_s=WAIT_S)
+        member_id = start_learner(server, learner)
         restart_with(b"right", b"wrong")
         wait_until(is_rejected_for_its_hash, timeout_s=WAIT_S, interval_s=1.0)
+
+
+def test_an_etcd_learner_is_promoted_at_the_compact_revision(server: Server) -> None:
+    start_and_put(server, ("key", "1"), ("key", "2"))
+    assert ctl(server, "compact", "3").returncode == 0
+    with closing(Server("etcd", name="learner")) as learner:
+        words = "member", "promote", start_learner(server, learner)
+        wait_until(lambda: ctl(server, *words).returncode == 0, timeout_s=WAIT_S, interval_s=1.0)
 
 
 @pytest.mark.parametrize("commit", ["e062f1f1", "abdf734"])

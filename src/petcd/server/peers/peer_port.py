@@ -275,7 +275,14 @@ class PeerPort:
         """Request a member's hash. Implements `learner_check.AskHash`."""
 
         async def asking() -> None:
-            done((await self._members.comparable_hashes([member], own, HASH_TIMEOUT_S))[member.id])
+            (found,) = (
+                await self._members.comparable_hashes([member], own, HASH_TIMEOUT_S)
+            ).values()
+            if found is None and own.revision == own.compact_revision:
+                # Early etcd 3.5 releases hash their compact revision only as the current revision.
+                (newest,) = (await self._members.hashes([member], 0, HASH_TIMEOUT_S)).values()
+                found = newest if newest and newest.revision == own.revision else None
+            done(found)
 
         self._begin(asking())
 
