@@ -56,6 +56,8 @@ class DegradingDisks:
         """Run the healed cluster until leadership has settled. Return the failure, or ""."""
         voters = [slot for slot in self._world.slots if _is_voter(slot)]
         failure = self._settle_on(voters)
+        if any(_is_voter(slot) and slot not in voters for slot in self._world.slots):
+            return self.settle()  # A replacement became a voter, and may be the better leader.
         slow = leader_of(voters)
         if failure or slow is None or len(voters) == 1:
             return failure
