@@ -66,6 +66,8 @@ ROOT = Group(
                 _local("list", "List the restorable revisions and times", _BACKUP + "listing:LIST"),
                 _local("verify", "Check a backup's files and hashes", _BACKUP + "verify:VERIFY"),
                 Entry("restore", "Restore a revision or time", _BACKUP + "restore:RESTORE"),
+                _local("snapshot", "Take a backup snapshot now", _BACKUP + "snapshot:SNAPSHOT"),
+                _local("prune", "Remove old files from a backup's copy", _BACKUP + "prune:PRUNE"),
                 _local("keygen", "Create a key for encrypted backups", _BACKUP + "keygen:KEYGEN"),
             ),
         ),

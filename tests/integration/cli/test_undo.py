@@ -212,9 +212,13 @@ def test_a_delete_is_undone_from_the_backup_of_a_member(tmp_path: Path) -> None:
             assert (ran.code, ran.err, site.content()) == (0, "", {"a": "1"})
 
 
-def test_a_backup_of_another_cluster_causes_a_warning(damaged: Site) -> None:
+def test_a_backup_of_another_cluster_must_be_selected_explicitly(damaged: Site) -> None:
     with petcd.Server(members=2) as other:
         ran = damaged.undo("--dry-run", "--endpoints", other.endpoint)
+        refused = damaged.undo("--yes", "--endpoints", other.endpoint)
+        assert refused.code == 1 and "pass --timeline test" in refused.err
+        forced = damaged.undo("--yes", "--timeline=test", "--endpoints", other.endpoint)
+        assert "3 recreated" in forced.out
     assert "Warning: the backup is of another cluster: none of the backup's members" in ran.err
 
 

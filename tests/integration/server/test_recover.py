@@ -23,6 +23,9 @@ from petcd.core.member.meta import load_applied
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.server.start.opening import wal_start
+from petcd.storage.backup.records import ORIGIN_KEY, Mark, Origin
+from petcd.storage.backup.timeline_names import member_stem
+from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.datadir import RECOVERING, DataDir
 from petcd.storage.errors import DataDirUnusable
 from petcd.storage.lmdb.backend import LmdbBackend
@@ -128,6 +131,32 @@ def make(tmp_path, capsys):
     yield make
     for site in sites:
         site.cluster.close()
+
+
+def test_a_backup_that_is_more_recent_or_unreadable_stops_the_recovery(make):
+    site = make()
+    directory, name = site.directory / "backups", member_stem(site.timeline_id)
+    flag, revision = f"--backup-dir={directory}", site.before["revision"]
+
+    def back_up(index, revision):
+        file = writer.snapshot()
+        file.mark(Mark(index, revision, 1))
+        file.finish()
+
+    assert "cannot compare this member with its backup" in site.recover("a", flag)[1]
+    directory.mkdir()
+    writer = TimelineWriter(str(directory), timeline=name, writer="b")
+    back_up(1, revision)
+    assert "has nothing more recent" in site.recover("a", flag, "--dry-run")[1]
+    back_up(2, revision + 1)
+    original = site.files(site.directory / "a")
+    code, output = site.recover("a", flag)
+    assert code == 1 and f"petcd backup restore {directory} --timeline {name}" in output
+    assert site.files(site.directory / "a") == original
+    assert site.recover("a", flag, "--ignore-backup")[0] == 0
+    site.check_recovered()
+    origin = site.cluster.engine("a").opened.backend.get(b"cluster", ORIGIN_KEY)
+    assert origin == Origin(name, "", revision, revision).encode()
 
 
 def test_the_survivor_becomes_a_new_cluster_and_its_files_are_kept(make):

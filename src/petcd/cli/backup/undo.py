@@ -58,6 +58,9 @@ def run_undo(session: Session, state: State, backup_read: Callable[[], None]) ->
     try:
         cluster = open_cluster(session)
         warning = _other_cluster_warning(cluster, state, prefix)
+        if warning and not (session.flags.string("timeline") or session.flags.boolean("dry-run")):
+            advice = f"to use it anyway, pass --timeline {state.timeline}"
+            raise CommandError(ERROR, f"{warning}. Nothing was changed; {advice}")
         backup = _backup_keys(state, prefix)
         backup_read()
         with tempfile.TemporaryFile() as file:

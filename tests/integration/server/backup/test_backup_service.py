@@ -12,19 +12,22 @@ from dataclasses import replace
 import pytest
 
 from petcd import Client, Put
+from petcd.cli import petcd_runner
 from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, service, stream
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
-from petcd.storage.backup import rotation
+from petcd.storage.backup import housekeeping, rotation
 from petcd.storage.backup.catalog import read_catalog
 from petcd.storage.backup.encryption import create_key_file, load_keys
+from petcd.storage.backup.errors import Ambiguous
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.verification import verify
 from petcd.storage.backup.writing import FileWriter
 from petcd.wire.kv import KeyValue
 from testkit.polling import wait_until
+from tests.support.commands import run
 from tests.support.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
@@ -183,7 +186,7 @@ def test_a_vanished_directory_is_reported_and_not_recreated_and_the_gap_is_fille
 
 
 def test_removed_files_are_replaced_with_a_new_snapshot(site, monkeypatch):
-    monkeypatch.setattr(stream, "CATALOG_CHECK_S", 0.1)
+    monkeypatch.setattr(housekeeping, "LISTING_S", 0.1)
     site.start().put("k", "v")
     site.wait_for_backup()
     [snapshot] = site.root.glob("backup/*/snapshot-*.backup")
@@ -321,8 +324,8 @@ def test_a_member_that_installs_a_snapshot_leaves_no_gap(trio):
     assert "installed a snapshot" in trio.cluster.log_of("a")
     assert trio.ranges() == [[(1, revisions[-1])]]
     assert trio.restored(revision=revisions[20])[0] == {"k": "20"}
-    keys, warnings = trio.restored(time_ms=during_ms)
-    assert keys == {"k": "49"} or "unknown times" in warnings[0]
+    with contextlib.suppress(Ambiguous):
+        assert trio.restored(time_ms=during_ms)[0] == {"k": "49"}
 
 
 def test_snapshots_are_encrypted_shipped_verified_and_expire(site):
@@ -354,6 +357,18 @@ def test_a_failed_verification_is_logged_with_the_file(site):
     os.truncate(snapshot, 50)
     wait_until(lambda: site.metric("verification_failed"))
     site.wait_for_log(snapshot.name + " is corrupt")
+    site.wait_for_log("backup files have been removed or are corrupt")
+    site.wait_for_backup()
+    assert site.restored()[0] == {"k": "v"}
+
+
+def test_an_idle_member_takes_a_snapshot_on_request(site):
+    revision = site.start().put("k", "v").revision
+    site.wait_for_backup()
+    for count in (2, 3):
+        ran = run(petcd_runner, "backup", "snapshot", site.directory)
+        assert ran.out.startswith(f"Saved revision {revision} to "), ran
+        assert len(read_catalog(site.directory)[0].snapshots) == count
 
 
 def test_a_missing_key_file_fails_the_start(site):

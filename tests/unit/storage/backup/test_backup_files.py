@@ -2,8 +2,10 @@
 
 import base64
 import os
+import re
 import stat
 from pathlib import Path
+from unittest.mock import ANY
 
 import pytest
 
@@ -13,7 +15,7 @@ from petcd.storage.backup.catalog import read_timeline
 from petcd.storage.backup.encryption import Keys, create_key_file, load_keys
 from petcd.storage.backup.errors import BackupError, CorruptFile, KeyRejected
 from petcd.storage.backup.reading import read_records
-from petcd.storage.backup.records import Change, Changes, End, Hash, Mark, Position, Rows
+from petcd.storage.backup.records import Change, Changes, End, Hash, Mark, Position, Rows, Start
 from petcd.storage.backup.writing import TimelineWriter
 
 KEYS = Keys("a.key", (b"a" * 32,))
@@ -38,10 +40,12 @@ def write_segment(directory: Path, keys: Keys | None) -> Path:
 @WITH_AND_WITHOUT_KEYS
 def test_a_segment_reads_back_as_written(tmp_path: Path, keys: Keys | None) -> None:
     path = write_segment(tmp_path, keys)
-    assert path.name == "segment-000000000004-000000000009-r1-3-20270115T080000.123Z-a.backup"
+    name = r"segment-000000000004-000000000009-r1-3-20270115T080000\.123Z-ax[0-9a-f]{12}\.backup"
+    assert re.fullmatch(name, path.name)
     assert list(read_records(str(path), keys)) == [
+        Start(digest=ANY),
         *(Rows(b"key", ROWS), Changes(CHANGES), MARK, Hash(3, -1, 0xFFFFFFFF)),
-        End("t", path.name, ()),
+        End("t", path.name, (), False, ANY),
     ]
     assert (b"secret value" in path.read_bytes()) == (keys is None)
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -98,9 +102,9 @@ def test_a_newer_format_asks_for_an_upgrade(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
-        patch.setattr(framing, "FORMAT", 2)
+        patch.setattr(framing, "FORMAT", 3)
         path = write_segment(tmp_path, None)
-    with pytest.raises(BackupError, match=r"backup format 2 .* upgrade petcd"):
+    with pytest.raises(BackupError, match=r"backup format 3 .* upgrade petcd"):
         list(read_records(str(path)))
 
 

@@ -12,7 +12,7 @@ from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.errors import CorruptFile
 from petcd.storage.backup.housekeeping import merge_segments
 from petcd.storage.backup.reading import read_records
-from petcd.storage.backup.records import End, Hash, Mark, Record
+from petcd.storage.backup.records import End, Hash, Mark, Record, Start
 from petcd.storage.backup.rotation import SegmentRotation
 from petcd.storage.backup.timeline_names import newest_name, next_name
 from petcd.storage.backup.writing import TimelineWriter
@@ -39,7 +39,9 @@ def write(directory: Path, minutes: range, name: str = "a") -> TimelineWriter:
 def contents(directory: Path) -> list[Record]:
     timeline = read_timeline(str(directory), "t")
     found = [read_records(timeline.path(file)) for file in timeline.segments]
-    return [record for records in found for record in records if not isinstance(record, End)]
+    return [
+        record for records in found for record in records if not isinstance(record, Start | End)
+    ]
 
 
 def count(directory: Path) -> int:

@@ -7,7 +7,7 @@ import pytest
 
 from petcd.core.mvcc.revision import row_key
 from petcd.storage.backup.catalog import read_timeline
-from petcd.storage.backup.errors import BackupError, NotRestorable
+from petcd.storage.backup.errors import Ambiguous, NotRestorable
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.records import Change, Mark, Position, clear
 from petcd.storage.backup.replay import UNKNOWN_LEASE_TTL_S, State, open_state
@@ -80,12 +80,14 @@ def test_a_restore_by_time_gives_the_last_state_that_any_writer_had_seen(tmp_pat
         assert not assert_restores(tmp_path, at_time(index + 0.5), HISTORY[seen])
 
 
-def test_the_time_of_the_latest_state_selects_that_state_despite_clock_skew(tmp_path: Path) -> None:
+def test_the_index_of_the_latest_state_selects_that_state_despite_clock_skew(
+    tmp_path: Path,
+) -> None:
     Backup(tmp_path, HISTORY).snapshot(0)
     Backup(tmp_path, HISTORY, "b", delay_ms=60_000).segment(0, 20)
     Backup(tmp_path, HISTORY).segment(20, 40)
     with open_state(str(tmp_path), Target(), None) as state:
-        assert_restores(tmp_path, Target(time_ms=state.time_ms), HISTORY[40])
+        assert_restores(tmp_path, Target(index=state.index), HISTORY[40])
 
 
 def test_a_time_in_the_backup_is_accepted_on_a_machine_whose_clock_is_behind(
@@ -96,7 +98,7 @@ def test_a_time_in_the_backup_is_accepted_on_a_machine_whose_clock_is_behind(
     assert_restores(tmp_path, Target(time_ms=backup.mark(20).time_ms), HISTORY[20])
 
 
-def test_a_time_in_a_gap_is_rejected_and_a_time_after_the_end_is_flagged(tmp_path: Path) -> None:
+def test_a_time_in_a_gap_or_after_the_backup_has_stopped_is_rejected(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     backup.snapshot(5)
     backup.segments(5, 20)
@@ -110,18 +112,22 @@ def test_a_time_in_a_gap_is_rejected_and_a_time_after_the_end_is_flagged(tmp_pat
             assert_restores(tmp_path, target, HISTORY[0])
     assert not assert_restores(tmp_path, at_time(25), HISTORY[20])
     assert not assert_restores(tmp_path, at_time(99), HISTORY[60])  # The cluster was idle.
-    (warning,) = assert_restores(tmp_path, at_time(200), HISTORY[100])
-    assert "has nothing after 2023-11-14T22:13:30.000Z" in warning
+    with pytest.raises(NotRestorable, match=r"has nothing after 2023-11-14T22:13:30\.000Z"):
+        assert_restores(tmp_path, at_time(200), HISTORY[100])
+    backup.writer.mark_alive(backup.mark(100)._replace(time_ms=at_time(200).time_ms))
+    assert not assert_restores(tmp_path, at_time(200), HISTORY[100])
 
 
-def test_a_time_among_changes_of_unknown_time_is_flagged(tmp_path: Path) -> None:
+def test_a_time_among_changes_of_unknown_time_is_rejected(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     backup.snapshot(0)
     segment = backup.writer.segment(HISTORY[0].mark.position)
-    segment.mark(Mark(50, 1, START_MS + 5000, earliest_ms=START_MS))
+    segment.mark(Mark(50, 2, START_MS + 5000, earliest_ms=START_MS))
     segment.finish()
     assert not assert_restores(tmp_path, at_time(5), HISTORY[0])
-    assert "at unknown times" in assert_restores(tmp_path, at_time(30), HISTORY[0])[0]
+    with pytest.raises(Ambiguous, match="at unknown times") as raised:
+        assert_restores(tmp_path, at_time(30), HISTORY[0])
+    assert raised.value.candidates == [("t", 0), ("t", 50)]
 
 
 def test_everything_before_a_corrupt_file_is_restorable(tmp_path: Path) -> None:
@@ -192,7 +198,7 @@ def test_segments_may_be_merged_during_a_restore(tmp_path: Path) -> None:
     backup.snapshot(0)
     parts = backup.segments(0, 40)
     with open_state(str(tmp_path), at_time(36), None) as state:
-        merged = backup.writer.segment(HISTORY[0].mark.position)
+        merged = backup.writer.merged_segment(str(parts[0]))
         for path in parts:
             merged.copy(str(path))
             path.unlink()
@@ -201,10 +207,10 @@ def test_segments_may_be_merged_during_a_restore(tmp_path: Path) -> None:
 
 
 def test_timelines_never_mix_and_an_ambiguous_target_is_rejected(tmp_path: Path) -> None:
-    other = random_history(2, 40)
+    other, origin = random_history(2, 40), f"old//1/{HISTORY[60].mark.revision}"
     for backup in (
         Backup(tmp_path, HISTORY, timeline="old"),
-        Backup(tmp_path, other, timeline="new", delay_ms=100 * ENTRY_MS),
+        Backup(tmp_path, other, timeline="new", delay_ms=100 * ENTRY_MS, origin=origin),
     ):
         backup.snapshot(0)
         backup.segments(0, 60 if backup.history is HISTORY else 40)
@@ -213,12 +219,12 @@ def test_timelines_never_mix_and_an_ambiguous_target_is_rejected(tmp_path: Path)
     assert_restores(tmp_path, at_time(130), other[30])
     assert_restores(tmp_path, Target(timeline="old"), HISTORY[60])
     assert_restores(tmp_path, Target(revision=HISTORY[60].mark.revision), HISTORY[60])
-    with pytest.raises(BackupError, match=r"timelines old, new, .* pass --timeline"):
+    with pytest.raises(Ambiguous, match="several timelines have revision 5"):
         assert_restores(tmp_path, Target(revision=5), other[0])
     with open_state(str(tmp_path), Target(), None) as state:
         assert state.highest_revision == HISTORY[60].mark.revision > state.revision
     Backup(tmp_path, HISTORY, timeline="old").segments(60, 120)  # Two clusters, one directory.
-    with pytest.raises(BackupError, match="pass --timeline"):
+    with pytest.raises(Ambiguous, match="several histories"):
         assert_restores(tmp_path, Target(), other[0])
 
 

@@ -5,13 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from petcd.storage.backup.ancestry import choose_lineage
 from petcd.storage.backup.catalog import read_timeline
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.retention import expire
 from petcd.storage.backup.verification import Check, verify
-from tests.support.backup_histories import ENTRY_MS, START_MS, Backup, random_history
+from tests.support.backup_histories import ENTRY_MS, Backup, random_history
 
 HISTORY = random_history(3, 100)
 KEYS = Keys("a.key", (b"a" * 32,))
@@ -23,9 +24,9 @@ def write_backup(directory: Path, keys: Keys | None = None) -> list[Path]:
     return paths + backup.segments(20, 40)
 
 
-def expire_at(directory: Path, index: int, age: int, count: int) -> list[str]:
-    now_ms = START_MS + index * ENTRY_MS
-    return expire(str(directory), now_ms=now_ms, age_ms=age * ENTRY_MS, count=count)
+def expire_at(directory: Path, age: int, count: int) -> list[str]:
+    [branch] = choose_lineage(str(directory), None, "t")
+    return expire(branch, None, age_ms=age * ENTRY_MS, count=count)
 
 
 def test_the_newest_hash_is_compared_from_a_snapshot_and_through_segments(tmp_path: Path) -> None:
@@ -91,7 +92,7 @@ def test_segments_without_a_snapshot_fail(tmp_path: Path) -> None:
 def test_merged_segments_are_not_missing_but_the_merged_file_can_be(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     snapshot, parts = backup.snapshot(0), backup.segments(0, 30)
-    segment = backup.writer.segment(HISTORY[0].mark.position)
+    segment = backup.writer.merged_segment(str(parts[0]))
     for path in parts:
         segment.copy(str(path))
     merged = Path(segment.finish())
@@ -131,31 +132,31 @@ def test_retention_preserves_every_state_within_the_age_and_the_count(
     second.snapshot(85)
     first.segments(0, 100)
     second.segments(0, 30, size=7)
-    assert bool(expire_at(tmp_path, 100, age, count)) == bool(oldest)
+    assert bool(expire_at(tmp_path, age, count)) == bool(oldest)
     timeline = read_timeline(str(tmp_path), "t")
     assert timeline.ranges() == [(HISTORY[oldest].mark, HISTORY[100].mark)]
     assert all(file.end.index > oldest for file in timeline.segments)
     assert verify(str(tmp_path), None).problems == []
-    assert not expire_at(tmp_path, 100, age, count)
+    assert not expire_at(tmp_path, age, count)
 
 
 def test_the_snapshots_of_an_idle_cluster_expire(tmp_path: Path) -> None:
     paths = [Backup(tmp_path, HISTORY, delay_ms=n * 1000).snapshot(10) for n in range(5)]
-    assert expire_at(tmp_path, 1000, 0, 2) == list(map(str, paths[:3]))
+    assert expire_at(tmp_path, 0, 2) == list(map(str, paths[:3]))
     assert verify(str(tmp_path), None).problems == []
 
 
 def test_retention_does_not_rely_on_a_corrupt_snapshot(tmp_path: Path) -> None:
     snapshot = write_backup(tmp_path)[3]
     snapshot.write_bytes(snapshot.read_bytes()[:-1])
-    assert not expire_at(tmp_path, 1000, 0, 1)
+    assert not expire_at(tmp_path, 0, 1)
 
 
 def test_retention_preserves_the_end_of_old_timelines_and_foreign_files(tmp_path: Path) -> None:
     paths = write_backup(tmp_path)
     Backup(tmp_path, HISTORY, timeline="new", delay_ms=10**6).snapshot(5)
     (tmp_path / "t" / "notes.txt").touch()
-    assert sorted(expire_at(tmp_path, 10**6, 0, 0)) == sorted(map(str, paths[:3]))
+    assert sorted(expire_at(tmp_path, 0, 0)) == sorted(map(str, paths[:3]))
     assert (tmp_path / "t" / "notes.txt").exists()
     paths[3].unlink()
     assert verify(str(tmp_path), None).problems == [f"{paths[3]} is missing"]
