@@ -316,7 +316,7 @@ class LmdbBackend(PendingWrites):
 
     def end_defragment(self) -> None:
         """Replace the file with the compacted copy and resume commits. Raises StorageFailed."""
-        self._switch_to(self._path + _DEFRAG)()
+        self.switch_to(self._path + _DEFRAG)()
         self._held = self._defragmenting = False
 
     def defragment(self) -> None:
@@ -351,10 +351,13 @@ class LmdbBackend(PendingWrites):
         """
         assert self._batch is None and not self._defragmenting, "replaced while it is in use"
         self.drop_pending()
-        return self._switch_to(path)
+        return self.switch_to(path)
 
-    def _switch_to(self, path: str) -> Callable[[], None]:
-        """Rename `path` over the database and open it. Return a function to close the old file."""
+    def switch_to(self, path: str) -> Callable[[], None]:
+        """Rename `path` over the database and open it. Return a function to close the old file.
+
+        Pending writes are kept, and apply on top of the rows in `path`.
+        """
         self._read.abort()
         views, self._views = self._views, Views()
         views.replaced.append(self._env)

@@ -23,18 +23,18 @@ from petcd.storage.lmdb.backend import CONVERTED, LmdbBackend, write_database
 def add_checksums(directory: DataDir, backend: LmdbBackend) -> None:
     """Convert the directory, whose database is open as `backend`, to format 2 if necessary.
 
-    Raises StorageError, OSError.
+    Pending writes are kept. Raises StorageError, OSError.
     """
     copy = None if backend.has_checksums else _write_copy(backend, checksums=True)
     write_format(directory.member_path)
     if copy is not None:
-        backend.replace(copy)()
+        backend.switch_to(copy)()
 
 
 def remove_checksums(directory: DataDir, backend: LmdbBackend) -> None:
     """Verify all rows and convert the directory to format 1. Raises StorageError, OSError."""
     if backend.has_checksums:
-        backend.replace(_write_copy(backend, checksums=False))()
+        backend.switch_to(_write_copy(backend, checksums=False))()
     write_format(directory.member_path, 1)
 
 

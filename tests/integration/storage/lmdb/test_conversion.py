@@ -62,3 +62,12 @@ def test_a_full_disk_leaves_the_old_format(tmp_path: Path, monkeypatch: pytest.M
     with pytest.raises(CopyFailed, match="needs space for a copy"):
         state(path, add_checksums)
     assert state(path) == before
+
+
+def test_writes_that_were_pending_during_the_conversion_are_kept(tmp_path: Path) -> None:
+    unpack("format-1", path := tmp_path / "data")
+    with closing(DataDir(path=str(path))) as data, closing(LmdbBackend(data.db_path)) as backend:
+        backend.put(b"meta", b"pending", b"1")
+        add_checksums(data, backend)
+        backend.commit()
+        assert backend.has_checksums and backend.stored_get(b"meta", b"pending") == b"1"
