@@ -35,6 +35,12 @@ class BackupFacts(Message):
     is_verification_failing: bool = field(4, BOOL)
 
 
+class ConnectedPeers(Message):
+    """The members to which a member has a working peer connection."""
+
+    IDs: list[int] = field(1, UINT64, REPEATED)
+
+
 class MemberFacts(Message):
     """What one member reveals about itself. A field is absent or zero if it is unknown.
 
@@ -53,6 +59,7 @@ class MemberFacts(Message):
     backup: BackupFacts | None = field(9, BackupFacts)
     has_auth: bool = field(10, BOOL)
     is_complete: bool = field(11, BOOL)
+    connected: ConnectedPeers | None = field(12, ConnectedPeers)
 
 
 class DoctorRequest(Message):
