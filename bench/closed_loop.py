@@ -13,10 +13,9 @@ from typing import NamedTuple
 
 from hpack import Encoder
 
+from bench.connection import Connection, static_block
 from bench.h2load import Figures, LoadFailed, percentile
-from petcd.wire.kv import PutRequest, RangeRequest
-from testkit.connection import Connection, static_block
-from testkit.requests import (
+from bench.requests import (
     KEY_BYTES,
     PUT,
     PUT_VALUE_BYTES,
@@ -26,7 +25,8 @@ from testkit.requests import (
     one_put,
     prefix_end,
 )
-from testkit.servers import Server
+from bench.servers import Server
+from petcd.wire.kv import PutRequest, RangeRequest
 
 Request = tuple[bytes, bytes]  # header block, message
 

@@ -14,7 +14,6 @@
 from __future__ import annotations
 
 import argparse
-import shlex
 import sys
 import time
 from pathlib import Path
@@ -31,7 +30,6 @@ from sim.campaign import (
 from sim.campaign_log import AnotherCampaign, CampaignLog, commit_of_worlds
 from sim.museum import main as museum
 from sim.options import HELP, Options
-from testkit.results import CannotRecord, ResultSection
 
 BAR_CELLS = 30
 
@@ -71,13 +69,7 @@ def arguments(words: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--history", metavar="FILE", help="write the history of a single run to FILE"
     )
-    parser.add_argument(
-        "--docs", action="store_true", help="write the summary and the commit into the manual"
-    )
-    chosen = parser.parse_args(words)
-    if chosen.docs and (chosen.museum or chosen.bug or chosen.history or chosen.log):
-        parser.error("--docs cannot be combined with seeded bugs, --history or --log")
-    return chosen
+    return parser.parse_args(words)
 
 
 def worlds_of(chosen: argparse.Namespace) -> list[Options]:
@@ -133,13 +125,8 @@ def main(words: list[str]) -> int:
         return write_history(worlds[0], chosen.history)
     if chosen.log:
         return logged_campaign(worlds, chosen.jobs, chosen.log)
-    command = shlex.join(["./dev", "sim", *words])
-    section = ResultSection("reference/simulation.md", "results", command) if chosen.docs else None
     summary = campaign(worlds, chosen.jobs, Reporter(len(worlds)))
     print("\n".join(summary.lines()))
-    print(f"faults by kind      {summary.faults_by_kind()}")
-    if section:
-        section.write(summary.lines())
     return 1 if summary.failures else 0
 
 
@@ -173,7 +160,5 @@ def write_history(options: Options, path: str) -> int:
 if __name__ == "__main__":
     try:
         sys.exit(main(sys.argv[1:]))
-    except CannotRecord as error:
-        sys.exit(f"./dev sim: {error}")
     except KeyboardInterrupt:
         sys.exit(130)

@@ -26,7 +26,6 @@ from random import Random
 from typing import NamedTuple, NoReturn
 
 from petcd.storage.backend import KEY
-from petcd.storage.checksums import CHECKSUM_BYTES
 from petcd.storage.memory import MemoryStore
 
 SECTOR_BYTES = 512
@@ -183,7 +182,6 @@ class Disk:
         # To what was synced, as long as it may be met.
         self.harms: list[Harm] = []
         self.rotten: RottenRow | None = None
-        self.had_corrupt_row = False
         self.bytes_written = 0
         self.syncs = 0
         self._names: Names = {}
@@ -215,13 +213,13 @@ class Disk:
     def rot(self, rotten: RottenRow | None) -> None:
         """Spoil a row of the backend, if there is one."""
         if rotten is not None:
-            self._set_row(rotten.row, rotten.after)
+            self.store.buckets[KEY][rotten.row] = rotten.after
             self.rotten = rotten
 
     @property
     def is_harmed(self) -> bool:
         """Whether a start may find something that was synced otherwise."""
-        return bool(self.harms) or self.rotten is not None or self.had_corrupt_row
+        return bool(self.harms) or self.rotten is not None
 
     def mend(self) -> None:
         """Nobody minded the harm that was done to files: take it back where it still is."""
@@ -234,11 +232,7 @@ class Disk:
         """The same for a row of the backend."""
         rows = self.store.buckets[KEY]
         if rows.get(rotten.row) == rotten.after:
-            self._set_row(rotten.row, rotten.before)
-
-    def _set_row(self, row: bytes, sealed: bytes) -> None:
-        self.store.buckets[KEY][row] = sealed
-        self.store.manifests[KEY][row] = sealed[-CHECKSUM_BYTES:]
+            rows[rotten.row] = rotten.before
 
     def _replace(self, harm: Harm, old: bytes, new: bytes) -> None:
         inode = self._inode(harm.path)

@@ -11,14 +11,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import accumulate
 from random import Random
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from sim.calls import Connection
 from sim.check import history as h
 from sim.check.user_records import LoggedIn
 from sim.loop import Handle
 from sim.requests import V2_PREFIX, V2Put, answer, encoded, failure_text, refusal
-from sim.state import ClientState, WorldState
+
+if TYPE_CHECKING:
+    from sim.world import World
 
 KEYS = tuple(b"k%02d" % number for number in range(12))
 V2_KEYS = tuple(b"/v%d" % number for number in range(4))
@@ -36,13 +38,14 @@ WIDE_CHANCE = 0.15
 Maker = Callable[["Client"], Any]
 
 
-class Client(ClientState):
+class Client:
     """One logical thread of requests."""
 
-    def __init__(self, world: WorldState, number: int, pause_s: float, random: Random) -> None:
-        super().__init__()
+    def __init__(self, world: World, number: int, pause_s: float, random: Random) -> None:
         self.random = random
         self.number = number
+        self.leases: list[int] = []
+        self.known_revision = 0
         self.answered = 0
         self._world = world
         self._pause_s = pause_s

@@ -15,11 +15,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.closed_loop import Drive, drive, same_put
+from bench.clusters import UNREACHABLE, running_cluster
+from bench.connection import static_block
 from bench.h2load import LoadFailed
-from petcd.wire.kv import DeleteRangeRequest, PutRequest, PutResponse
-from testkit.clusters import UNREACHABLE, running_cluster
-from testkit.connection import static_block
-from testkit.requests import (
+from bench.requests import (
     DELETE_RANGE,
     MILLION_PREFIX,
     PUT,
@@ -31,7 +30,8 @@ from testkit.requests import (
     one_range,
     prefix_end,
 )
-from testkit.servers import Server, compiled, running, scratch_folder
+from bench.servers import Server, compiled, running, scratch_folder
+from petcd.wire.kv import DeleteRangeRequest, PutRequest, PutResponse
 
 COST_MAX = 0.10
 STALL_MAX_S = 0.05

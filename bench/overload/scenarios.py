@@ -20,9 +20,7 @@ from bench.overload.trial import (
     summary,
 )
 from bench.overload.watchers import watch_all_ways
-from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
-from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
-from testkit.requests import (
+from bench.requests import (
     DELETE_RANGE,
     LEASE_GRANT,
     LEASE_REVOKE,
@@ -32,7 +30,9 @@ from testkit.requests import (
     WATCH,
     watch_create,
 )
-from testkit.servers import Server
+from bench.servers import Server
+from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 
 Scenario = Callable[[Trial], Awaitable[None]]
 DELETE_ALL = DeleteRangeRequest(key=PREFIX, range_end=END).encode()

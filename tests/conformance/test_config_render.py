@@ -6,7 +6,8 @@ The template and the resource are those that confd's documentation shows for ngi
 import io
 import subprocess
 import sys
-from functools import partial
+import threading
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,6 @@ from etcdctl_runs import StartServer
 import petcd
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
-from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
 
@@ -77,7 +77,13 @@ def put(endpoint: str, api: int, key: str, value: str) -> None:
     assert code == 0, out.getvalue()
 
 
-wait_for = partial(wait_until, timeout_s=20)
+def wait_for(holds: Callable[[], bool], what: str) -> None:
+    tick = threading.Event()
+    for _ in range(500):
+        if holds():
+            return
+        tick.wait(0.02)
+    raise AssertionError(f"not within ten seconds: {what}")
 
 
 @pytest.mark.parametrize("api", [2, 3])

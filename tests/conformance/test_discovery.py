@@ -12,9 +12,8 @@ import urllib.request
 import pytest
 from secure_servers import SecureServer
 
-from testkit.polling import wait_until
-from testkit.ports import free_ports
-from testkit.servers import command_of, real_etcd
+from bench.ports import free_ports
+from bench.servers import command_of, real_etcd
 
 WAIT_S = 60.0
 FORM = "application/x-www-form-urlencoded"
@@ -60,7 +59,10 @@ class Founder:
         raise AssertionError(self.log.read_text())
 
     def wait_for_log(self, text):
-        wait_until(lambda: text in self.log.read_text(), self.log.read_text)
+        until = time.monotonic() + WAIT_S
+        while text not in self.log.read_text():
+            assert time.monotonic() < until, self.log.read_text()
+            time.sleep(0.05)
 
     def close(self):
         if self.process.poll() is None:

@@ -3,6 +3,7 @@
 import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -14,7 +15,6 @@ import pytest
 from etcdctl_runs import StartServer
 
 import petcd
-from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
 
@@ -48,7 +48,12 @@ def found(resolver: dns.resolver.Resolver, name: str, kind: str, *, tcp: bool = 
 
 
 def wait_for(ask: Callable[[], list[str]], wanted: list[str]) -> None:
-    wait_until(lambda: ask() == wanted, lambda: f"expected {wanted}, got {ask()}", timeout_s=20)
+    tick = threading.Event()
+    for _ in range(500):
+        if (last := ask()) == wanted:
+            return
+        tick.wait(0.02)
+    raise AssertionError(f"not within ten seconds: {wanted}, but {last}")
 
 
 @pytest.mark.parametrize("kind", ["petcd", "etcd"])

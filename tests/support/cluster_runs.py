@@ -7,15 +7,15 @@ ids, which are hashes of their addresses.
 import asyncio
 import json
 import re
+import time
 from collections.abc import Sequence
 from dataclasses import replace
 
 from etcd_versions import accepted_flags
 from etcdctl_runs import Run, Seen, Step, is_same
 
-from testkit.clusters import Cluster, fresh_members
-from testkit.polling import wait_until
-from testkit.servers import Server
+from bench.clusters import Cluster, fresh_members
+from bench.servers import Server
 
 HIDDEN = (
     r'"raft_?[tT]erm":\d+',
@@ -31,6 +31,7 @@ HIDDEN = (
     r"(?m)(?<=, )\d+, \d+, \d+(?=, $)",  # term and indexes in a simple status
 )
 NUMBERS_IN_TABLE = r"(?<=\| ) *\d+ +(?=\|)"
+WAIT_S = 20.0
 
 
 class Manager:
@@ -72,12 +73,13 @@ class Manager:
 
     def until(self, line: str, wanted: str) -> None:
         """Repeats a command until its output, or its complaint, has `wanted` in it."""
-
-        def output() -> str:
+        begin = time.monotonic()
+        while True:
             seen = self.quietly(line)
-            return seen.out + seen.err
-
-        wait_until(lambda: wanted in output(), lambda: f"{line}: no {wanted!r} in\n{output()}")
+            if wanted in seen.out + seen.err:
+                return
+            assert time.monotonic() - begin < WAIT_S, f"{line}: no {wanted!r} in\n{seen}"
+            time.sleep(0.1)
 
     # --- what commands need ---
 

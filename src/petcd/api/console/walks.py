@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable
 from typing import Final, NamedTuple, TypeVar
 
+from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.console import (
     Child,
     ChildrenRequest,
@@ -25,7 +26,6 @@ from petcd.wire.console import (
     SearchResponse,
 )
 from petcd.wire.kv import KeyValue, RangeRequest
-from petcd.wire.ranges import FROM_KEY, prefix_end
 
 CHILDREN_MAX: Final = 200
 FOUND_MAX: Final = 200

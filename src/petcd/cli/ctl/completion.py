@@ -1,18 +1,16 @@
-"""The `completion` command of etcdctl, etcdutl and petcd."""
+"""`etcdctl completion`. `etcdutl completion` shares this implementation."""
 
 from __future__ import annotations
 
-from functools import partial
-from importlib import import_module
-
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.framework.commands import Command
-from petcd.cli.framework.completion import SHELLS
+from petcd.cli.framework.commands import Command, Group
 
 
-def _run(table: str, session: Session) -> None:
-    root = import_module(table).ROOT
+def show(session: Session, root: Group) -> None:
+    """Print the completion script of `root` for the shell named by the argument."""
+    from petcd.cli.framework.completion import SHELLS
+
     if len(session.args) != 1 or session.args[0] not in SHELLS:
         names = ", ".join(SHELLS)
         raise CommandError(
@@ -21,18 +19,24 @@ def _run(table: str, session: Session) -> None:
     session.console.line(SHELLS[session.args[0]](root.name, root))
 
 
-def _command(program: str, table: str) -> Command:
-    example = f"% completion bash > /etc/bash_completion.d/{program}"
-    return Command(
-        "completion <bash|zsh|fish|powershell>",
-        partial(_run, table),
-        """
+def run(session: Session) -> None:
+    from petcd.cli.ctl.table import ROOT
+
+    show(session, ROOT)
+
+
+DESCRIPTION = """
 Prints a completion script for bash, zsh, fish or powershell. The first line of the script says
-where to install it.""",
-        ((example, "install bash completion for all users"),),
-    )
+where to install it."""
 
-
-ETCDCTL = _command("etcdctl", "petcd.cli.ctl.table")
-ETCDUTL = _command("etcdutl", "petcd.cli.utl.table")
-PETCD = _command("petcd", "petcd.cli.petcd_commands")
+COMPLETION = Command(
+    "completion <bash|zsh|fish|powershell>",
+    run,
+    DESCRIPTION,
+    (
+        (
+            "% completion bash > /etc/bash_completion.d/etcdctl",
+            "install bash completion for all users",
+        ),
+    ),
+)

@@ -1,8 +1,7 @@
 """Metrics about overload protection."""
 
 from petcd.api.service_host import Host
-from petcd.api.tenants.limits import TenantLimits
-from petcd.api.tenants.usage import BYTES, KEYS
+from petcd.api.tenants.limits import BYTES, KEYS, TenantLimits
 from petcd.base.prometheus import Family
 
 
@@ -84,9 +83,9 @@ def tenant_families(limits: TenantLimits) -> list[Family]:
             "gauge",
             labels,
             [
-                ((limit, prefix.decode("utf-8", "replace")), usage.stored[limit])
+                ((limit, prefix.decode("utf-8", "replace")), used)
                 for prefix, usage in sorted(usages.items())
-                for limit in (BYTES, KEYS)
+                for limit, used in ((BYTES, usage.stored.size_bytes), (KEYS, usage.stored.keys))
             ],
         ),
         Family(

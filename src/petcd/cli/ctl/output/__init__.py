@@ -1,1 +1,0 @@
-"""The output formats of `etcdctl --write-out`, and its progress bar."""

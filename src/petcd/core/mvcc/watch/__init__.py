@@ -1,1 +1,0 @@
-"""Delivers the changes of the store to watchers. Start with `hub`."""
