@@ -18,21 +18,23 @@ from setuptools import setup
 
 HOT: dict[str, tuple[str, ...]] = runpy.run_path("petcd/tools/compiling/hot_modules.py")["HOT"]
 BESIDES = {
-    "server": (
-        "committer", "engine", "mailbox", "maintenance", "peers", "slow_requests", "timers",
-        "wal_truncation",
-    ),
-    "cluster": ("membership",),
-    "lease": ("deadlines", "lessor"),
-    "member": ("meta",),
-}  # fmt: skip
+    "core/cluster": ("membership",),
+    "core/lease": ("deadlines", "lessor"),
+    "server": ("engine", "timers"),
+    "server/cycle": ("mailbox",),
+    "server/durability": ("committer", "maintenance", "wal_truncation"),
+    "server/observability": ("slow_requests",),
+    "server/peers": ("peer_list",),
+}
 LEFT_OUT = {"__init__", "__main__", "campaign", "campaign_log", "museum", "options", "setup"}
 
 
 def modules() -> list[str]:
     """Paths of the modules to compile."""
-    rooms = (*HOT.items(), *BESIDES.items())
-    members = [f"petcd/{package}/{name}.py" for package, names in rooms for name in names]
+    packages = (*HOT.items(), *BESIDES.items())
+    members = sorted(
+        {f"petcd/{package}/{name}.py" for package, names in packages for name in names}
+    )
     paths = sorted([*Path("sim").glob("*.py"), *Path("sim/check").glob("*.py")])
     return members + [str(path) for path in paths if path.stem not in LEFT_OUT]
 
