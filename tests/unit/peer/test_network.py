@@ -392,3 +392,20 @@ def test_a_probe_measures_the_round_trip_and_the_clocks(tmp_path: Path) -> None:
         assert peer.prober.round_trip_s > 0 and abs(peer.prober.skew_s) < 1
 
     run(tmp_path, scenario)
+
+
+def test_a_member_that_stops_while_receiving_a_snapshot_deletes_the_file(tmp_path: Path) -> None:
+    path = tmp_path / "db"
+    with path.open("wb") as file:
+        file.truncate(1 << 28)
+
+    async def scenario(a: Endpoint, b: Endpoint) -> None:
+        a.knows(b)
+        a.network.send_snapshot(snapshot_message(), path, 1 << 28)
+        async with asyncio.timeout(20):
+            while not list(tmp_path.glob("tmp*.snap.db")):
+                await asyncio.sleep(0)
+        b._executor.shutdown()
+
+    run(tmp_path, scenario)
+    assert not list(tmp_path.glob("*.snap.db"))

@@ -196,7 +196,10 @@ class SnapshotSink:
         # Catch BaseException so that the file is also deleted if this task is cancelled. That
         # happens when the sender disconnects, which it may do even during the fsync.
         except BaseException:
-            self._executor.submit(file.discard)
+            try:
+                self._executor.submit(file.discard)
+            except RuntimeError:  # The member is stopping, and has shut down the executor.
+                file.discard()
             raise
         self._context.counters.snapshot_syncs.observe(file.sync_s)
         return path, size
