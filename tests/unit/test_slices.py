@@ -73,27 +73,31 @@ SOURCE = Path(petcd.__file__).parent
 # tests/unit/server/test_step_bounds.py measures the steps of these modules through real requests.
 REQUEST_PATH = (
     "api/",
-    "auth/",
-    "go_text/",
-    "json_gateway/",
+    "core/auth/",
+    "base/go_text/",
+    "api/json_gateway/",
     "wire/",
-    "mvcc/validation",
-    "server/request_",
-    "scheduling/",
+    "core/mvcc/validation",
+    "server/observability/request_",
+    "base/scheduler",
     "transport/",
 )
 # The steps of these modules depend on watchers, proposals or leases, and have their own tests.
 TESTED_ELSEWHERE = (
-    "mvcc/watch_",  # mvcc/watch/test_watch_large.py
-    "lease/lessor",  # test_install_steps.py and server/test_step_bounds.py
-    "mvcc/loading",  # test_install_steps.py
+    "core/mvcc/watch_",  # mvcc/watch/test_watch_large.py
+    "core/lease/lessor",  # test_install_steps.py and server/test_step_bounds.py
+    "core/mvcc/loading",  # test_install_steps.py
     "server/snapshots/receiver",  # test_install_steps.py
-    "server/applying",  # server/test_apply_queue.py
+    "server/cycle/applying",  # server/test_apply_queue.py
     "server/lease_renewal",  # server/test_step_bounds.py
-    "server/pending_requests",  # server/test_pending_requests.py
-    "server/read_serving",  # server/test_linear_reads.py
-    "usage/",  # usage/test_usage_steps.py
-    *("backup/", "cli/backup/"),  # never on the event loop: these generators read files
+    "server/cycle/pending_requests",  # server/test_pending_requests.py
+    "server/cycle/read_serving",  # server/test_linear_reads.py
+    "api/usage/",  # usage/test_usage_steps.py
+    *(
+        "storage/backup/",
+        "tools/backup_agent/",
+        "cli/backup/",
+    ),  # never on the event loop: these generators read files
 )
 # Bytes of a value, and how many are written; every key is written twice.
 LENGTHS = {1_000: 2_400, 100_000: 60, 1_000_000: 12}
