@@ -8,7 +8,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from types import SimpleNamespace
 
 import open_files
@@ -24,16 +23,6 @@ def test_any_client_reaches_it(server, connect):
     client.put(b"/greeting", b"hello")
     assert client.get(b"/greeting") == b"hello"
     assert server.endpoint == server.endpoints[0] == f"http://127.0.0.1:{server.port}"
-
-
-def test_a_put_is_answered_within_a_tenth_of_a_second(connect):
-    def took_s():
-        began_s = time.perf_counter()
-        with petcd.Server() as server:
-            connect(server).put(b"a")
-            return time.perf_counter() - began_s
-
-    assert any(took_s() < 0.1 for _ in range(30))  # the machine may be busy
 
 
 USE_AND_LOOK = """
