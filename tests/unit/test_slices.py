@@ -75,7 +75,6 @@ REQUEST_PATH = (
     "api/",
     "core/auth/",
     "base/go_text/",
-    "api/json_gateway/",
     "wire/",
     "core/mvcc/validation",
     "server/observability/request_",
@@ -92,7 +91,6 @@ TESTED_ELSEWHERE = (
     "server/lease_renewal",  # server/test_step_bounds.py
     "server/cycle/pending_requests",  # server/test_pending_requests.py
     "server/cycle/read_serving",  # server/test_linear_reads.py
-    "api/usage/",  # usage/test_usage_steps.py
     *(
         "storage/backup/",
         "tools/backup_agent/",
