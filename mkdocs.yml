@@ -83,6 +83,7 @@ nav:
       - Check a cluster: operating/doctor.md
       - Storage usage and top clients: operating/usage.md
       - Maintenance: operating/maintenance.md
+      - Data integrity: operating/integrity.md
       - Backup and restore: operating/backup.md
       - Point-in-time recovery: operating/restore.md
       - Undo a wrong delete: operating/undo.md

@@ -4,7 +4,6 @@ The same code starts both servers one after the other, with the same flags and w
 directories on the same disk, and sends both the same bytes. The benchmarks do not import the
 server. They observe it only through its ports and /proc.
 
-`connection` is a lightweight gRPC client, `servers` starts and monitors the servers, `measures`
-defines the metrics and their targets, and `report` prints the results. Each kind of workload has
-its own module.
+`testkit` starts the servers and has the gRPC client. `measures` defines the metrics and their
+targets, and `report` prints the results. Each kind of workload has its own module.
 """

@@ -14,9 +14,7 @@ from pathlib import Path
 
 import uvloop
 
-from bench import etcd_releases
 from bench.backup import command as backup
-from bench.connection import GrpcError
 from bench.disk import fsync_times
 from bench.disturbance import Disturbance
 from bench.failover import command as failover
@@ -27,10 +25,12 @@ from bench.measures import BY_NAME
 from bench.neighbours import command as neighbours
 from bench.overload import command as overload
 from bench.report import Report, Runs, machine, text, write_json, write_pages
-from bench.requests import MILLION_STRIDE, PutTxns
 from bench.scale import command as scale
-from bench.servers import ROOT, SCRATCH, ServerFailed, real_version
 from bench.usage import command as usage
+from testkit import etcd_releases
+from testkit.connection import GrpcError
+from testkit.requests import MILLION_STRIDE, PutTxns
+from testkit.servers import ROOT, SCRATCH, ServerFailed, real_version
 
 SERVERS = ("petcd", "etcd")
 FAILURES = (LoadFailed, ServerFailed, GrpcError, OSError, TimeoutError)

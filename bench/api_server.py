@@ -14,9 +14,7 @@ import re
 import time
 from collections.abc import Generator, Iterator
 
-from bench.connection import Connection, static_block
 from bench.h2load import LoadFailed
-from bench.requests import RANGE, TXN, WATCH, prefix_end
 from petcd.wire.kv import (
     DeleteRangeRequest,
     PutRequest,
@@ -26,6 +24,8 @@ from petcd.wire.kv import (
     TxnRequest,
 )
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
+from testkit.connection import Connection, static_block
+from testkit.requests import RANGE, TXN, WATCH, prefix_end
 
 STANDING_PODS = 5_000  # ten pages
 PAGE_LIMIT = 500

@@ -13,9 +13,10 @@ from typing import NamedTuple
 
 from hpack import Encoder
 
-from bench.connection import Connection, static_block
 from bench.h2load import Figures, LoadFailed, percentile
-from bench.requests import (
+from petcd.wire.kv import PutRequest, RangeRequest
+from testkit.connection import Connection, static_block
+from testkit.requests import (
     KEY_BYTES,
     PUT,
     PUT_VALUE_BYTES,
@@ -25,8 +26,7 @@ from bench.requests import (
     one_put,
     prefix_end,
 )
-from bench.servers import Server
-from petcd.wire.kv import PutRequest, RangeRequest
+from testkit.servers import Server
 
 Request = tuple[bytes, bytes]  # header block, message
 

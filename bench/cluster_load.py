@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 
-from bench.clusters import Cluster, running_cluster
 from bench.h2load import (
     Figures,
     LoadFailed,
@@ -12,7 +11,8 @@ from bench.h2load import (
     put_load,
     range_load,
 )
-from bench.requests import one_range
+from testkit.clusters import Cluster, running_cluster
+from testkit.requests import one_range
 
 MEMBERS = 3
 WARM_UP = Shape(2_000, 10, 20)

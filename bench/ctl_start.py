@@ -6,7 +6,7 @@ import sys
 from time import perf_counter
 
 from bench.h2load import LoadFailed, median
-from bench.servers import Server, compiled, real_etcd
+from testkit.servers import Server, compiled, real_etcd
 
 RUNS = 20
 KEY = "/bench/one"

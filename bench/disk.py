@@ -8,7 +8,7 @@ import tempfile
 import time
 
 from bench.h2load import percentile
-from bench.servers import SCRATCH
+from testkit.servers import SCRATCH
 
 APPEND_BYTES = 300  # about one put in the log
 APPENDS = 1_000

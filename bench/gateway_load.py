@@ -6,8 +6,8 @@ import tempfile
 from pathlib import Path
 
 from bench.h2load import Figures, LoadFailed, Shape, measured
-from bench.requests import PUT_VALUE_BYTES
-from bench.servers import Server
+from testkit.requests import PUT_VALUE_BYTES
+from testkit.servers import Server
 
 CONNECTIONS = 50
 KEY = base64.b64encode(b"bench/one").decode()

@@ -22,11 +22,11 @@ from bench.logins import puts_beside_logins
 from bench.long_values import long_values
 from bench.million import million
 from bench.perf_check import LOADS, check_perf
-from bench.ports import free_ports
 from bench.python_clients import python_clients
-from bench.servers import has_v2, running
 from bench.v2_load import fill, v2_get, v2_list, v2_put
 from bench.watch_load import fan_out
+from testkit.ports import free_ports
+from testkit.servers import has_v2, running
 
 SHAPES = ((1, 1), (10, 20), (100, 10))
 WARM_UP = Shape(2_000, 10, 20)

@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.requests import PUT, PUT_VALUE_BYTES, RANGE, one_put, one_range, revision_of
-from bench.servers import Server
+from testkit.requests import PUT, PUT_VALUE_BYTES, RANGE, one_put, one_range, revision_of
+from testkit.servers import Server
 
 LOAD_TIMEOUT_S = 300
 

@@ -37,10 +37,10 @@ from bench.api_server import (
     standing_pods,
 )
 from bench.h2load import LoadFailed, current_revision, percentile
-from bench.requests import LEASE_GRANT, LEASE_REVOKE, RANGE, TXN, prefix_end
-from bench.servers import Server
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest
+from testkit.requests import LEASE_GRANT, LEASE_REVOKE, RANGE, TXN, prefix_end
+from testkit.servers import Server
 
 API_SERVERS, PODS_AT_ONCE = 3, 60
 WRITES_PER_POD = 1 + UPDATES + 1 + 1  # with its event

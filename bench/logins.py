@@ -14,10 +14,7 @@ from collections.abc import Awaitable, Callable
 
 import uvloop
 
-from bench.connection import Connection, connect, literal, static_block
 from bench.h2load import LoadFailed, percentile
-from bench.requests import PUT, one_put
-from bench.servers import Server
 from petcd.wire.auth import (
     AuthEnableRequest,
     AuthenticateRequest,
@@ -25,6 +22,9 @@ from petcd.wire.auth import (
     AuthUserAddRequest,
     AuthUserGrantRoleRequest,
 )
+from testkit.connection import Connection, connect, literal, static_block
+from testkit.requests import PUT, one_put
+from testkit.servers import Server
 
 CLIENTS = 1_000
 TURNS = 5

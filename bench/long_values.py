@@ -13,14 +13,14 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
 from bench.closed_loop import Drive, Request, drive
-from bench.connection import Connection, static_block
 from bench.h2load import LoadFailed
 from bench.measures import LONG_WORK
 from bench.million import QUIET_S, SETTLE_S, Say, Values, compact_all, snapshot, stall
-from bench.requests import HASH_KV, PUT, RANGE, TXN, WATCH
-from bench.servers import Server, running
 from petcd.wire.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from testkit.connection import Connection, static_block
+from testkit.requests import HASH_KV, PUT, RANGE, TXN, WATCH
+from testkit.servers import Server, running
 
 LENGTHS = {"1k": 1_000, "100k": 100_000, "1m": 1_000_000}
 PUTS_MAX = 40_000  # of the short ones

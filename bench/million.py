@@ -18,9 +18,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from http.client import HTTPConnection
 
 from bench.closed_loop import Drive, Request, drive
-from bench.connection import Connection, GrpcError, static_block
 from bench.h2load import LoadFailed, current_revision, median, put_once
-from bench.requests import (
+from petcd.wire.kv import RangeResponse
+from testkit.connection import Connection, GrpcError, static_block
+from testkit.requests import (
     COMPACT,
     HASH_KV,
     RANGE,
@@ -31,8 +32,7 @@ from bench.requests import (
     million_key,
     million_page,
 )
-from bench.servers import Server
-from petcd.wire.kv import RangeResponse
+from testkit.servers import Server
 
 LOAD_CONNECTIONS, LOAD_STREAMS = 4, 4
 PAGE_LIMIT = 500

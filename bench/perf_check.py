@@ -7,7 +7,7 @@ xl (15,000, 1,000).
 import re
 
 from bench.h2load import LoadFailed, finished
-from bench.servers import Server, real_etcd
+from testkit.servers import Server, real_etcd
 
 LOADS = ("s", "m", "l", "xl")
 TIMEOUT_S = 120

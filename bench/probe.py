@@ -13,8 +13,8 @@ import time
 
 import uvloop
 
-from bench.connection import Done, connect, static_block
-from bench.requests import RANGE, one_range
+from testkit.connection import Done, connect, static_block
+from testkit.requests import RANGE, one_range
 
 PERIOD_S = 0.001
 LAST_ANSWERS_S = 30.0

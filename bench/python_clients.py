@@ -18,7 +18,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 from bench.h2load import LoadFailed, median
-from bench.servers import ROOT, compiled, running
+from testkit.servers import ROOT, compiled, running
 
 HERE = Path(__file__).parent
 OTHERS = ROOT / ".cache" / "bench-clients"

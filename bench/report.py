@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.disturbance import TOLERABLE
-from bench.etcd_releases import pinned_version, serves_v2
 from bench.h2load import median
 from bench.measures import BY_NAME, MEASURES, Better, Bound, Measure, Unit, judged, verdict
+from testkit.etcd_releases import pinned_version, serves_v2
+from testkit.results import write_between_marks
 
 # The headings of performance.md, by the name of the first measure under each heading.
 SECTIONS = {
@@ -194,14 +195,6 @@ def markdown(report: Report) -> str:
 def write_pages(root: Path, report: Report) -> None:
     """Write the results to performance.md."""
     write_between_marks(root / "docs" / "reference" / "performance.md", markdown(report), "bench")
-
-
-def write_between_marks(path: Path, table: str, name: str) -> None:
-    """Replace the text between the comments `NAME:begin` and `NAME:end` of a page."""
-    begin, end = f"<!-- {name}:begin -->", f"<!-- {name}:end -->"
-    before, rest = path.read_text().split(begin)
-    _, after = rest.split(end)
-    path.write_text(f"{before}{begin}\n\n{table}\n\n{end}{after}")
 
 
 def write_json(path: Path, report: Report) -> None:

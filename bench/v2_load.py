@@ -11,8 +11,8 @@ from pathlib import Path
 from time import perf_counter
 
 from bench.h2load import Figures, LoadFailed, Shape, measured
-from bench.requests import PUT_VALUE_BYTES
-from bench.servers import Server
+from testkit.requests import PUT_VALUE_BYTES
+from testkit.servers import Server
 
 CONNECTIONS = 50
 KEY = "/v2/keys/bench/one"

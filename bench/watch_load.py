@@ -11,11 +11,11 @@ import asyncio
 import time
 from typing import NamedTuple
 
-from bench.connection import Connection, static_block
 from bench.h2load import LoadFailed
-from bench.requests import ONE_KEY, PUT, PUT_VALUE_BYTES, WATCH, one_put, watch_create
-from bench.servers import Server
 from petcd.wire.watch import WatchResponse
+from testkit.connection import Connection, static_block
+from testkit.requests import ONE_KEY, PUT, PUT_VALUE_BYTES, WATCH, one_put, watch_create
+from testkit.servers import Server
 
 CONNECTIONS, STREAMS, WATCHERS = 10, 10, 10
 WATCHERS_IN_ALL = CONNECTIONS * STREAMS * WATCHERS

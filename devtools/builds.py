@@ -115,7 +115,7 @@ def build_wheels(directory: Path, *, only_plain: bool) -> Path:
         return compiled
     ensure_build_tools()
     stamp = sources_stamp("src/petcd")
-    with progress("compiling petcd (a minute or two)"):
+    with progress("compiling petcd (a few minutes)"):
         pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": "1"})
     [compiled] = set(directory.glob("*.whl")) - {plain}
     print(compiled, flush=True)

@@ -89,7 +89,7 @@ def wheel(arguments: list[str]) -> int:
         raise DevError(f"wheel accepts only --plain, got {' '.join(arguments)!r}")
     builds.build_wheels(DIST, only_plain=bool(arguments))
     os.chdir(ROOT)
-    command = [str(PYTHON), "-m", "pytest", "tests/conformance/test_wheel.py"]
+    command = [str(PYTHON), "-m", "pytest", "tests/tooling/test_wheel.py"]
     exec_command(command, {**with_checkout_on_path(), "PETCD_WHEELS": str(DIST)})
 
 
@@ -138,6 +138,8 @@ def render(arguments: list[str]) -> int:
 def faults(arguments: list[str]) -> int:
     ensure("runtime", "bench")
     env = {**with_checkout_on_path(), "PETCD_REAL_ETCD": str(ensure_real_etcd())}
+    if builds.has_compiled_petcd():
+        env["PETCD_COMPILED"] = str(COMPILED)
     exec_command([str(PYTHON), "-m", "faults", *arguments], env)
 
 

@@ -1,9 +1,9 @@
 """`./dev test` and `./dev lint`: runs the phases of a test tier and reports their durations.
 
     fast tier  lint         ruff and mypy
-               fast         unit tests and smoke tests, from the source
+               fast         unit, integration, tooling and smoke tests, from the source
     slow tier  build        the compiled wheel and the current etcd releases
-               slow         long unit tests and fuzz tests, from the source
+               slow         tests marked slow and fuzz tests, from the source
                wheel        process tests and public-API tests on the installed wheel, with etcd 3.5
                etcd-3.7     the tests that compare with etcd, on the installed wheel, with etcd 3.7
                seeded-bugs  the simulator's seeded bugs, in the background during all other phases
@@ -53,8 +53,8 @@ NO_TESTS_COLLECTED = 5  # pytest's exit code
 USAGE = """\
 usage: ./dev test [--slow | --all | --compiled] [PATH ...] [PYTEST OPTIONS]
 
-  (no flag)         the fast tier: lint, types, unit tests and smoke tests (5 minutes)
-  --slow            the slow tier: long unit tests, then the installed compiled wheel with
+  (no flag)         the fast tier: lint, and unit, integration, tooling and smoke tests (5 minutes)
+  --slow            the slow tier: tests marked slow, then the installed compiled wheel with
                     etcd 3.5 and 3.7; needs a C compiler, and uses Go, Node.js and Chromium
   --all             both tiers
   --compiled        only the slow tier's tests of the installed compiled wheel with etcd 3.5
@@ -170,7 +170,7 @@ def build(request: Request, wheel_venv: Path) -> int:
     """
     with contextlib.ExitStack() as stack:
         if not request.paths:
-            command = [str(PYTHON), "-m", "bench.etcd_releases"]
+            command = [str(PYTHON), "-m", "testkit.etcd_releases"]
             stack.enter_context(subprocess.Popen(command, cwd=ROOT, env=activated()))
         wheel = builds.build_wheels(wheel_venv.with_name("wheels"), only_plain=False)
         builds.install_wheel(wheel, wheel_venv)

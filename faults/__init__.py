@@ -11,7 +11,7 @@
 ```
 
 * `testkit.proxy` forwards peer traffic and injects network faults.
-* `stand` runs a cluster behind these proxies.
+* `testkit.proxied_cluster` runs a cluster behind these proxies.
 * `workload` sends puts, reads, deletes, transactions and watches, and records every request and
   response. `go_client` adds writes through etcd's Go client.
 * `kinds` defines the faults, and `cycles` injects them one at a time under load. A run with too

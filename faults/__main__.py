@@ -1,19 +1,21 @@
 """The command line of `./dev faults`, which injects faults under load and checks the history."""
 
 import argparse
+import shlex
 import sys
 
 import uvloop
 
-from bench.etcd_releases import SERIES
-from bench.go_programs import GoUnavailable
-from bench.servers import ServerFailed
 from faults.cycles import Outcome, drawn, harmed
 from faults.duplicates import AT_MOST_ONCE
 from faults.go_client import GoClient, build, counts
 from faults.kinds import BY_NAME, FAULTS
 from faults.soak import soak
 from faults.verdict import kept
+from testkit.etcd_releases import SERIES
+from testkit.go_programs import GoUnavailable
+from testkit.results import CannotRecord, ResultSection
+from testkit.servers import ServerFailed, compiled
 
 CYCLES_PER_CLUSTER = 20
 
@@ -52,6 +54,9 @@ def options(arguments: list[str]) -> argparse.Namespace:
         default="auto",
         help="also write through etcd's Go client, connected directly to the members or through "
         "petcd's gRPC proxy (default: auto, which is direct if the client can be built)",
+    )
+    parser.add_argument(
+        "--docs", action="store_true", help="write the summary and the commit into the manual"
     )
     chosen = parser.parse_args(arguments)
     unknown = set(chosen.only or ()) - set(BY_NAME)
@@ -100,12 +105,14 @@ def go_client(mode: str) -> GoClient | None:
         return None
 
 
-async def campaign(chosen: argparse.Namespace, go: GoClient | None) -> int:
+async def campaign(chosen: argparse.Namespace, go: GoClient | None, summary: list[str]) -> int:
+    """Runs the faults, appends their summary lines to `summary`, and returns the exit code."""
     kinds = chosen.kinds
     if chosen.minutes:
         soaked = await soak(kinds, chosen.minutes, chosen.seed, say, go)
         for line in (*report(soaked.outcome), *soaked.lines()):
             say(line)
+            summary.append(line)
         if soaked.outcome.is_bad:
             say(f"history: {kept(soaked.outcome.history, chosen.seed)}")
         return int(soaked.outcome.is_bad)
@@ -117,6 +124,7 @@ async def campaign(chosen: argparse.Namespace, go: GoClient | None) -> int:
         outcome = await harmed(kinds, some, seed, say, go)
         for line in report(outcome):
             say(line)
+            summary.append(line)
         if outcome.is_bad:
             bad += 1
             say(f"history: {kept(outcome.history, seed)}")
@@ -129,9 +137,19 @@ def say(line: str) -> None:
 
 def main(arguments: list[str]) -> int:
     chosen = options(arguments)
+    name = "+".join(sorted(set(chosen.kinds)))
+    command = shlex.join(["./dev", "faults", *arguments])
+    summary: list[str] = []
     try:
-        return uvloop.run(campaign(chosen, go_client(chosen.go_client)))
-    except (GoUnavailable, ServerFailed) as error:
+        section = (
+            ResultSection("reference/fault-testing.md", name, command) if chosen.docs else None
+        )
+        code = uvloop.run(campaign(chosen, go_client(chosen.go_client), summary))
+        if section:
+            build_name = "compiled" if compiled() else "plain Python"
+            section.write([*summary, f"{'FAILED' if code else 'no violations'} ({build_name})"])
+        return code
+    except (CannotRecord, GoUnavailable, ServerFailed) as error:
         print(f"faults: {error}", file=sys.stderr)
         return 1
 

@@ -15,17 +15,17 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import NamedTuple
 
-from bench.clusters import UNREACHABLE
-from bench.ports import free_ports
-from bench.servers import Server, ServerFailed
 from faults.go_client import GoClient, counts, go_workload
 from faults.kinds import FAULTS, Fault
-from faults.member import Member
 from faults.recording import Recorder
-from faults.stand import Stand
 from faults.verdict import Verdict, judge
 from faults.workload import PER_SECOND, Workload
 from sim.check.history import History, Violation
+from testkit.clusters import UNREACHABLE
+from testkit.member import Member
+from testkit.ports import free_ports
+from testkit.proxied_cluster import ProxiedCluster
+from testkit.servers import Server, ServerFailed
 
 FLOOR_PER_SECOND = 50
 FLOOR_DURING = 5  # operations in a fault of a minority that lasts longer than a fail-over
@@ -73,12 +73,12 @@ class Outcome(NamedTuple):
 
 
 class Run:
-    """A stand, its load, and the faults done to it so far."""
+    """A cluster, its load, and the faults done to it so far."""
 
-    def __init__(self, stand: Stand, seed: int, per_second: int = PER_SECOND) -> None:
-        self.stand = stand
+    def __init__(self, cluster: ProxiedCluster, seed: int, per_second: int = PER_SECOND) -> None:
+        self.cluster = cluster
         self.recorder = Recorder()
-        self.load = Workload(stand.members, self.recorder, seed, per_second)
+        self.load = Workload(cluster.members, self.recorder, seed, per_second)
         self.cycles: list[Cycle] = []
         self.void: list[str] = []
         self.violations: list[Violation] = []
@@ -99,24 +99,24 @@ class Run:
         return per_second
 
     async def cycle(self, fault: Fault) -> Cycle:
-        stand, recorder = self.stand, self.recorder
+        cluster, recorder = self.cluster, self.recorder
         before = await self.traffic_alone()
-        term = await stand.term()
+        term = await cluster.term()
         if fault.large_entry:
             await self.load.send_large_entry()
         recorder.note(fault.name)
         answered, begin = recorder.answered, time.monotonic()
-        to = await fault.harm(stand)
-        await stand.sleep(*fault.seconds)
+        to = await fault.harm(cluster)
+        await cluster.sleep(*fault.seconds)
         self.load.check_clients()
         seconds = time.monotonic() - begin
         during = recorder.answered - answered
         recorder.note("healed")
-        stand.heal()
-        recovery_s = await stand.healthy(HEAL_TIMEOUT_S)
+        cluster.heal()
+        recovery_s = await cluster.wait_healthy(HEAL_TIMEOUT_S)
         after = await self.traffic_alone()
         await self.same_hashes()
-        elections = await stand.term() - term
+        elections = await cluster.term() - term
         done = Cycle(
             fault.name, to, seconds, recovery_s, before, during / seconds, after, elections
         )
@@ -137,11 +137,11 @@ class Run:
         begin = time.monotonic()
         while True:
             try:
-                statuses = await self.stand.statuses()
-                if len(statuses) == len(self.stand.members):
+                statuses = await self.cluster.statuses()
+                if len(statuses) == len(self.cluster.members):
                     revision = min(one.header.revision for one in statuses.values() if one.header)
-                    hashes = await self.stand.hashes(revision)
-                    self.recorder.samples(self.stand, statuses, hashes, revision)
+                    hashes = await self.cluster.hashes(revision)
+                    self.recorder.samples(self.cluster, statuses, hashes, revision)
                     if len({one.compact_revision for one in hashes.values()}) == 1:
                         return
             except UNREACHABLE:
@@ -169,17 +169,17 @@ async def loaded(
     members: list[Server], seed: int, per_second: int = PER_SECOND, go: GoClient | None = None
 ) -> AsyncIterator[Run]:
     """A run on a cluster of these members, which begins here, with its load on."""
-    stand = Stand(members, free_ports(len(members)), seed)
-    run = Run(stand, seed, per_second)
+    cluster = ProxiedCluster(members, free_ports(len(members)), seed)
+    run = Run(cluster, seed, per_second)
     try:
-        await stand.start()
+        await cluster.start()
         run.load.begin()
         async with go_workload(go, run.load) if go else contextlib.nullcontext():
             await run.traffic(ALONE_S)
             yield run
     finally:
         await asyncio.gather(*run.load.stopped(), return_exceptions=True)
-        await stand.close()
+        await cluster.aclose()
 
 
 def short_memories(kinds: Sequence[str]) -> list[Server]:

@@ -22,19 +22,19 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.connection import connect
-from bench.go_programs import build_go_program
-from bench.ports import free_ports
-from bench.servers import (
+from faults.outcomes import response_to
+from faults.workload import POLL_S, Workload
+from sim.check import history as h
+from testkit.connection import connect
+from testkit.go_programs import build_go_program
+from testkit.ports import free_ports
+from testkit.servers import (
     START_TIMEOUT_S,
     Server,
     ServerFailed,
     command_of,
     compiled,
 )
-from faults.outcomes import response_to
-from faults.workload import POLL_S, Workload
-from sim.check import history as h
 
 SOURCE = Path(__file__).parent / "go_writer"
 KEYS = tuple(b"go/%02d" % number for number in range(16))

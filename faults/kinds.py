@@ -1,5 +1,6 @@
-"""The faults. Each function injects one fault and returns the affected members' names. `Stand.heal`
-clears all faults.
+"""The faults. Each function injects one fault and returns the affected members' names.
+
+`ProxiedCluster.heal` clears all faults.
 
 The cluster must stay available during a fault that leaves a quorum connected, so faults with
 `majority` set are checked for traffic while they last. Full disks have a separate test, because
@@ -10,10 +11,10 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from bench.servers import Server, ServerFailed
-from faults.member import Member
-from faults.stand import Stand
+from testkit.member import Member
+from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import Link
+from testkit.servers import Server, ServerFailed
 
 SLOW_S, SLOW_JITTER_S = 0.025, 0.100  # 75 ms, give or take 50
 BREAK_CHANCE = 0.05
@@ -29,374 +30,374 @@ DIED_WHILE_APPLYING = "died-while-applying"  # the file that `shim` creates
 
 class Fault(NamedTuple):
     name: str
-    harm: Callable[[Stand], Awaitable[str]]
+    harm: Callable[[ProxiedCluster], Awaitable[str]]
     seconds: tuple[float, float]  # it lasts so long, at least and at most
     majority: bool = True  # whether a connected majority is left
     large_entry: bool = False  # whether it starts while the members apply a large entry
     elections_max: int | None = None  # the most elections that the fault may cause, if limited
 
 
-async def leader_or_any(stand: Stand) -> Server:
-    return await stand.leader() or stand.chance.choice(stand.members)
+async def leader_or_any(cluster: ProxiedCluster) -> Server:
+    return await cluster.current_leader() or cluster.random.choice(cluster.members)
 
 
-def anyone(stand: Stand) -> Server:
-    return stand.chance.choice(stand.members)
+def anyone(cluster: ProxiedCluster) -> Server:
+    return cluster.random.choice(cluster.members)
 
 
-async def someone(stand: Stand) -> Server:
+async def someone(cluster: ProxiedCluster) -> Server:
     """The leader every other time."""
-    return await leader_or_any(stand) if stand.chance.random() < 0.5 else anyone(stand)
+    return await leader_or_any(cluster) if cluster.random.random() < 0.5 else anyone(cluster)
 
 
-def others(stand: Stand, member: Server) -> list[Server]:
-    return [one for one in stand.members if one is not member]
+def others(cluster: ProxiedCluster, member: Server) -> list[Server]:
+    return [one for one in cluster.members if one is not member]
 
 
 # --- processes ------------------------------------------------------------------------------------
 
 
-async def kill_leader(stand: Stand) -> str:
-    leader = await leader_or_any(stand)
-    stand.kill(leader)
+async def kill_leader(cluster: ProxiedCluster) -> str:
+    leader = await leader_or_any(cluster)
+    cluster.kill(leader)
     return leader.name
 
 
-async def kill_follower(stand: Stand) -> str:
-    leader = await leader_or_any(stand)
-    follower = stand.chance.choice(others(stand, leader))
-    stand.kill(follower)
+async def kill_follower(cluster: ProxiedCluster) -> str:
+    leader = await leader_or_any(cluster)
+    follower = cluster.random.choice(others(cluster, leader))
+    cluster.kill(follower)
     return follower.name
 
 
-async def kill_all(stand: Stand) -> str:
-    for member in stand.members:
-        stand.kill(member)
+async def kill_all(cluster: ProxiedCluster) -> str:
+    for member in cluster.members:
+        cluster.kill(member)
     return "all"
 
 
-async def kill_while_applying(stand: Stand) -> str:
+async def kill_while_applying(cluster: ProxiedCluster) -> str:
     """Kill all members, each petcd member after a different step of a large entry.
 
     Once a majority is dead, the remaining members may never learn that the entry is committed.
     Raises ServerFailed if no petcd member died in the middle of an entry.
     """
-    ours = [one for one in stand.members if isinstance(one, Member) and one.kind == "petcd"]
-    steps = {member.name: stand.chance.randint(1, ENTRY_STEPS_MIN) for member in ours}
+    ours = [one for one in cluster.members if isinstance(one, Member) and one.kind == "petcd"]
+    steps = {member.name: cluster.random.randint(1, ENTRY_STEPS_MIN) for member in ours}
     for member in ours:
         (member.folder / DIED_WHILE_APPLYING).unlink(missing_ok=True)
-        member.suffer(die_at_step=steps[member.name])
+        member.set_faults(die_at_step=steps[member.name])
 
     def died() -> list[str]:
         return [one.name for one in ours if (one.folder / DIED_WHILE_APPLYING).exists()]
 
     until_s = time.monotonic() + APPLY_TIMEOUT_S
     while ours and not died() and time.monotonic() < until_s:
-        await stand.sleep(0.01, 0.01)
-    for victim in stand.chance.sample(stand.members, len(stand.members)):
-        await stand.sleep(0.003, 0.05)
-        stand.kill(victim)
+        await cluster.sleep(0.01, 0.01)
+    for victim in cluster.random.sample(cluster.members, len(cluster.members)):
+        await cluster.sleep(0.003, 0.05)
+        cluster.kill(victim)
     if ours and not died():
         raise ServerFailed(f"no member began to apply a large entry within {APPLY_TIMEOUT_S:.0f} s")
     return ", ".join(["all", *(f"{name} after step {steps[name]} of an entry" for name in died())])
 
 
-async def vanish(stand: Stand) -> str:
+async def vanish(cluster: ProxiedCluster) -> str:
     """As a machine without power: its connections stay half open, and it comes back."""
-    member = await someone(stand)
-    stand.network.lose(member.name)
-    stand.kill(member)
+    member = await someone(cluster)
+    cluster.network.lose(member.name)
+    cluster.kill(member)
     return member.name
 
 
-async def kill_while_starting(stand: Stand) -> str:
+async def kill_while_starting(cluster: ProxiedCluster) -> str:
     """A start that does not get far, and one more."""
-    member = await someone(stand)
-    stand.kill(member)
+    member = await someone(cluster)
+    cluster.kill(member)
     for _ in range(2):
-        stand.spawn(member)
-        await stand.sleep(0.05, 0.8)
-        stand.kill(member)
+        cluster.spawn(member)
+        await cluster.sleep(0.05, 0.8)
+        cluster.kill(member)
     return member.name
 
 
-async def pause_leader(stand: Stand) -> str:
-    leader = await leader_or_any(stand)
-    stand.pause(leader)
+async def pause_leader(cluster: ProxiedCluster) -> str:
+    leader = await leader_or_any(cluster)
+    cluster.pause(leader)
     return leader.name
 
 
-async def pause_follower(stand: Stand) -> str:
-    leader = await leader_or_any(stand)
-    follower = stand.chance.choice(others(stand, leader))
-    stand.pause(follower)
+async def pause_follower(cluster: ProxiedCluster) -> str:
+    leader = await leader_or_any(cluster)
+    follower = cluster.random.choice(others(cluster, leader))
+    cluster.pause(follower)
     return follower.name
 
 
-async def stutter(stand: Stand) -> str:
+async def stutter(cluster: ProxiedCluster) -> str:
     """Many short pauses of one after another."""
     names = []
     for _ in range(8):
-        member = await someone(stand)
-        stand.pause(member)
-        await stand.sleep(0.05, 0.3)
-        stand.resume(member)
+        member = await someone(cluster)
+        cluster.pause(member)
+        await cluster.sleep(0.05, 0.3)
+        cluster.resume(member)
         names.append(member.name)
     return " ".join(names)
 
 
-async def restart(stand: Stand) -> str:
+async def restart(cluster: ProxiedCluster) -> str:
     """A clean stop; the leader hands over first."""
-    member = await someone(stand)
-    await stand.restart(member)
+    member = await someone(cluster)
+    await cluster.restart(member)
     return member.name
 
 
-async def replace(stand: Stand) -> str:
+async def replace(cluster: ProxiedCluster) -> str:
     """For good: the newcomer has an empty disk and another id."""
-    member = await someone(stand)
-    await stand.replace(member)
+    member = await someone(cluster)
+    await cluster.replace(member)
     return member.name
 
 
-async def wipe(stand: Stand) -> str:
+async def wipe(cluster: ProxiedCluster) -> str:
     """Erase a member's disk, and let the member replace its old ID by `--join`.
 
     In a cluster with etcd members, the member is replaced by hand instead.
     """
-    member = await someone(stand)
-    if all(each.kind == "petcd" for each in stand.members):
-        await stand.wipe(member)
+    member = await someone(cluster)
+    if all(each.kind == "petcd" for each in cluster.members):
+        await cluster.wipe(member)
     else:
-        await stand.replace(member)
+        await cluster.replace(member)
     return member.name
 
 
 # --- disks and clocks, of petcd's members only ----------------------------------------------------
 
 
-def with_shim(stand: Stand) -> list[Member]:
-    return [one for one in stand.awake() if isinstance(one, Member) and one.kind == "petcd"]
+def with_shim(cluster: ProxiedCluster) -> list[Member]:
+    return [one for one in cluster.active() if isinstance(one, Member) and one.kind == "petcd"]
 
 
-async def leader_with_shim(stand: Stand) -> Member | None:
+async def leader_with_shim(cluster: ProxiedCluster) -> Member | None:
     """The leader if its disk and clock are in our hands, else anybody whose are."""
-    leader, members = await stand.leader(), with_shim(stand)
+    leader, members = await cluster.current_leader(), with_shim(cluster)
     if leader in members:
         return members[members.index(leader)]
-    return stand.chance.choice(members) if members else None
+    return cluster.random.choice(members) if members else None
 
 
-async def hang_disk(stand: Stand) -> str:
+async def hang_disk(cluster: ProxiedCluster) -> str:
     """No sync returns: who leads so must not keep the lead."""
-    member = await leader_with_shim(stand)
+    member = await leader_with_shim(cluster)
     if member is None:
         return "no member"
-    member.suffer(sync="hang")
+    member.set_faults(sync="hang")
     return member.name
 
 
-async def slow_disk(stand: Stand) -> str:
-    member = await leader_with_shim(stand)
+async def slow_disk(cluster: ProxiedCluster) -> str:
+    member = await leader_with_shim(cluster)
     if member is None:
         return "no member"
-    member.suffer(sync_s=stand.chance.choice((0.02, 0.2, 0.6)))
+    member.set_faults(sync_s=cluster.random.choice((0.02, 0.2, 0.6)))
     return member.name
 
 
-async def degrade_leader(stand: Stand) -> str:
+async def degrade_leader(cluster: ProxiedCluster) -> str:
     """Slow down the leader's syncs until the leader has stepped down."""
-    member = await leader_with_shim(stand)
+    member = await leader_with_shim(cluster)
     if member is None:
         return "no member"
-    member.suffer(sync_s=DEGRADED_SYNC_S)
-    return f"{member.name}, {await transferred(stand, lambda leader: leader is not member)}"
+    member.set_faults(sync_s=DEGRADED_SYNC_S)
+    return f"{member.name}, {await transferred(cluster, lambda leader: leader is not member)}"
 
 
-async def prefer_member(stand: Stand) -> str:
+async def prefer_member(cluster: ProxiedCluster) -> str:
     """Restart a member with a higher priority until it leads, and then without the priority."""
-    members = with_shim(stand)
+    members = with_shim(cluster)
     if not members:
         return "no member"
-    member = stand.chance.choice(members)
+    member = cluster.random.choice(members)
     flags, member.flags = member.flags, (*member.flags, "--leader-priority=2")
-    await stand.restart(member)
-    outcome = await transferred(stand, lambda leader: leader is member)
+    await cluster.restart(member)
+    outcome = await transferred(cluster, lambda leader: leader is member)
     member.flags = flags
-    await stand.restart(member)
+    await cluster.restart(member)
     return f"{member.name}, {outcome}"
 
 
-async def transferred(stand: Stand, is_wanted: Callable[[Server], bool]) -> str:
+async def transferred(cluster: ProxiedCluster, is_wanted: Callable[[Server], bool]) -> str:
     """Wait for a wanted leader, and describe the outcome.
 
     No transfer is not a failure, because of etcd members and the hold-downs of earlier faults.
     """
     begin = time.monotonic()
     while (took_s := time.monotonic() - begin) < TRANSFER_TIMEOUT_S:
-        leader = await stand.leader()
+        leader = await cluster.current_leader()
         if leader is not None and is_wanted(leader):
             return f"{leader.name} leads after {took_s:.1f} s"
-        await stand.sleep(0.05, 0.05)
+        await cluster.sleep(0.05, 0.05)
     return "no transfer"
 
 
-async def fail_sync(stand: Stand) -> str:
+async def fail_sync(cluster: ProxiedCluster) -> str:
     """The next sync returns an error, and the process has to end by itself."""
-    member = await leader_with_shim(stand)
+    member = await leader_with_shim(cluster)
     if member is None:
         return "no member"
-    member.suffer(sync="fail")
-    await stand.ended(member)
-    member.suffer()
+    member.set_faults(sync="fail")
+    await cluster.wait_exited(member)
+    member.set_faults()
     return member.name
 
 
-async def set_clocks(stand: Stand) -> str:
+async def set_clocks(cluster: ProxiedCluster) -> str:
     """Each member's time of day is another one."""
-    for member in with_shim(stand):
-        member.suffer(clock_s=stand.chance.randint(-86_400, 86_400))
+    for member in with_shim(cluster):
+        member.set_faults(clock_s=cluster.random.randint(-86_400, 86_400))
     return "all"
 
 
 # --- the network ----------------------------------------------------------------------------------
 
 
-async def hold_leader(stand: Stand) -> str:
+async def hold_leader(cluster: ProxiedCluster) -> str:
     """A black hole around the leader, in both directions."""
-    leader = await leader_or_any(stand)
-    return hold_around(stand, leader)
+    leader = await leader_or_any(cluster)
+    return hold_around(cluster, leader)
 
 
-async def hold_follower(stand: Stand) -> str:
-    leader = await leader_or_any(stand)
-    return hold_around(stand, stand.chance.choice(others(stand, leader)))
+async def hold_follower(cluster: ProxiedCluster) -> str:
+    leader = await leader_or_any(cluster)
+    return hold_around(cluster, cluster.random.choice(others(cluster, leader)))
 
 
-def hold_around(stand: Stand, member: Server) -> str:
-    for other in others(stand, member):
-        for link in stand.network.both(member.name, other.name):
+def hold_around(cluster: ProxiedCluster, member: Server) -> str:
+    for other in others(cluster, member):
+        for link in cluster.network.both(member.name, other.name):
             link.held = True
-    stand.network.changed()
+    cluster.network.changed()
     return member.name
 
 
-async def hold_everything(stand: Stand) -> str:
-    for member in stand.members:
-        hold_around(stand, member)
+async def hold_everything(cluster: ProxiedCluster) -> str:
+    for member in cluster.members:
+        hold_around(cluster, member)
     return "all"
 
 
-async def cut_leader(stand: Stand) -> str:
+async def cut_leader(cluster: ProxiedCluster) -> str:
     """Its connections break, and every new one too."""
-    leader = await leader_or_any(stand)
-    for other in others(stand, leader):
-        for link in stand.network.both(leader.name, other.name):
+    leader = await leader_or_any(cluster)
+    for other in others(cluster, leader):
+        for link in cluster.network.both(leader.name, other.name):
             link.cut = True
-    stand.network.changed()
+    cluster.network.changed()
     return leader.name
 
 
-async def refuse_leader(stand: Stand) -> str:
+async def refuse_leader(cluster: ProxiedCluster) -> str:
     """Put a firewall around the leader, so that the followers replace a leader that still runs."""
-    name = await cut_leader(stand)
-    stand.network.proxy_of(name).refuse()
+    name = await cut_leader(cluster)
+    cluster.network.proxy_of(name).refuse()
     return name
 
 
-async def leader_and_follower(stand: Stand) -> tuple[str, str]:
-    leader = await leader_or_any(stand)
-    return leader.name, stand.chance.choice(others(stand, leader)).name
+async def leader_and_follower(cluster: ProxiedCluster) -> tuple[str, str]:
+    leader = await leader_or_any(cluster)
+    return leader.name, cluster.random.choice(others(cluster, leader)).name
 
 
-def refuse_link(stand: Stand, leader: str, follower: str) -> None:
+def refuse_link(cluster: ProxiedCluster, leader: str, follower: str) -> None:
     """Close the connections between two members. To the follower, the leader seems to be dead."""
-    stand.network.proxy_of(leader).refuse()
-    for link in stand.network.both(leader, follower):
+    cluster.network.proxy_of(leader).refuse()
+    for link in cluster.network.both(leader, follower):
         link.cut = True
-    stand.network.changed()
+    cluster.network.changed()
 
 
-async def break_one_link(stand: Stand) -> str:
-    leader, follower = await leader_and_follower(stand)
-    refuse_link(stand, leader, follower)
+async def break_one_link(cluster: ProxiedCluster) -> str:
+    leader, follower = await leader_and_follower(cluster)
+    refuse_link(cluster, leader, follower)
     return f"{leader} and {follower}"
 
 
-async def one_way_link(stand: Stand) -> str:
+async def one_way_link(cluster: ProxiedCluster) -> str:
     """Hold one direction of the link between the leader and a follower."""
-    source, target = stand.chance.sample(await leader_and_follower(stand), 2)
-    stand.network.link(source, target).held = True
+    source, target = cluster.random.sample(await leader_and_follower(cluster), 2)
+    cluster.network.link(source, target).held = True
     return f"{source} to {target}"
 
 
-async def flap_one_link(stand: Stand) -> str:
-    leader, follower = await leader_and_follower(stand)
+async def flap_one_link(cluster: ProxiedCluster) -> str:
+    leader, follower = await leader_and_follower(cluster)
     for _ in range(FLAPS):
-        refuse_link(stand, leader, follower)
-        await stand.sleep(0.05, 0.6)
-        stand.network.proxy_of(leader).listen()
-        stand.network.restore()
-        await stand.sleep(0.05, 0.4)
+        refuse_link(cluster, leader, follower)
+        await cluster.sleep(0.05, 0.6)
+        cluster.network.proxy_of(leader).listen()
+        cluster.network.restore()
+        await cluster.sleep(0.05, 0.4)
     return f"{leader} and {follower}"
 
 
-async def reset_connections(stand: Stand) -> str:
+async def reset_connections(cluster: ProxiedCluster) -> str:
     """Reset all peer connections repeatedly, as a proxy does when it reloads."""
     for _ in range(RESETS):
-        stand.network.reset_connections()
-        await stand.sleep(0.2, 0.5)
+        cluster.network.reset_connections()
+        await cluster.sleep(0.2, 0.5)
     return "all"
 
 
-async def deaf(stand: Stand) -> str:
+async def deaf(cluster: ProxiedCluster) -> str:
     """One hears nobody, and is heard."""
-    member = await someone(stand)
-    for other in others(stand, member):
-        stand.network.link(other.name, member.name).held = True
+    member = await someone(cluster)
+    for other in others(cluster, member):
+        cluster.network.link(other.name, member.name).held = True
     return member.name
 
 
-async def mute(stand: Stand) -> str:
+async def mute(cluster: ProxiedCluster) -> str:
     """One hears all, and is not heard."""
-    member = await someone(stand)
-    for other in others(stand, member):
-        stand.network.link(member.name, other.name).held = True
+    member = await someone(cluster)
+    for other in others(cluster, member):
+        cluster.network.link(member.name, other.name).held = True
     return member.name
 
 
-async def bridge(stand: Stand) -> str:
+async def bridge(cluster: ProxiedCluster) -> str:
     """Only one member reaches all others; these do not reach each other."""
-    middle = await someone(stand)
-    rest = others(stand, middle)
+    middle = await someone(cluster)
+    rest = others(cluster, middle)
     for one in rest:
         for other in rest:
             if one is not other:
-                stand.network.link(one.name, other.name).held = True
+                cluster.network.link(one.name, other.name).held = True
     return f"only {middle.name} reaches all members"
 
 
-async def slow(stand: Stand) -> str:
-    for link in all_links(stand):
+async def slow(cluster: ProxiedCluster) -> str:
+    for link in all_links(cluster):
         link.delay_s, link.jitter_s = SLOW_S, SLOW_JITTER_S
     return "all"
 
 
-async def breaking(stand: Stand) -> str:
-    for link in all_links(stand):
+async def breaking(cluster: ProxiedCluster) -> str:
+    for link in all_links(cluster):
         link.break_chance = BREAK_CHANCE
     return "all"
 
 
-async def in_pieces(stand: Stand) -> str:
-    for link in all_links(stand):
+async def in_pieces(cluster: ProxiedCluster) -> str:
+    for link in all_links(cluster):
         link.piece_bytes_max = PIECE_BYTES_MAX
     return "all"
 
 
-def all_links(stand: Stand) -> list[Link]:
-    names = [member.name for member in stand.members]
-    return [stand.network.link(a, b) for a in names for b in names if a != b]
+def all_links(cluster: ProxiedCluster) -> list[Link]:
+    names = [member.name for member in cluster.members]
+    return [cluster.network.link(a, b) for a in names for b in names if a != b]
 
 
 FAULTS = (

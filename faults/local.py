@@ -26,11 +26,11 @@ from pathlib import Path
 
 import uvloop
 
-from bench.ports import free_ports
-from bench.servers import Server, ServerFailed, real_etcd
 from faults.commands import HELP, CommandFailed, obey
 from faults.log_lines import Tail, painted
-from faults.stand import Stand
+from testkit.ports import free_ports
+from testkit.proxied_cluster import ProxiedCluster
+from testkit.servers import Server, ServerFailed, real_etcd
 
 CONTROL = "control"  # a socket; relative, for such paths must be short
 MEMBERS_MAX = 9
@@ -76,9 +76,9 @@ def options(arguments: list[str]) -> argparse.Namespace:
 # --- the cluster ----------------------------------------------------------------------------------
 
 
-def make_stand(
+def make_cluster(
     kinds: Sequence[str], folder: Path, with_free_ports: bool, flags: Sequence[str]
-) -> Stand:
+) -> ProxiedCluster:
     count = len(kinds)
     before = len(list(folder.glob("m*/data")))
     if before not in (0, count):
@@ -94,7 +94,7 @@ def make_stand(
         member = Server(kind, *own_flags, name=name, folder=folder / name, port=port)
         member.process_group = 0
         members.append(member)
-    return Stand(members, [peer for _, peer in both])
+    return ProxiedCluster(members, [peer for _, peer in both])
 
 
 def ports_of(count: int, folder: Path) -> list[tuple[int, int]]:
@@ -109,9 +109,9 @@ def ports_of(count: int, folder: Path) -> list[tuple[int, int]]:
     return [(int(client), int(peer)) for client, peer in pairs]
 
 
-def check_ports(stand: Stand) -> None:
+def check_ports(cluster: ProxiedCluster) -> None:
     """The proxies' own ports are noticed when they listen."""
-    for member in stand.members:
+    for member in cluster.members:
         if not is_free(member.port):
             raise ServerFailed(f"port {member.port} is in use; free it or pass --free-ports")
 
@@ -129,9 +129,9 @@ def is_free(port: int) -> bool:
 class Local:
     """The running cluster: its logs on the screen, its commands from anywhere."""
 
-    def __init__(self, stand: Stand, folder: Path) -> None:
-        self.stand = stand
-        self.tails = [Tail(member.name, member.folder / "log") for member in stand.members]
+    def __init__(self, cluster: ProxiedCluster, folder: Path) -> None:
+        self.cluster = cluster
+        self.tails = [Tail(member.name, member.folder / "log") for member in cluster.members]
         self.over = asyncio.Event()
         self.server: asyncio.Server | None = None
         os.chdir(folder)
@@ -143,7 +143,7 @@ class Local:
         await self.listen()
         tasks = [asyncio.ensure_future(self.show_logs())]
         try:
-            starting = asyncio.ensure_future(self.stand.start())
+            starting = asyncio.ensure_future(self.cluster.start())
             await asyncio.wait(
                 [starting, asyncio.ensure_future(self.over.wait())],
                 return_when=asyncio.FIRST_COMPLETED,
@@ -159,16 +159,16 @@ class Local:
             say("stopping all members")
             for task in tasks:
                 task.cancel()
-            await self.stand.close()
+            await self.cluster.aclose()
             with contextlib.suppress(OSError):
                 os.unlink(CONTROL)
 
     def introduce(self) -> None:
-        endpoints = [f"127.0.0.1:{member.port}" for member in self.stand.members]
-        for member, endpoint in zip(self.stand.members, endpoints, strict=True):
+        endpoints = [f"127.0.0.1:{member.port}" for member in self.cluster.members]
+        for member, endpoint in zip(self.cluster.members, endpoints, strict=True):
             say(f"{painted(member.name)} serves at http://{endpoint}")
         say(f"export ETCDCTL_ENDPOINTS={','.join(endpoints)}")
-        for member in [member for member in self.stand.members if member.kind == "petcd"][:1]:
+        for member in [member for member in self.cluster.members if member.kind == "petcd"][:1]:
             say(f"web console: http://127.0.0.1:{member.port}/console")
         say("type help for commands; Ctrl-C stops all members and keeps the data")
 
@@ -177,7 +177,7 @@ class Local:
             for tail in self.tails:
                 for line in tail.lines():
                     say(line)
-            for member in self.stand.running():
+            for member in self.cluster.running():
                 if member.process is not None and member.process.poll() is not None:
                     say(f"{painted(member.name)} exited with code {member.process.returncode}")
                     member.process = None
@@ -193,7 +193,7 @@ class Local:
             self.over.set()
             return "stopping"
         try:
-            return await obey(self.stand, words)
+            return await obey(self.cluster, words)
         except (CommandFailed, ServerFailed) as error:
             return f"error: {error}"
 
@@ -264,9 +264,9 @@ def start(count: int, chosen: argparse.Namespace) -> int:
     if not 1 <= len(kinds) <= MEMBERS_MAX:
         raise ServerFailed(f"a local cluster must have 1 to {MEMBERS_MAX} members")
     folder = chosen.data_dir.resolve()
-    stand = make_stand(kinds, folder, chosen.free_ports, chosen.flags)
-    check_ports(stand)
-    uvloop.run(Local(stand, folder).run())
+    cluster = make_cluster(kinds, folder, chosen.free_ports, chosen.flags)
+    check_ports(cluster)
+    uvloop.run(Local(cluster, folder).run())
     return 0
 
 

@@ -10,17 +10,6 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from bench.connection import Connection, GrpcError
-from bench.requests import (
-    COMPACT,
-    DELETE_RANGE,
-    LEASE_GRANT,
-    LEASE_REVOKE,
-    PUT,
-    RANGE,
-    TXN,
-)
-from faults.stand import Stand
 from petcd.wire import kv as wire
 from petcd.wire.lease import (
     LeaseGrantRequest,
@@ -30,6 +19,17 @@ from petcd.wire.lease import (
 )
 from petcd.wire.maintenance import HashKVResponse, StatusResponse
 from sim.check import history as h
+from testkit.connection import Connection, GrpcError
+from testkit.proxied_cluster import ProxiedCluster
+from testkit.requests import (
+    COMPACT,
+    DELETE_RANGE,
+    LEASE_GRANT,
+    LEASE_REVOKE,
+    PUT,
+    RANGE,
+    TXN,
+)
 
 REFUSALS = {
     "etcdserver: mvcc: required revision has been compacted": h.COMPACTED,
@@ -69,17 +69,21 @@ class Recorder:
 
     def samples(
         self,
-        stand: Stand,
+        cluster: ProxiedCluster,
         statuses: dict[str, StatusResponse],
         hashes: dict[str, HashKVResponse],
         revision: int,
     ) -> None:
         """How members are, and the hashes that they gave for a revision."""
         now, history = self.now(), self.history
-        for name, number in stand.ids.items():
+        for name, number in cluster.ids.items():
             status, hashed = statuses[name], hashes[name]
             assert status.header is not None
-            run, applied, newest = stand.runs[name], status.raftAppliedIndex, status.header.revision
+            run, applied, newest = (
+                cluster.runs[name],
+                status.raftAppliedIndex,
+                status.header.revision,
+            )
             history.members.append(
                 h.MemberSample(number, run, now, status.raftTerm, applied, newest)
             )

@@ -14,10 +14,10 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from bench.servers import ROOT
 from faults.cycles import Outcome, Run, drawn, loaded, short_memories
 from faults.go_client import GoClient
 from faults.kinds import Fault
+from testkit.servers import ROOT
 
 PERIOD_S = 20.0
 PER_SECOND = 120  # the checker replays every write of the whole run
@@ -56,14 +56,14 @@ class Watch:
     def __init__(self, run: Run) -> None:
         self.run = run
         self.begin = time.monotonic()
-        self.memory: dict[str, list[Sample]] = {m.name: [] for m in run.stand.members}
+        self.memory: dict[str, list[Sample]] = {m.name: [] for m in run.cluster.members}
         self.since: dict[int, float] = {}  # pid -> when it was first seen
         self.moving: list[tuple[float, float]] = []  # when processes were killed, started, ...
 
     async def sample(self) -> None:
         while True:
             now = time.monotonic()
-            for member in self.run.stand.awake():
+            for member in self.run.cluster.active():
                 assert member.process is not None
                 since = self.since.setdefault(member.process.pid, now)
                 if now - since > SETTLED_S:
@@ -80,7 +80,7 @@ class Watch:
             self.moving.append((begin, time.monotonic() + AFTER_START_S))
 
     def stalls(self, lines: Sequence[bytes]) -> list[tuple[str, float, float]]:
-        names = {member.port: member.name for member in self.run.stand.members}
+        names = {member.port: member.name for member in self.run.cluster.members}
         found = []
         for line in lines:
             port, sent, took_s = json.loads(line)
@@ -96,7 +96,7 @@ async def soak(
         watch = Watch(run)
         probe = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "faults.stalls"),
-            *(str(member.port) for member in run.stand.members),
+            *(str(member.port) for member in run.cluster.members),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             cwd=ROOT,

@@ -14,8 +14,8 @@ import time
 
 import uvloop
 
-from bench.connection import Connection, Done, connect, static_block
-from bench.requests import RANGE, one_range
+from testkit.connection import Connection, Done, connect, static_block
+from testkit.requests import RANGE, one_range
 
 PERIOD_S = 0.01
 TOLD_S = 0.02

@@ -4,12 +4,12 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.servers import ROOT
 from faults.duplicates import duplicate_writes
 from faults.go_client import CLIENTS as GO_CLIENTS
 from faults.outcomes import resolved
 from sim.check.history import History, Violation
 from sim.check.judge import judge as judged
+from testkit.servers import ROOT
 
 CLOCK_DRIFT = 0.01  # all processes share one clock; timers have a tick
 PATIENCE = 30  # no run of real processes can be repeated, so that each is worth a minute

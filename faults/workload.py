@@ -19,9 +19,6 @@ import contextlib
 import random
 from typing import Any
 
-from bench.connection import Connection, GrpcError, Stream
-from bench.requests import WATCH
-from bench.servers import Server
 from faults.recording import Recorder, Session, event
 from petcd.wire.watch import (
     WatchCreateRequest,
@@ -30,6 +27,9 @@ from petcd.wire.watch import (
     WatchResponse,
 )
 from sim.check import history as h
+from testkit.connection import Connection, GrpcError, Stream
+from testkit.requests import WATCH
+from testkit.servers import Server
 
 KEYS = tuple(b"key/%02d" % number for number in range(24))
 KEY_CLIENTS, GUARD_CLIENTS, LEASE_CLIENTS, WATCHERS = 5, 2, 1, 2

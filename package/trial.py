@@ -17,9 +17,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from bench.ports import free_ports
 from package.environment import PYTHON
 from package.steps import Failed, step
+from testkit.ports import free_ports
 
 RELEASES = {"python3.11": "bookworm", "python3.13": "trixie"}
 MIRROR = "http://deb.debian.org/debian"

@@ -14,6 +14,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 import time
 from pathlib import Path
@@ -30,6 +31,7 @@ from sim.campaign import (
 from sim.campaign_log import AnotherCampaign, CampaignLog, commit_of_worlds
 from sim.museum import main as museum
 from sim.options import HELP, Options
+from testkit.results import CannotRecord, ResultSection
 
 BAR_CELLS = 30
 
@@ -69,7 +71,13 @@ def arguments(words: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--history", metavar="FILE", help="write the history of a single run to FILE"
     )
-    return parser.parse_args(words)
+    parser.add_argument(
+        "--docs", action="store_true", help="write the summary and the commit into the manual"
+    )
+    chosen = parser.parse_args(words)
+    if chosen.docs and (chosen.museum or chosen.bug or chosen.history or chosen.log):
+        parser.error("--docs cannot be combined with seeded bugs, --history or --log")
+    return chosen
 
 
 def worlds_of(chosen: argparse.Namespace) -> list[Options]:
@@ -125,8 +133,13 @@ def main(words: list[str]) -> int:
         return write_history(worlds[0], chosen.history)
     if chosen.log:
         return logged_campaign(worlds, chosen.jobs, chosen.log)
+    command = shlex.join(["./dev", "sim", *words])
+    section = ResultSection("reference/simulation.md", "results", command) if chosen.docs else None
     summary = campaign(worlds, chosen.jobs, Reporter(len(worlds)))
     print("\n".join(summary.lines()))
+    print(f"faults by kind      {summary.faults_by_kind()}")
+    if section:
+        section.write(summary.lines())
     return 1 if summary.failures else 0
 
 
@@ -160,5 +173,7 @@ def write_history(options: Options, path: str) -> int:
 if __name__ == "__main__":
     try:
         sys.exit(main(sys.argv[1:]))
+    except CannotRecord as error:
+        sys.exit(f"./dev sim: {error}")
     except KeyboardInterrupt:
         sys.exit(130)

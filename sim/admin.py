@@ -19,7 +19,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import combinations
 from random import Random
-from typing import TYPE_CHECKING
 
 from petcd.core.cluster import MemberInfo, Membership
 from petcd.server.membership.member_changes import HEALTH_INTERVAL_S
@@ -32,9 +31,7 @@ from petcd.wire.cluster import (
 from petcd.wire.maintenance import DefragmentRequest, MoveLeaderRequest
 from sim.cluster import Slot, leader_of, running
 from sim.joiner import Joiner
-
-if TYPE_CHECKING:
-    from sim.world import World
+from sim.state import WorldState
 
 _CLUSTER = b"/etcdserverpb.Cluster/"
 _MAINTENANCE = b"/etcdserverpb.Maintenance/"
@@ -57,7 +54,7 @@ def voters_of(membership: Membership) -> set[int]:
 class Admin:
     """Asks for changes and carries out what became of them."""
 
-    def __init__(self, world: World, random: Random) -> None:
+    def __init__(self, world: WorldState, random: Random) -> None:
         self._world = world
         self._random = random
         self._number = len(world.slots)

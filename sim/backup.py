@@ -16,6 +16,7 @@ from bisect import bisect_left
 from collections import deque
 from random import Random
 
+from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, parse_row_key
@@ -118,7 +119,7 @@ class CheckingSink:
             return
         stored: State = {
             name: {k: v for rows in base.view.scan_chunks(name, b"", None) for k, v in rows}
-            for name in (*STATE_BUCKETS, *_HISTORY_BUCKETS, META_BUCKET)
+            for name in (*STATE_BUCKETS, *_HISTORY_BUCKETS, META_BUCKET, CLUSTER)
         }
         base.view.close()
         if self._state is None:
@@ -173,6 +174,8 @@ def _compare(replayed: State, stored: State, base: Base) -> None:
                 raise Broken(LAW, f"row {key!r} of {name!r} at {base.moment}")
     if replayed[META_BUCKET].get(SCHEDULED_COMPACT) != stored[META_BUCKET].get(SCHEDULED_COMPACT):
         raise Broken(LAW, f"the compact revision at {base.moment}")
+    if replayed[CLUSTER].get(CLUSTER_VERSION_KEY) != stored[CLUSTER].get(CLUSTER_VERSION_KEY):
+        raise Broken(LAW, f"the cluster version at {base.moment}")
 
 
 def start_backup(

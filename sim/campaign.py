@@ -121,9 +121,13 @@ class Summary:
         """Simulated seconds in a second of one core."""
         return self.simulated_s / self.cpu_s if self.cpu_s else 0.0
 
+    def faults_by_kind(self) -> str:
+        """Returns how often each kind of fault was injected."""
+        counts = sorted(self.faults.items())
+        return ", ".join(f"{kind} {count}" for kind, count in counts) or "none"
+
     def lines(self) -> list[str]:
-        """The summary, for people."""
-        faults = ", ".join(f"{kind} {count}" for kind, count in sorted(self.faults.items()))
+        """Returns the totals of all runs."""
         per_s = self.answered / self.simulated_s if self.simulated_s else 0.0
         return [
             f"runs                {self.worlds}",
@@ -131,7 +135,7 @@ class Summary:
             f"speed               {self.speed:.0f} x real time on one core",
             f"requests completed  {self.answered} ({per_s:.0f} per simulated second)",
             f"revisions replayed  {self.revisions}; undecided histories {self.undecided}",
-            f"faults              {faults or 'none'}",
+            f"faults              {self.faults.total()} of {len(self.faults)} kinds",
             f"violations          {len(self.failures)}",
         ]
 

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.aio.channel import Channel
@@ -27,9 +27,7 @@ from petcd.client.methods import Metadata
 from petcd.client.requests.view import View
 from sim.calls import Connection, ServerCall
 from sim.loop import Process
-
-if TYPE_CHECKING:
-    from sim.world import World
+from sim.state import WorldState
 
 DIAL_S = 0.01
 
@@ -141,7 +139,7 @@ class Event:
 class SimIo(Io):
     """See `petcd.client.aio.io.Io`."""
 
-    def __init__(self, world: World, process: Process, random: Random) -> None:
+    def __init__(self, world: WorldState, process: Process, random: Random) -> None:
         self.process = process
         self.current: Task | None = None
         self.tasks: set[Task] = set()
@@ -318,7 +316,7 @@ class SimStream:
 class SimClient(AsyncClient[str]):
     """A client of a world's members. `io.process` may be paused."""
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: WorldState, name: str) -> None:
         random = Random(f"{name} {world.options.seed}")
         self.io = SimIo(world, Process(world.schedule, 0), random)
         members = [parse_endpoint(f"{slot.info.name}:2379") for slot in world.slots]

@@ -12,12 +12,14 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 from string import ascii_letters
 from typing import Any, NoReturn
 
 import bcrypt
 
+from petcd.api.interceptors import intercepted
 from petcd.api.interceptors.leader_gate import Gate
 from petcd.api.service_host import ContextT, Done
 from petcd.api.v2.endpoints import V2Endpoints
@@ -74,6 +76,8 @@ APPLY_STEP_S = 0.002
 CHECK_S = 0.06
 # The least that bcrypt does.
 BCRYPT_COST = 4
+# Short enough for a scrub to finish between the last fault and the end of a run.
+SCRUB_S = 1.0
 
 
 class RunLog(Logger):
@@ -156,11 +160,12 @@ class Run:
             opened=opened,
             network=self.port,
             environment=environment,
-            config=self.config,
+            config=replace(self.config, scrub_interval_s=SCRUB_S if slot.checks_integrity else 0),
             log=self.log,
             die=self._die,
             calls=self.port,
             ask_versions=self.port.ask_versions if slot.asks_versions else assume_same_version,
+            ask_hash=self.port.ask_hash if slot.checks_integrity else None,
             passwords=SeededHashing(process, slot.random),
         )
         engine.member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
@@ -200,8 +205,9 @@ class Run:
         runtime, member = engine.runtime, engine.member
         for service in (AuthService, LoginService):
             service(runtime).register(self.router)
-        gate = Gate(runtime, self.router, self.config.election_ms / 1000)
-        runtime.after_cycle += [watches.refresh, gate.refresh]
+        gate = Gate(runtime, self.config.election_ms / 1000)
+        self.router = intercepted(self.router, [gate.intercept])
+        engine.cycles.hooks += [watches.refresh, gate.refresh]
         users, number = member.applier.users, self.slot.number
         record.look(number, self.process.now_s(), users)
         users.changed = lambda: record.changed(
@@ -384,6 +390,8 @@ class Slot:
         self.drift = 0.0
         # Whether it asks the others for their hashes before it serves.
         self.compares_first = False
+        # Whether the member scrubs its database, and compares hashes before it promotes a learner.
+        self.checks_integrity = False
         self.wall_offset_s = 0.0
         self.runs = 0
         self.run: Run | None = None

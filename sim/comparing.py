@@ -3,10 +3,10 @@
     own hash, and the peers' hashes at the same revision  ->  equal, different or not comparable
 
 The production code (`petcd.server.integrity.corruption_check`) makes the decision. Only the
-requests are simulated: they arrive instantly, over links that are not partitioned. Values have no
-checksum, so only this check detects a corrupt value. It cannot detect corruption if no peer has the
-same compact revision, or in a row at or below the compact revision, which a hash may omit. In those
-cases the simulator undoes the corruption and restarts the member.
+requests are simulated: they arrive instantly, over links that are not partitioned. Only this check
+detects a wrong value with a valid checksum. It cannot do so if no peer has the same compact
+revision, or in a row at or below the compact revision, which a hash may omit. In those cases the
+simulator undoes the corruption and restarts the member.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from petcd.core.mvcc.store import Store
 from petcd.server.integrity.corruption_check import compare, unreadable
 from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.start.opening import DataUnusable
+from petcd.storage.errors import BackendCorrupt
 from petcd.wire.codec import DecodeError
 from sim.disk import RottenRow
 from sim.network import Port
@@ -27,7 +28,10 @@ def hash_of(store: Store, revision: int) -> PeerHash | None:
         return None
     if revision > store.revision:
         return None
-    found, current = store.hash_kv(revision)
+    try:
+        found, current = store.hash_kv(revision)
+    except BackendCorrupt:  # The member responds with an error, and stops.
+        return None
     return PeerHash(current, found.hash, found.compact_revision)
 
 

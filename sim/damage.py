@@ -3,7 +3,8 @@
     rotten_bits       flips a few bits in the WAL
     misplaced_write   a sector keeps its old content; the new content overwrites another sector
                       or is lost
-    rotten_row        flips a bit in a backend row
+    rotten_row        flips a bit in a backend row before its checksum is computed
+    corrupt_row       flips a bit in a stored row's key or value, or drops the row
 
 A WAL reader must detect the corruption or return correct data despite it. The injected corruption
 is always detectable, because it differs from anything that a torn write can leave. Two cases are
@@ -22,6 +23,7 @@ from random import Random
 from typing import NamedTuple
 
 from petcd.storage.backend import KEY
+from petcd.storage.checksums import CHECKSUM_BYTES, seal
 from petcd.storage.memory import MemoryStore
 from sim.disk import SECTOR_BYTES, Disk, Harm, RottenRow
 
@@ -102,14 +104,29 @@ def misplaced_write(disk: Disk, directory: str, random: Random) -> list[Harm]:
 
 
 def rotten_row(store: MemoryStore, random: Random) -> RottenRow | None:
-    """A bit of some row of the keys; None when there is no row."""
+    """A changed row with a valid checksum, which only a hash reveals; None if there is no row."""
     rows = store.buckets[KEY]
     if not rows:
         return None
     row, before = random.choice(list(rows.items()))
-    after = bytearray(before)
+    after = bytearray(before[:-CHECKSUM_BYTES])
     after[random.randrange(len(after))] ^= 1 << random.randrange(8)
-    return RottenRow(row, before, bytes(after))
+    ((_, sealed),), _ = seal([(row, bytes(after))])
+    return RottenRow(row, before, sealed)
+
+
+def corrupt_row(store: MemoryStore, random: Random) -> bool:
+    """Corrupt a stored row, usually in the key bucket. Return False if that bucket is empty."""
+    if not store.buckets[KEY]:
+        return False
+    names = [name for name, rows in store.buckets.items() if rows]
+    rows = store.buckets[random.choice((KEY, KEY, random.choice(names)))]
+    key = random.choice(list(rows))
+    data = bytearray(key + rows.pop(key))
+    if random.random() < 0.75:
+        data[random.randrange(len(data))] ^= 1 << random.randrange(8)
+        rows[bytes(data[: len(key)])] = bytes(data[len(key) :])
+    return True
 
 
 def _some_segment(disk: Disk, directory: str, random: Random) -> tuple[str, bytes]:

@@ -26,6 +26,7 @@ from random import Random
 from typing import NamedTuple, NoReturn
 
 from petcd.storage.backend import KEY
+from petcd.storage.checksums import CHECKSUM_BYTES
 from petcd.storage.memory import MemoryStore
 
 SECTOR_BYTES = 512
@@ -182,6 +183,7 @@ class Disk:
         # To what was synced, as long as it may be met.
         self.harms: list[Harm] = []
         self.rotten: RottenRow | None = None
+        self.had_corrupt_row = False
         self.bytes_written = 0
         self.syncs = 0
         self._names: Names = {}
@@ -213,13 +215,13 @@ class Disk:
     def rot(self, rotten: RottenRow | None) -> None:
         """Spoil a row of the backend, if there is one."""
         if rotten is not None:
-            self.store.buckets[KEY][rotten.row] = rotten.after
+            self._set_row(rotten.row, rotten.after)
             self.rotten = rotten
 
     @property
     def is_harmed(self) -> bool:
         """Whether a start may find something that was synced otherwise."""
-        return bool(self.harms) or self.rotten is not None
+        return bool(self.harms) or self.rotten is not None or self.had_corrupt_row
 
     def mend(self) -> None:
         """Nobody minded the harm that was done to files: take it back where it still is."""
@@ -232,7 +234,11 @@ class Disk:
         """The same for a row of the backend."""
         rows = self.store.buckets[KEY]
         if rows.get(rotten.row) == rotten.after:
-            rows[rotten.row] = rotten.before
+            self._set_row(rotten.row, rotten.before)
+
+    def _set_row(self, row: bytes, sealed: bytes) -> None:
+        self.store.buckets[KEY][row] = sealed
+        self.store.manifests[KEY][row] = sealed[-CHECKSUM_BYTES:]
 
     def _replace(self, harm: Harm, old: bytes, new: bytes) -> None:
         inode = self._inode(harm.path)

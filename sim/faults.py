@@ -14,19 +14,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING
 
 from sim.admin import Admin
 from sim.check.history import Note
 from sim.check.v2_records import ClockSet
 from sim.cluster import WAL_DIR, Slot, leader_of, running
-from sim.damage import misplaced_write, rotten_bits, rotten_row
+from sim.damage import corrupt_row, misplaced_write, rotten_bits, rotten_row
 from sim.disk import Disk
 from sim.network import FAIR, Weather
 from sim.small_steps import prolong_entry
-
-if TYPE_CHECKING:
-    from sim.world import World
+from sim.state import WorldState
 
 Links = set[tuple[int, int]]
 
@@ -36,9 +33,10 @@ RESTART_S = (0.1, 4.0)
 class Nemesis:
     """Chooses and carries out faults. `counts` tells how often each kind was used."""
 
-    def __init__(self, world: World, random: Random) -> None:
+    def __init__(self, world: WorldState, random: Random, admin: Admin | None = None) -> None:
         self.counts: dict[str, int] = {}
         self._world = world
+        self._admin = admin
         self._random = random
         self._stopped = False
         kinds = [kind for kind in FAULTS if kind not in (*LATER_KINDS, *NAMED_KINDS, FIREWALL)]
@@ -61,6 +59,7 @@ class Nemesis:
         """What a member has of its own, for all its life."""
         slot.drift = self.drift
         slot.compares_first = "rotten row" in self.kinds
+        slot.checks_integrity = "corrupt row" in self.kinds
         slot.power_lost = self._random.random() < 0.7
 
     def text(self) -> str:
@@ -215,9 +214,19 @@ class Nemesis:
         random = self._random
         return self._spoil(lambda disk: disk.rot(rotten_row(disk.store, random)))
 
+    def corrupt_a_row(self) -> bool:
+        """Corrupt a row of a running or a stopped member, which must notice it by itself."""
+        admin, slot = self._admin, self._victim()
+        if admin is None or slot is None or not admin.can_spare_a_disk():
+            return False
+        if self._random.random() < 0.3:
+            self._end(slot, power_lost=False)
+        slot.disk.had_corrupt_row = corrupt_row(slot.disk.store, self._random)
+        return slot.disk.had_corrupt_row
+
     def _spoil(self, spoil: Callable[[Disk], object]) -> bool:
         """Do harm to what was synced, to one member at a time, which is started again."""
-        admin, slot = self._world.admin, self._victim()
+        admin, slot = self._admin, self._victim()
         if admin is None or slot is None or not admin.can_spare_a_disk():
             return False
         self._end(slot, power_lost=False)
@@ -363,7 +372,7 @@ class Nemesis:
 
     def administer(self, what: Callable[[Admin], bool]) -> bool:
         """Something that a person asks for, and not at the best of times."""
-        admin = self._world.admin
+        admin = self._admin
         return admin is not None and what(admin)
 
     # -- the end ------------------------------------------------------------------------------
@@ -415,6 +424,7 @@ NAMED_KINDS = (
     "member joined",
     "disk wiped",
     "member died",
+    "corrupt row",
 )
 # Only in runs with the feature `refused-ports`, or where the options name it.
 FIREWALL = "firewall"
@@ -433,6 +443,7 @@ FAULTS: dict[str, Callable[[Nemesis], bool]] = {
     "bit rot": Nemesis.rot,
     "misplaced write": Nemesis.misplace_a_write,
     "rotten row": Nemesis.rot_a_row,
+    "corrupt row": Nemesis.corrupt_a_row,
     "split": Nemesis.split,
     "leader isolated": Nemesis.isolate_the_leader,
     FIREWALL: Nemesis.refuse_the_leader,

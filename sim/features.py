@@ -20,9 +20,11 @@ checker detects.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 from typing import NamedTuple
 
+from petcd.server.config.settings import ServerConfig
 from sim.options import Options
 from testkit.conditions import Conditions, draw_conditions
 
@@ -34,6 +36,8 @@ REFUSED_PORTS = "refused-ports"
 REFUSED_PORTS_CHANCE = 0.6
 PRIORITIES = "priorities"
 PRIORITIES_CHANCE = 0.25
+LEADER_PRIORITIES = (0, 1, 1, 2, 5)
+HOLD_DOWN_S = 1.0
 USERS = "users"
 USERS_CHANCE = 0.35
 VERSIONS = "versions"
@@ -122,3 +126,9 @@ def features_of(options: Options) -> Features:
         PRIORITIES in drawn,
         draw_conditions(options.seed)._replace(memory_cap_bytes=0) if CONDITIONS in drawn else None,
     )
+
+
+def with_priority(config: ServerConfig, seed: int) -> ServerConfig:
+    """Return a member's configuration with a priority that depends on the seed and the name."""
+    priority = Random(f"priority {config.name} {seed}").choice(LEADER_PRIORITIES)
+    return replace(config, leader_priority=priority, leader_hold_down_s=HOLD_DOWN_S)

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from petcd.client.errors import Unavailable, error_of
 from petcd.core.cluster import MemberInfo
@@ -21,10 +21,7 @@ from petcd.server.config.settings import default_config
 from petcd.server.start.first_start import FirstStart
 from petcd.server.start.joining import Joining, JoinRecord
 from sim.cluster import Run, RunLog, Slot, running
-
-if TYPE_CHECKING:
-    from sim.admin import Admin
-    from sim.world import World
+from sim.state import WorldState
 
 Resume = Callable[[object], None]
 
@@ -33,6 +30,25 @@ TIMEOUT_S = 3.0
 CRASH_CHANCE = 0.05
 # The chance that such a crash also loses the join record.
 WIPE_CHANCE = 0.2
+
+
+class Operator(Protocol):
+    """What a joining host needs from `sim.admin.Admin`."""
+
+    def ask(
+        self,
+        slot: Slot,
+        path: bytes,
+        body: bytes,
+        responded: Callable[[bytes], object],
+        failed: Callable[[int, str], object],
+    ) -> None: ...
+
+    def next_number(self) -> int: ...
+
+    def start_member(
+        self, number: int, info: MemberInfo, hosts: tuple[MemberInfo, ...]
+    ) -> Slot: ...
 
 
 class Crashed(Exception):
@@ -53,7 +69,7 @@ class Attempt:
     """One process that is joining. Implements `petcd.server.start.joining.Link`."""
 
     def __init__(
-        self, world: World, admin: Admin, random: Random, may_crash: Callable[[], bool]
+        self, world: WorldState, admin: Operator, random: Random, may_crash: Callable[[], bool]
     ) -> None:
         self.is_over = False
         self._world = world
@@ -114,7 +130,7 @@ class Attempt:
 class Joiner:
     """The host `name`, from its start with an empty disk until its member votes."""
 
-    def __init__(self, world: World, admin: Admin, random: Random, name: str) -> None:
+    def __init__(self, world: WorldState, admin: Operator, random: Random, name: str) -> None:
         self.url = f"http://{name}:2380"
         self.slot: Slot | None = None
         self._world = world

@@ -11,13 +11,11 @@ alarm to the members, which clear it once they have space again.
 from __future__ import annotations
 
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sim.check import history as h
+from sim.state import WorldState
 from sim.workload import Client
-
-if TYPE_CHECKING:
-    from sim.world import World
 
 PAUSE_S = 0.7
 # How often it compacts though nobody complains.
@@ -27,7 +25,7 @@ PRUDENCE = 0.01
 class Keeper(Client):
     """See the module."""
 
-    def __init__(self, world: World, number: int, random: Random) -> None:
+    def __init__(self, world: WorldState, number: int, random: Random) -> None:
         self.has_room = False
         self._prudence = PRUDENCE
         self._disarms = True

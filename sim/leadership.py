@@ -8,19 +8,13 @@ leader and remain the leader.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 from petcd.server.autopilot.hold_down import DOUBLINGS_MAX
-from petcd.server.config.settings import ServerConfig
 from sim.cluster import Slot, leader_of
+from sim.features import HOLD_DOWN_S
+from sim.state import WorldState
 
-if TYPE_CHECKING:
-    from sim.world import World
-
-PRIORITIES = (0, 1, 1, 2, 5)
-HOLD_DOWN_S = 1.0
 SLOW_SYNCS_S = (0.15, 0.2, 0.4)
 PAUSE_S = 20.0
 SLOW_FOR_S = (1.0, 8.0)
@@ -29,16 +23,10 @@ SETTLE_S = HOLD_DOWN_S * 2**DOUBLINGS_MAX + 30.0
 STAY_S = 8.0
 
 
-def with_priority(config: ServerConfig, seed: int) -> ServerConfig:
-    """Return a member's configuration with a priority that depends on the seed and the name."""
-    priority = Random(f"priority {config.name} {seed}").choice(PRIORITIES)
-    return replace(config, leader_priority=priority, leader_hold_down_s=HOLD_DOWN_S)
-
-
 class DegradingDisks:
     """Slows down disks during a run, and checks at the end that leadership settles."""
 
-    def __init__(self, world: World, random: Random) -> None:
+    def __init__(self, world: WorldState, random: Random) -> None:
         self._world = world
         self._random = random
         self._is_stopped = False
@@ -68,6 +56,8 @@ class DegradingDisks:
         """Run the healed cluster until leadership has settled. Return the failure, or ""."""
         voters = [slot for slot in self._world.slots if _is_voter(slot)]
         failure = self._settle_on(voters)
+        if any(_is_voter(slot) and slot not in voters for slot in self._world.slots):
+            return self.settle()  # A replacement became a voter, and may be the better leader.
         slow = leader_of(voters)
         if failure or slow is None or len(voters) == 1:
             return failure

@@ -347,6 +347,13 @@ class Port:
             found[member.id] = None if other is None or is_cut else other.version()
         self.process.call_later(STRAGGLE_S * wires.random.random(), done, found)
 
+    def ask_hash(
+        self, member: MemberInfo, own: PeerHash, done: Callable[[PeerHash | None], None]
+    ) -> None:
+        """Implement `AskHash`. The response arrives after a random delay."""
+        found = self.hashes_of_others(own.revision).get(member.id)
+        self.process.call_later(STRAGGLE_S * self._wires.random.random(), done, found)
+
     def hashes_of_others(self, revision: int) -> dict[int, PeerHash | None]:
         """What the others say that can be asked, at once."""
         cut = self._wires.cut

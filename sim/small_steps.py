@@ -43,7 +43,7 @@ class SmallSteps:
         applier = run.engine.member.applier
         if applier.step_work > max(STEP_WORK) and not applier.is_unfinished:  # a new process
             applier.step_work = self._random.choice(STEP_WORK)
-            run.engine.runtime.after_cycle.append(partial(self._take_time, run.process, applier))
+            run.engine.cycles.hooks.append(partial(self._take_time, run.process, applier))
         if applier.store.is_writing:
             self.pauses += 1
             peers = run.engine._sender._peers.values()

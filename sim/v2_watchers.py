@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import json
 from random import Random
-from typing import TYPE_CHECKING
 
 from sim.calls import Connection, HttpClient
 from sim.check.v2_records import CLEARED, V2Watch
 from sim.cluster import EPOCH_S
+from sim.state import WorldState
 from sim.v2_requests import event, sent
 from sim.workload import RECONNECT_S, V2_KEYS
-
-if TYPE_CHECKING:
-    from sim.world import World
 
 EVERYTHING = b"/"
 # A watch that was asked for so long ago has been told of everything.
@@ -25,7 +22,7 @@ STAYS_S = (5.0, 40.0)
 class V2Watching:
     """Follows a file, or all of them, over changes of members; a request is a watch of its own."""
 
-    def __init__(self, world: World, number: int) -> None:
+    def __init__(self, world: WorldState, number: int) -> None:
         self._world = world
         self._random = Random(f"v2 watching {number} {world.options.seed}")
         self._key = self._random.choice((EVERYTHING, *V2_KEYS))

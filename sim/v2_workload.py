@@ -9,18 +9,16 @@ from __future__ import annotations
 
 from itertools import accumulate
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sim.calls import Connection
 from sim.check import history as h
 from sim.check.v2_records import V2Delete, V2Get, V2Response, V2Set
 from sim.cluster import EPOCH_S
 from sim.requests import failure_text
+from sim.state import WorldState
 from sim.v2_requests import answer, sent
 from sim.workload import MIX, V2_KEYS, Client, Maker, v2_put
-
-if TYPE_CHECKING:
-    from sim.world import World
 
 REFRESHED_KEY = V2_KEYS[0]
 # Files that are written so seldom that their time comes.
@@ -32,7 +30,7 @@ _REQUESTS = (V2Set, V2Delete, V2Get)
 class V2Client(Client):
     """See the module. `known` is what it last saw of each file: modified index and value."""
 
-    def __init__(self, world: World, number: int, pause_s: float, random: Random) -> None:
+    def __init__(self, world: WorldState, number: int, pause_s: float, random: Random) -> None:
         self.known: dict[bytes, tuple[int, bytes]] = {}
         super().__init__(world, number, pause_s, random)
 

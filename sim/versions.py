@@ -10,14 +10,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 from petcd.core.cluster.versions import OLDEST, load_storage_version
 from petcd.wire.maintenance import DowngradeAction, DowngradeRequest
-
-if TYPE_CHECKING:
-    from sim.cluster import Slot
-    from sim.world import World
+from sim.cluster import Slot
+from sim.state import WorldState
 
 PAUSE_S = 3.0
 FLAG_VALUES = ("3.5", "3.5", "3.6", "3.7")
@@ -27,7 +24,7 @@ _DOWNGRADE = b"/etcdserverpb.Maintenance/Downgrade"
 class VersionOperator:
     """Changes versions at random. `seen` collects the cluster versions that members have had."""
 
-    def __init__(self, world: World, random: Random) -> None:
+    def __init__(self, world: WorldState, random: Random) -> None:
         self.seen: set[str | None] = set()
         self.accepted = 0  # the number of successful Downgrade requests
         self._world = world

@@ -11,17 +11,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sim import user_workload
 from sim.calls import Connection, ServerCall
 from sim.check import history as h
 from sim.check.invariants import broken
 from sim.requests import WATCH_PROGRESS, watch_create, watch_message
+from sim.state import WorldState
 from sim.workload import ALL_KEYS, EVERY_KEY, RECONNECT_S
-
-if TYPE_CHECKING:
-    from sim.world import World
 
 # A watcher that has been connected for this long has everything.
 CATCH_UP_S = 2.0
@@ -41,7 +39,7 @@ Step = Callable[[Connection, ServerCall], None]
 class Watching:
     """A watch over restarts and changes of members; each part of it is a watcher of its own."""
 
-    def __init__(self, world: World, number: int, random: Random) -> None:
+    def __init__(self, world: WorldState, number: int, random: Random) -> None:
         self._world = world
         self._number = number
         self._random = random
@@ -134,7 +132,7 @@ class Watching:
 class SlowWatching(Watching):
     """See the module. It has a random of its own for what others do not do."""
 
-    def __init__(self, world: World, number: int, random: Random) -> None:
+    def __init__(self, world: WorldState, number: int, random: Random) -> None:
         self._slowness = Random(f"slow {number} {world.options.seed}")
         self._is_slow = True
         self._is_held = False
@@ -153,7 +151,7 @@ class SlowWatching(Watching):
         """A new watch begins somewhere; one that carries on has no choice."""
         random = self._slowness
         if self._is_slow and random.random() < 0.3:
-            known = max([1, *(client.known_revision for client in self._world.clients)])
+            known = max([1, *(client.known_revision for client in self._world.client_states)])
             revision = max(1, known + random.choice((-200, -50, -5, 5, 50)))
             self._wish, self._watcher = self._wish._replace(start_revision=revision), None
         super()._begin()

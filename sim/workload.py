@@ -11,16 +11,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import accumulate
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sim.calls import Connection
 from sim.check import history as h
 from sim.check.user_records import LoggedIn
 from sim.loop import Handle
 from sim.requests import V2_PREFIX, V2Put, answer, encoded, failure_text, refusal
-
-if TYPE_CHECKING:
-    from sim.world import World
+from sim.state import ClientState, WorldState
 
 KEYS = tuple(b"k%02d" % number for number in range(12))
 V2_KEYS = tuple(b"/v%d" % number for number in range(4))
@@ -38,14 +36,13 @@ WIDE_CHANCE = 0.15
 Maker = Callable[["Client"], Any]
 
 
-class Client:
+class Client(ClientState):
     """One logical thread of requests."""
 
-    def __init__(self, world: World, number: int, pause_s: float, random: Random) -> None:
+    def __init__(self, world: WorldState, number: int, pause_s: float, random: Random) -> None:
+        super().__init__()
         self.random = random
         self.number = number
-        self.leases: list[int] = []
-        self.known_revision = 0
         self.answered = 0
         self._world = world
         self._pause_s = pause_s

@@ -13,56 +13,33 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from petcd.core.cluster import MemberInfo, cluster_id, member_id
 from petcd.core.member import Member
-from petcd.server.config.auth_token import AuthConfig
-from petcd.server.config.settings import default_config
-from petcd.server.peers.rafthttp.messages import decode_message, encode_message
 from sim.admin import NUMBER as ADMIN
 from sim.admin import Admin
-from sim.backup import BackupRecord
-from sim.calls import Connection
 from sim.check import history as h
-from sim.check.alarms import AlarmRecord
-from sim.check.invariants import Invariants
 from sim.check.judge import Judgement, judge
-from sim.check.lease_ends import LeaseEnds, Step
 from sim.check.user_model import ROOT
 from sim.check.v2_records import LEASE_BASE
-from sim.cluster import BCRYPT_COST, Slot, leader_of, running, state_of
-from sim.environment import Environment
+from sim.cluster import Slot, leader_of, running, state_of
 from sim.faults import RESTART_S, Nemesis
-from sim.features import features_of
 from sim.keeper import Keeper
-from sim.leadership import DegradingDisks, with_priority
-from sim.loop import Process, Schedule
-from sim.network import Wires
+from sim.leadership import DegradingDisks
+from sim.loop import Process
 from sim.options import Options
-from sim.small_steps import SmallSteps
-from sim.user_workload import UserClient
-from sim.users import CAST, WATCHING_CAST, Users, Warden
+from sim.state import WorldState
+from sim.user_workload import UserClient, Warden
+from sim.users import CAST, WATCHING_CAST, Users
 from sim.v2_watchers import V2Watching
 from sim.v2_workload import V2Client
 from sim.versions import VersionOperator
 from sim.watchers import SlowWatching, Watching
-from sim.witness import Witness
 from sim.workload import Client
 
-TOKEN = "sim"
 # After healing: everything must be well within this time, by a wide margin.
 LIVENESS_S = 30.0
 # Fair weather before the rate is measured, and while it is.
 CALM_S = 5.0
 FAIR_S = 5.0
-# Clients ask whenever they like, or all upon a common beat, which makes their requests meet.
-BEATS_S = (0.0, 0.05, 0.1, 0.2)
-PROGRESS_S = 5.0
-# `--remove-dead-members-after`, in the runs that have the fault `member-died`.
-DEAD_AFTER_S = 6.0
-# Tokens end now and then.
-TOKEN_TTL_S = 20.0
-# What fits into one watch response where watchers want fragments: an event or two.
-FRAGMENT_BYTES = 120
 V2_WATCHERS = 2
 # How often members are looked at; one look in so many compares hashes.
 SAMPLE_S = 5.0
@@ -79,33 +56,11 @@ class Failed(Exception):
     """The run broke a promise; the message says which."""
 
 
-class World:
+class World(WorldState):
     """A cluster with its clients. `run` once."""
 
     def __init__(self, options: Options) -> None:
-        self.options = options
-        self.features = features_of(options)
-        self.schedule = Schedule()
-        self.history = h.History()
-        self.lease_ends = LeaseEnds(self._step)
-        self.invariants = Invariants(self.lease_ends, self.features.members)
-        quota_bytes = self.features.quota_bytes
-        self.alarm_record = AlarmRecord(quota_bytes) if quota_bytes else None
-        self.users = Users() if self.features.users else None
-        self.backups = BackupRecord(self.history) if self.features.backup else None
-        self.errors: dict[str, int] = {}
-        self.written: dict[bytes, int] = {}
-        self.random = Random(f"world {options.seed}")
-        self.wires = Wires(Random(f"network {options.seed}"))
-        self.wires.exited_ports_refuse = self.features.refused_ports
-        self.wires.look = self.invariants.sent
-        self.wires.encode, self.wires.decode = encode_message, decode_message
-        self.clients_process = Process(self.schedule, 0)
-        self.beat_s = self.random.choice(BEATS_S)
-        self.slots = self._found()
-        self.environment = Environment(
-            options, self.clients_process, self.wires, self.slots, self.history
-        )
+        super().__init__(options)
         self.clients: list[Client] = []
         self.keeper: Keeper | None = None
         self.warden: Warden | None = None
@@ -116,82 +71,15 @@ class World:
         self.nemesis: Nemesis | None = None
         self.admin: Admin | None = None
         self.fair_per_s = 0.0
-        self.healed_s = 0.0
         self.judgement: Judgement | None = None
-        self._by_number = {slot.number: slot for slot in self.slots}
-        self._connections = 0
         self._samples = 0
-        self._looked_at = self.clients_process
-        self.witness = Witness()
-        self.small_steps = SmallSteps(Random(f"steps {options.seed}"))
-        self.schedule.ran = self._ran
         self.schedule.killed = self._killed
 
-    def _found(self) -> list[Slot]:
-        infos = []
-        for number in range(1, self.features.members + 1):
-            urls = (f"http://m{number}:2380",)
-            infos.append(MemberInfo(member_id(urls, TOKEN), urls, f"m{number}"))
-        cluster = self.cluster_id = cluster_id(info.id for info in infos)
-        return [
-            self.make_slot(number, info, cluster, tuple(infos))
-            for number, info in enumerate(infos, 1)
-        ]
-
-    def make_slot(
-        self, number: int, info: MemberInfo, cluster: int, founders: tuple[MemberInfo, ...]
-    ) -> Slot:
-        """A place for a member that has never run."""
-        options = self.options
-        config = default_config(
-            "/",
-            name=info.name,
-            initial_advertise_peer_urls=info.peer_urls,
-            advertise_client_urls=(f"http://{info.name}:2379",),
-            snapshot_count=options.snapshot_count,
-            snapshot_catchup_entries=options.catchup_entries,
-            backend_batch_interval_s=0.1,
-            watch_progress_interval_s=PROGRESS_S,
-            auto_compaction_retention="0",
-            quota_backend_bytes=self.features.quota_bytes,
-            remove_dead_members_after_s=DEAD_AFTER_S if "member-died" in options.kinds else 0.0,
-            auth=AuthConfig(BCRYPT_COST, TOKEN_TTL_S, None),
-        )
-        if self.features.priorities:
-            config = with_priority(config, options.seed)
-        random = Random(f"member {number} {options.seed}")
-        slot = Slot(
-            number, self.schedule, self.wires, random, info, cluster, founders, config,
-            options.segment_bytes, self.invariants,
-        )  # fmt: skip
-        slot.users = None if self.users is None else self.users.record
-        slot.backups = self.backups
-        slot.asks_versions = self.features.versions
-        slot.fragment_bytes = FRAGMENT_BYTES if self.features.slow_watchers else 0
-        return slot
-
-    # -- events -------------------------------------------------------------------------------
-
-    def _ran(self, process: Process) -> None:
-        if process.is_unchanged:
-            process.is_unchanged = False
-        elif process.number:
-            slot = self._by_number[process.number]
-            self._looked_at = process
-            slot.look()
-            if slot.engine is not None:
-                self.witness.look(slot.engine.member.store, self.schedule.now_s)
-            # An entry may still have cleanup steps left after it has completed its revision.
-            is_applying = slot.engine is not None and slot.engine.member.is_entry_unfinished
-            if self.alarm_record is not None and not is_applying:
-                slot.look_at_alarms(self.alarm_record)
-            if self.users is not None:
-                slot.look_at_users(self.users.record)
-            if self.features.small_steps:
-                self.small_steps.look(slot)
-
-    def _step(self) -> Step:
-        return Step(self.schedule.now_s, self._looked_at.now_s())
+    def add(self, slot: Slot) -> None:
+        """Add the slot of a new member, and subject it to faults."""
+        super().add(slot)
+        if self.nemesis is not None:
+            self.nemesis.prepare(slot)
 
     def _killed(self, process: Process) -> None:
         slot = self._by_number[process.number]
@@ -199,48 +87,6 @@ class World:
         if slot.deaths:
             raise Failed(f"{slot.info.name} exited on its own: {slot.deaths[0]}")
         self.supervise(slot, self.random.uniform(*RESTART_S))
-
-    def connect(self, random: Random) -> Connection | None:
-        """A client's connection to any member that serves; None when it found none."""
-        return self.connect_to(random.choice(self.slots), random)
-
-    def connect_to(self, slot: Slot, random: Random) -> Connection | None:
-        """A connection to this member, None when it does not serve."""
-        run = slot.run
-        if run is None or run.engine is None:
-            return None
-        self._connections += 1
-        connection = Connection(
-            self._connections, slot.number, self.clients_process, run.process, run.router,
-            run.http, random,
-        )  # fmt: skip
-        patience_s = random.choice((0.001, 0.5, 5.0))
-        run.on_end.append(lambda: connection.break_off(patience_s))
-        return connection
-
-    def refused(self, text: str) -> None:
-        """Count what clients are told."""
-        self.errors[text] = self.errors.get(text, 0) + 1
-
-    def add(self, slot: Slot) -> None:
-        """One more place."""
-        self.slots.append(slot)
-        self.environment.prepare(slot)
-        self._by_number[slot.number] = slot
-        if self.nemesis is not None:
-            self.nemesis.prepare(slot)
-
-    def retire(self, slot: Slot) -> None:
-        """A place whose member was removed."""
-        slot.is_retired = True
-        self.slots.remove(slot)
-        if slot.run is not None:
-            slot.end(power_lost=False)
-
-    def supervise(self, slot: Slot, delay_s: float) -> None:
-        """Start a member again after a while, if nobody else did."""
-
-        self.clients_process.call_later(delay_s, slot.start)
 
     # -- the run ------------------------------------------------------------------------------
 
@@ -250,7 +96,7 @@ class World:
         self._start()
         if options.faults:
             self.admin = Admin(self, Random(f"admin {options.seed}"))
-            self.nemesis = Nemesis(self, Random(f"faults {options.seed}"))
+            self.nemesis = Nemesis(self, Random(f"faults {options.seed}"), self.admin)
             if self.features.priorities:
                 self.degrading_disks = DegradingDisks(self, Random(f"disks {options.seed}"))
         self._sample()
@@ -284,6 +130,7 @@ class World:
             client(self, number, pause_s, Random(f"client {number} {options.seed}"))
             for number in range(1, options.clients + 1)
         ]
+        self.client_states.extend(self.clients)
         if self.features.quota_bytes:
             self.keeper = Keeper(self, options.clients + 1, Random(f"keeper {options.seed}"))
         if self.users is not None:

@@ -1,10 +1,19 @@
-"""An imperfect environment for benchmarks, fault tests and the simulator. It is not shipped.
+"""What tests, benchmarks, fault injection and the simulator share. It is not shipped.
 
-* `conditions` describes an environment, and draws one from a seed. It does no I/O.
-* `environment` applies conditions to real processes, with the three modules below.
-* `proxy` delays or interrupts the traffic between members.
+Processes:
+
+* `servers` runs one petcd or etcd process, and `clusters` runs several as a cluster.
+* `ports` reserves ports, and `polling` waits for a condition.
+* `connection` and `requests` are a small gRPC client that is independent of petcd's client.
+* `etcd_releases` and `go_programs` build etcd and Go clients.
+
+Faults:
+
+* `conditions` describes an imperfect environment, and draws one from a seed. It does no I/O.
+* `environment` applies conditions to real processes.
+* `proxy` delays or interrupts peer traffic, and `proxied_cluster` runs a cluster behind proxies.
+* `shim` injects disk and clock faults into petcd, and `member` runs a server under the shim.
 * `slow_syncs` delays the syncs of any program.
-* `shim` injects disk and clock faults into petcd.
 
 `bench`, `faults` and `sim` import this package, which imports none of them.
 """

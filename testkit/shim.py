@@ -28,7 +28,7 @@ import lmdb
 LOOK_S = 0.01
 
 
-class Misfortune:
+class Faults:
     """What the file says, looked at anew every so often."""
 
     def __init__(self, path: Path) -> None:
@@ -47,7 +47,7 @@ class Misfortune:
                 self._found = {}
         return self._found.get(name)
 
-    def befall(self) -> None:
+    def apply(self) -> None:
         """What a call for the disk meets. Raises OSError."""
         self._looked_s = 0.0  # a sync is dear enough to look each time
         time.sleep(self.get("sync_s") or 0.0)
@@ -58,64 +58,64 @@ class Misfortune:
 
 
 class Environment:
-    """LMDB's environment with commits that meet the misfortune first."""
+    """LMDB's environment with commits that apply the faults first."""
 
-    def __init__(self, environment: Any, misfortune: Misfortune) -> None:
+    def __init__(self, environment: Any, faults: Faults) -> None:
         self._environment = environment
-        self._misfortune = misfortune
+        self._faults = faults
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._environment, name)
 
     def begin(self, *, write: bool = False) -> Any:
         transaction = self._environment.begin(write=write)
-        return Commit(transaction, self._misfortune) if write else transaction
+        return Commit(transaction, self._faults) if write else transaction
 
 
 class Commit:
     """A write transaction as a context."""
 
-    def __init__(self, transaction: Any, misfortune: Misfortune) -> None:
+    def __init__(self, transaction: Any, faults: Faults) -> None:
         self._transaction = transaction
-        self._misfortune = misfortune
+        self._faults = faults
 
     def __enter__(self) -> Any:
         return self._transaction.__enter__()
 
     def __exit__(self, *error: object) -> Any:
         try:
-            self._misfortune.befall()
+            self._faults.apply()
         except OSError as failed:
             self._transaction.abort()
             raise lmdb.DiskError(str(failed)) from failed
         return self._transaction.__exit__(*error)
 
 
-def stand_between(misfortune: Misfortune) -> None:
+def install(faults: Faults) -> None:
     """To be called before the program starts."""
 
     def in_front_of(call: Callable[[Any], None]) -> Callable[[Any], None]:
         def meet(fd: Any) -> None:
-            misfortune.befall()
+            faults.apply()
             call(fd)
 
         return meet
 
     def open_environment(*words: Any, **more: Any) -> Environment:
-        return Environment(opened(*words, **more), misfortune)
+        return Environment(opened(*words, **more), faults)
 
     for name in ("fdatasync", "fsync"):
         setattr(os, name, in_front_of(getattr(os, name)))
     time_s, time_ns, opened = time.time, time.time_ns, lmdb.open
-    time.time = lambda: time_s() + (misfortune.get("clock_s") or 0)
-    time.time_ns = lambda: time_ns() + (misfortune.get("clock_s") or 0) * 1_000_000_000
+    time.time = lambda: time_s() + (faults.get("clock_s") or 0)
+    time.time_ns = lambda: time_ns() + (faults.get("clock_s") or 0) * 1_000_000_000
     lmdb.open = open_environment  # type: ignore[assignment]
 
 
 def die_while_applying(path: Path) -> None:
     """Make entries of several steps obey `die_at_step` in the file `path`."""
     from petcd.core.member.unfinished import (
-        Unfinished,  # after `stand_between` has patched the clock
+        Unfinished,  # after `install` has patched the clock
     )
 
     initialize = Unfinished.__init__
@@ -130,14 +130,14 @@ def die_while_applying(path: Path) -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
     def begin(self: Any, steps: Generator[None, None, Any]) -> None:
-        last_step = Misfortune(path).get("die_at_step")
+        last_step = Faults(path).get("die_at_step")
         initialize(self, counted(steps, last_step) if last_step else steps)
 
     Unfinished.__init__ = begin  # type: ignore[method-assign]
 
 
 if __name__ == "__main__":
-    stand_between(Misfortune(Path(sys.argv[1])))
+    install(Faults(Path(sys.argv[1])))
     die_while_applying(Path(sys.argv[1]))
     del sys.argv[1]
     runpy.run_module("petcd.cli.etcd", run_name="__main__", alter_sys=True)

@@ -19,7 +19,7 @@ import tiers
 from external_tools import etcd_release, missing_tool
 from file_times import FileTimes
 
-from bench import etcd_releases
+from testkit import etcd_releases
 
 TESTS = Path(__file__).resolve().parent
 STDERR = pytest.StashKey[int]()
@@ -67,6 +67,11 @@ def relative(path: Path) -> str:
     return os.path.relpath(path, TESTS)
 
 
+@functools.cache
+def markers_of(path: Path) -> set[str]:
+    return tiers.file_markers(path.read_text(encoding="utf-8"))
+
+
 def pytest_ignore_collect(collection_path, config):
     """Skips the files of other phases without importing them."""
     phase = config.option.phase
@@ -74,7 +79,7 @@ def pytest_ignore_collect(collection_path, config):
         return None
     path = relative(collection_path)
     is_left = config.option.wheel_follows and tiers.is_left_to_wheel(path, phase)
-    return True if is_left or not tiers.may_run(path, phase) else None
+    return True if is_left or not tiers.may_run(path, phase, markers_of(collection_path)) else None
 
 
 def chosen_etcd(config) -> str | None:
@@ -99,7 +104,8 @@ def is_in_phase(item, phase: str) -> bool:
         return etcd_of(item) == "3.7"
     uses_hypothesis = getattr(item.obj, "is_hypothesis_test", False)
     is_long = uses_hypothesis or item.get_closest_marker("slow") is not None
-    return phase in tiers.phases_of(relative(item.path), is_long=is_long)
+    markers = markers_of(item.path) | ({"slow"} if is_long else set())
+    return phase in tiers.phases_of(relative(item.path), markers)
 
 
 def pytest_collection_modifyitems(config, items):

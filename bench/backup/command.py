@@ -4,10 +4,10 @@ import argparse
 from collections.abc import Awaitable, Callable, Mapping
 
 from bench.backup.scenarios import SCENARIOS, Result
-from bench.connection import GrpcError
 from bench.h2load import LoadFailed
 from bench.scenario_options import scenario_options
-from bench.servers import ServerFailed
+from testkit.connection import GrpcError
+from testkit.servers import ServerFailed
 
 QUICK_SCALE = 0.05
 

@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.closed_loop import Drive, drive, same_put
-from bench.clusters import UNREACHABLE, running_cluster
-from bench.connection import static_block
 from bench.h2load import LoadFailed
-from bench.requests import (
+from petcd.wire.kv import DeleteRangeRequest, PutRequest, PutResponse
+from testkit.clusters import UNREACHABLE, running_cluster
+from testkit.connection import static_block
+from testkit.requests import (
     DELETE_RANGE,
     MILLION_PREFIX,
     PUT,
@@ -30,8 +31,7 @@ from bench.requests import (
     one_range,
     prefix_end,
 )
-from bench.servers import Server, compiled, running, scratch_folder
-from petcd.wire.kv import DeleteRangeRequest, PutRequest, PutResponse
+from testkit.servers import Server, compiled, running, scratch_folder
 
 COST_MAX = 0.10
 STALL_MAX_S = 0.05

@@ -10,11 +10,11 @@ import sys
 import time
 from typing import NamedTuple
 
-from bench.clusters import POLL_S, UNREACHABLE, Cluster, call, status
 from bench.failover import host_program
 from bench.failover.scenario import Result, Setup, Skipped
-from bench.requests import PUT, one_put
-from bench.servers import Server, ServerFailed, command_of
+from testkit.clusters import POLL_S, UNREACHABLE, Cluster, call, status
+from testkit.requests import PUT, one_put
+from testkit.servers import Server, ServerFailed, command_of
 
 GIVE_UP_S = 60.0
 

@@ -3,12 +3,12 @@
 import argparse
 from collections.abc import Callable
 
-from bench.connection import GrpcError
 from bench.failover import busy_host, joining, leader_kills, leadership
 from bench.failover.scenario import Scenario, Setup, Skipped
 from bench.h2load import LoadFailed
 from bench.scenario_options import scenario_options
-from bench.servers import ServerFailed
+from testkit.connection import GrpcError
+from testkit.servers import ServerFailed
 
 SCENARIOS: dict[str, Scenario] = {
     "kill": leader_kills.kill,

@@ -10,11 +10,8 @@ import shutil
 import time
 from collections.abc import AsyncIterator, Sequence
 
-from bench.clusters import UNREACHABLE, Cluster, call, member_id, running_cluster, status
 from bench.failover.scenario import Result, Setup
 from bench.million import load
-from bench.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
-from bench.servers import Server, ServerFailed
 from petcd.wire.cluster import (
     MemberAddRequest,
     MemberAddResponse,
@@ -22,6 +19,9 @@ from petcd.wire.cluster import (
     MemberRemoveRequest,
 )
 from petcd.wire.codec import Message
+from testkit.clusters import UNREACHABLE, Cluster, call, member_id, running_cluster, status
+from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
+from testkit.servers import Server, ServerFailed
 
 MEMBER_PROMOTE = "/etcdserverpb.Cluster/MemberPromote"
 KEYS, QUICK_KEYS = 1_000_000, 20_000

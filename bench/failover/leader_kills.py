@@ -11,12 +11,12 @@ import asyncio
 import contextlib
 import time
 
-from bench.clusters import UNREACHABLE, Cluster, call, running_cluster
-from bench.connection import Connection, static_block
 from bench.failover.scenario import Result, Setup
 from bench.h2load import LoadFailed, percentile
-from bench.requests import PUT, RANGE, one_put, one_range
-from bench.servers import Server
+from testkit.clusters import UNREACHABLE, Cluster, call, running_cluster
+from testkit.connection import Connection, static_block
+from testkit.requests import PUT, RANGE, one_put, one_range
+from testkit.servers import Server
 
 MEMBERS = 3
 IN_FLIGHT = 4

@@ -10,12 +10,12 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 
-from bench.clusters import UNREACHABLE, Cluster, leader_of
 from bench.failover.scenario import Result, Setup, Skipped
 from bench.h2load import LoadFailed
-from bench.requests import PUT, RANGE, one_put, one_range
-from bench.servers import Server
-from faults.member import Member
+from testkit.clusters import UNREACHABLE, Cluster, leader_of
+from testkit.member import Member
+from testkit.requests import PUT, RANGE, one_put, one_range
+from testkit.servers import Server
 
 SLOW_SYNC_S = 0.2
 TARGET_S = 5.0
@@ -82,7 +82,7 @@ async def slow_down_leader(cluster: Cluster) -> tuple[float, Requests]:
     leader = await cluster.leader()
     assert isinstance(leader, Member)
     async with load(cluster.members) as requests:
-        leader.suffer(sync_s=SLOW_SYNC_S)
+        leader.set_faults(sync_s=SLOW_SYNC_S)
         took_s = await until_leader(cluster, lambda found: found is not leader)
     return took_s, requests
 

@@ -8,7 +8,7 @@ class Setup(NamedTuple):
     """What a scenario runs against. The scenario starts and stops its own members.
 
     Attributes:
-        kind: The kind of `bench.servers.Server` to start: `petcd` or `etcd`.
+        kind: The kind of `testkit.servers.Server` to start: `petcd` or `etcd`.
         is_quick: Whether to use small sizes, which only show that the scenario works.
     """
 

@@ -6,11 +6,12 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import median
 
-from bench.go_programs import GoUnavailable, build_go_program
 from bench.loads.setups import LOADS, SETUPS, SOURCE, Figures, running_target
 from bench.measures import Unit
-from bench.report import machine, shown, write_between_marks
-from bench.servers import ROOT, ServerFailed, real_version
+from bench.report import machine, shown
+from testkit.go_programs import GoUnavailable, build_go_program
+from testkit.results import write_between_marks
+from testkit.servers import ROOT, ServerFailed, real_version
 
 KEYS, QUICK_KEYS = 100_000, 2_000
 Rows = dict[str, tuple[Figures, Figures]]  # petcd's and the other server's figures, by load

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.clusters import Cluster, enable_tls, fresh_members
-from bench.servers import ServerFailed
+from testkit.clusters import Cluster, enable_tls, fresh_members
+from testkit.servers import ServerFailed
 
 SOURCE = Path(__file__).parent / "go_load"
 

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.go_programs import GoUnavailable, build_go_program
 from bench.neighbours.combinations import draw_combination
 from bench.neighbours.trial import SOURCE, Result, Settings, run_trial
-from bench.servers import ServerFailed, binaries_of
+from testkit.go_programs import GoUnavailable, build_go_program
+from testkit.servers import ServerFailed, binaries_of
 
 ETCD = "etcd-3.7"
 DURATION_S = 4.0

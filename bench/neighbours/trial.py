@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.clusters import Cluster, enable_tls, fresh_members
 from bench.neighbours.combinations import Combination
-from bench.ports import free_port
-from bench.servers import Server, ServerFailed, command_of
+from testkit.clusters import Cluster, enable_tls, fresh_members
 from testkit.environment import Environment
+from testkit.ports import free_port
+from testkit.servers import Server, ServerFailed, command_of
 
 SOURCE = Path(__file__).parent / "go_neighbours"
 OVERTIME_S = 120.0  # for the clients' preparation and their last calls

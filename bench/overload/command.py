@@ -3,14 +3,14 @@
 import argparse
 from collections.abc import Callable
 
-from bench.clusters import running_cluster
-from bench.connection import GrpcError
 from bench.overload import tenants
 from bench.overload.floods import FLOODS
 from bench.overload.scenarios import REQUESTS
 from bench.overload.trial import Skipped, Trial
 from bench.scenario_options import scenario_options
-from bench.servers import ServerFailed
+from testkit.clusters import running_cluster
+from testkit.connection import GrpcError
+from testkit.servers import ServerFailed
 
 SCENARIOS = REQUESTS | FLOODS | {"tenant": tenants.tenant}
 SERVERS = ("petcd", "etcd")

@@ -5,10 +5,12 @@ import contextlib
 import time
 from collections.abc import Callable
 
-from bench.connection import Connection
 from bench.overload.scenarios import Scenario
 from bench.overload.trial import END, PREFIX, Trial, http_outcome, key, key_range, outcome, summary
-from bench.requests import (
+from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, SortOrder, SortTarget
+from petcd.wire.lease import LeaseGrantRequest
+from testkit.connection import Connection
+from testkit.requests import (
     DELETE_RANGE,
     HASH_KV,
     LEASE_GRANT,
@@ -20,8 +22,6 @@ from bench.requests import (
     compare_and_put,
     watch_create,
 )
-from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, SortOrder, SortTarget
-from petcd.wire.lease import LeaseGrantRequest
 
 FLOOD_S = 3.0
 KEYS = 10_000

@@ -20,14 +20,14 @@ from pathlib import Path
 
 import uvloop
 
-from bench.connection import Connection, GrpcError, connect
-from bench.requests import LEASE_GRANT, LEASE_KEEP_ALIVE, PUT, RANGE, one_put, one_range
 from petcd.wire.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
 )
+from testkit.connection import Connection, GrpcError, connect
+from testkit.requests import LEASE_GRANT, LEASE_KEEP_ALIVE, PUT, RANGE, one_put, one_range
 
 PERIOD_S = 0.005
 RENEWAL_PERIOD_S = 0.5

@@ -20,7 +20,9 @@ from bench.overload.trial import (
     summary,
 )
 from bench.overload.watchers import watch_all_ways
-from bench.requests import (
+from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
+from testkit.requests import (
     DELETE_RANGE,
     LEASE_GRANT,
     LEASE_REVOKE,
@@ -30,9 +32,7 @@ from bench.requests import (
     WATCH,
     watch_create,
 )
-from bench.servers import Server
-from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
-from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
+from testkit.servers import Server
 
 Scenario = Callable[[Trial], Awaitable[None]]
 DELETE_ALL = DeleteRangeRequest(key=PREFIX, range_end=END).encode()

@@ -3,11 +3,9 @@
 import asyncio
 from statistics import median
 
-from bench.connection import Connection, literal
 from bench.logins import AUTH, AUTHENTICATE, login
 from bench.overload.floods import FLOOD_S, keep_calling, put_of
 from bench.overload.trial import END, PREFIX, Skipped, Trial, summary
-from bench.requests import PUT
 from petcd.wire.auth import (
     AuthenticateResponse,
     AuthRoleAddRequest,
@@ -17,6 +15,8 @@ from petcd.wire.auth import (
     Permission,
     PermissionType,
 )
+from testkit.connection import Connection, literal
+from testkit.requests import PUT
 
 FLAGS = ("--user-rate-limits", "greedy=50")
 ROUNDS = 5

@@ -8,12 +8,12 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 
-from bench.clusters import Cluster, status
-from bench.connection import Connection, GrpcError
 from bench.overload.observer import Observed, cpu_s
-from bench.requests import TXN, prefix_end
-from bench.servers import ROOT, Server, ServerFailed
 from petcd.wire.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
+from testkit.clusters import Cluster, status
+from testkit.connection import Connection, GrpcError
+from testkit.requests import TXN, prefix_end
+from testkit.servers import ROOT, Server, ServerFailed
 
 PREFIX = b"/load/"
 END = prefix_end(PREFIX)

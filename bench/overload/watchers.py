@@ -8,9 +8,9 @@ from collections.abc import Awaitable
 from urllib.parse import quote
 
 from bench.overload.trial import END, PREFIX, http_open
-from bench.requests import WATCH
-from bench.servers import Server
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
+from testkit.requests import WATCH
+from testkit.servers import Server
 
 _CREATE = json.dumps(
     {"create_request": {"key": b64encode(PREFIX).decode(), "range_end": b64encode(END).decode()}}

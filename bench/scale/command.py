@@ -4,10 +4,10 @@ import argparse
 import shutil
 from collections.abc import Callable
 
-from bench.connection import GrpcError
 from bench.h2load import LoadFailed
 from bench.scale.trial import Size, Trial, megabytes
-from bench.servers import ROOT, ServerFailed
+from testkit.connection import GrpcError
+from testkit.servers import ROOT, ServerFailed
 
 SERVERS = ("petcd", "etcd")
 VALUE_BYTES_MAX = 1 << 20

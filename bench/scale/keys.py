@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import Callable
 
-from bench.requests import KEY_BYTES, MILLION_PREFIX, TXN, varint
-from bench.servers import Server
 from petcd.wire.kv import PutRequest, RequestOp
+from testkit.requests import KEY_BYTES, MILLION_PREFIX, TXN, varint
+from testkit.servers import Server
 
 PUTS_MAX = 128  # the default of --max-txn-ops
 TXN_BYTES_MAX = 256 << 10

@@ -12,15 +12,15 @@ import time
 from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple
 
-from bench.clusters import call
 from bench.failover.joining import add_by_hand
 from bench.h2load import LoadFailed
 from bench.million import SETTLE_S, compact_all, probing
 from bench.probe import LAST_ANSWERS_S
-from bench.requests import MILLION_PREFIX, RANGE, prefix_end
 from bench.scale.keys import write_keys
-from bench.servers import Server, ServerFailed
 from petcd.wire.kv import RangeRequest, RangeResponse
+from testkit.clusters import call
+from testkit.requests import MILLION_PREFIX, RANGE, prefix_end
+from testkit.servers import Server, ServerFailed
 
 QUOTA_FLAG = f"--quota-backend-bytes={256 << 30}"
 PHASE_TIMEOUT_S = 3600.0

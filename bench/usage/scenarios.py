@@ -13,12 +13,12 @@ from typing import Any
 
 from bench.backup.scenarios import Result, cpu_ns
 from bench.closed_loop import Drive, Request, drive, mixed, same_put
-from bench.connection import static_block
 from bench.h2load import LoadFailed
 from bench.million import probing
-from bench.requests import PUT, RANGE, TXN, PutTxns, one_range
-from bench.servers import Server, compiled, running
 from petcd.wire.kv import PutRequest
+from testkit.connection import static_block
+from testkit.requests import PUT, RANGE, TXN, PutTxns, one_range
+from testkit.servers import Server, compiled, running
 
 RESPONSE_MAX_S = 1.0
 STALL_MAX_S = 0.05

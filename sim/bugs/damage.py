@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from petcd.server.integrity import corruption_check
 from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.start.opening import Opened
+from petcd.storage.checksums import Verifier
 from petcd.storage.errors import WalError
 from petcd.storage.wal import reader as wal_reader
 from petcd.storage.wal import segment as wal_segment
@@ -79,9 +80,27 @@ def _history_not_compared() -> list[Patch]:
     return [*everywhere(corruption_check, "compare", compare), Patch(comparing, "compare", compare)]
 
 
+def _checksum_ignored() -> list[Patch]:
+    """Rows are returned without verification."""
+
+    def check(self: Verifier, bucket: bytes, data: bytes) -> None:
+        pass
+
+    return [Patch(Verifier, "check", check)]
+
+
 _FORGOTTEN = ("what was synced is forgotten", "a term went back", "a vote was changed")
 
 EXHIBITS = (
+    Exhibit(
+        "row checksum ignored",
+        "petcd 0.2.0",
+        "A member serves a value with a flipped bit.",
+        DIVERGED,
+        _checksum_ignored,
+        options={"kinds": "corrupt-row", "interval_s": 1.0, "duration_s": 8.0},
+        first_seed=10,
+    ),
     Exhibit(
         "log cut where it is damaged",
         "Truncate of Protocol-Aware Recovery, FAST '18",

@@ -8,11 +8,12 @@ from petcd.base.buckets import Buckets
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import member
 from petcd.core.member.meta import load_conf_state
-from petcd.core.raft import changer, leader, membership
+from petcd.core.raft import changer, membership
 from petcd.core.raft.changer import Changer
 from petcd.core.raft.core import Raft
-from petcd.core.raft.progress import Progress
-from petcd.core.raft.tracker import GroupConfig, Tracker
+from petcd.core.raft.roles import leader
+from petcd.core.raft.tracking.progress import Progress
+from petcd.core.raft.tracking.tracker import GroupConfig, Tracker
 from petcd.core.raft.types import ConfChangeSingle, ConfChangeType, ConfState, Entry
 from petcd.server.snapshots import sender
 from petcd.server.start import joining

@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import accumulate
 from typing import Any
 
-from petcd.core.raft import reads
 from petcd.core.raft.core import Raft
 from petcd.core.raft.read_only import ReadRequest
+from petcd.core.raft.roles import reads
 from petcd.server.cycle.linear_reads import LinearReads, _Round
 from petcd.server.lease_renewal import CONFIRMED_FOR
 from sim import workload
@@ -74,7 +74,7 @@ def _shared_leases() -> list[Patch]:
     """Make the clients renew and revoke each other's leases, and do little else."""
 
     def any_lease(client: workload.Client) -> int:
-        leases = [lease for each in client._world.clients for lease in each.leases]
+        leases = [lease for each in client._world.client_states for lease in each.leases]
         return client.random.choice(leases)
 
     mix: list[tuple[float, workload.Maker]] = [

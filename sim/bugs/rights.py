@@ -17,7 +17,7 @@ from petcd.transport.router import Method
 from petcd.wire.fast.hot import parse_signed
 from petcd.wire.kv import RequestOp, TxnRequest
 from petcd.wire.watch import WatchCreateRequest
-from sim import users
+from sim import user_workload
 from sim.bugs.exhibit import DIVERGED, Exhibit
 from sim.bugs.switch import Patch
 
@@ -123,7 +123,7 @@ def _rights_remembered_over_a_snapshot() -> list[Patch]:
 
 
 def _rights_change_seldom() -> list[Patch]:
-    return [Patch(users, "PAUSE_S", 3.0)]
+    return [Patch(user_workload, "PAUSE_S", 3.0)]
 
 
 EXHIBITS = (

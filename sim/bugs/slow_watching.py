@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from petcd.api.v3.watch import CallSink
-from petcd.core.mvcc import watch_output
-from petcd.core.mvcc.watch_events import FRAGMENT_FIELD
-from petcd.core.mvcc.watch_groups import Watcher
-from petcd.core.mvcc.watch_hub import WatchHub
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch import output as watch_output
+from petcd.core.mvcc.watch.events import FRAGMENT_FIELD
+from petcd.core.mvcc.watch.groups import Watcher
+from petcd.core.mvcc.watch.hub import WatchHub
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.wire.fast.hot import watch_response
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch

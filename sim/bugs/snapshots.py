@@ -11,8 +11,8 @@ from petcd.core.mvcc.index import RECORD_BYTES, KeyIndex
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.loading import load_steps
 from petcd.core.mvcc.revision import KEY_BUCKET, unpack_row
-from petcd.core.mvcc.watch_groups import WatcherGroup
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.groups import WatcherGroup
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.core.raft.types import HardState, Snapshot, SnapshotMetadata
 from petcd.server.snapshots import sender
 from petcd.server.snapshots.receiver import SnapshotReceiver

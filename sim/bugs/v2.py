@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from petcd.base.steps import StepBudget
 from petcd.core.member.v2 import nodes
 from petcd.core.member.v2.nodes import Event, Node
 from petcd.core.member.v2.view import V2View
 from petcd.core.member.v2.watch import Deliver, V2Watch, V2Watchers
-from petcd.core.mvcc.step_budget import StepBudget
 from petcd.server.timers import Timers
 from petcd.wire.v2request import Request
 from sim import world

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from petcd.core.raft import candidate
 from petcd.core.raft.core import Raft
 from petcd.core.raft.log import RaftLog
 from petcd.core.raft.rawnode import RawNode
 from petcd.core.raft.ready import Ready
+from petcd.core.raft.roles import candidate
 from petcd.core.raft.types import Entry, HardState, Message, MessageType
 from petcd.server.start import opening
 from petcd.storage.wal import log as wal

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from petcd.core.mvcc.revision import Change
-from petcd.core.mvcc.watch_groups import Watcher, WatcherGroup
-from petcd.core.mvcc.watch_hub import WatchHub
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.groups import Watcher, WatcherGroup
+from petcd.core.mvcc.watch.hub import WatchHub
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.cycle.change_listeners import ChangeListeners
 from petcd.wire.fast.hot import watch_response
-from sim import world
+from sim import state
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
 
@@ -67,7 +67,7 @@ def _often_progress() -> list[Patch]:
     def config(data_dir: str, **changes: object) -> ServerConfig:
         return default_config(data_dir, **{**changes, "watch_progress_interval_s": 0.3})
 
-    return [Patch(world, "default_config", config)]
+    return [Patch(state, "default_config", config)]
 
 
 EXHIBITS = (

@@ -29,7 +29,7 @@ from typing import Final
 from petcd.core.cluster import Membership
 from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import NO_LIMIT, EntryType, MessageType, StateType
-from petcd.core.raft.tracker import GroupConfig
+from petcd.core.raft.tracking.tracker import GroupConfig
 from petcd.core.raft.types import Message
 from sim.check.durable import Durable
 from sim.check.history import Violation

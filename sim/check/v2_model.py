@@ -11,7 +11,7 @@ Source: docs/reference/v2.md, and etcd's v2 store.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from sim.check.history import Event, KeyValue
 from sim.check.v2_records import (
@@ -28,13 +28,23 @@ from sim.check.v2_records import (
     V2Set,
 )
 
-if TYPE_CHECKING:
-    from sim.check.model import Model
-
 V2_REQUESTS = (V2Set, V2Delete, V2Get, V2Expire)
 
 
-def run(model: Model, request: Any) -> V2Response | V2Error | None:
+class Keys(Protocol):
+    """The part of `model.Model` that v2 requests use."""
+
+    revision: int
+    kvs: dict[bytes, KeyValue]
+
+    def created_of(self, kv: KeyValue) -> int: ...
+
+    def write(self, key: bytes, value: bytes, lease: int, created: int) -> None: ...
+
+    def remove(self, key: bytes) -> KeyValue: ...
+
+
+def run(model: Keys, request: Any) -> V2Response | V2Error | None:
     """Carry out a request; None when the time of nothing was over."""
     kv = model.kvs.get(request.key)
     if type(request) is V2Set:
@@ -55,7 +65,7 @@ def has_time(kv: KeyValue) -> bool:
     return kv.lease >> 48 == LEASE_BASE >> 48
 
 
-def node_of(model: Model, kv: KeyValue) -> V2Node:
+def node_of(model: Keys, kv: KeyValue) -> V2Node:
     """A pair as API 2 shows it."""
     return V2Node(kv.key, kv.value, kv.mod_revision, model.created_of(kv))
 
@@ -81,7 +91,7 @@ def _of_api_3(event: Event, created_of: Callable[[KeyValue], int]) -> V2Response
     return V2Response("delete", V2Node(kv.key, b"", modified, created), prev)
 
 
-def _set(model: Model, request: V2Set, kv: KeyValue | None) -> V2Response | V2Error:
+def _set(model: Keys, request: V2Set, kv: KeyValue | None) -> V2Response | V2Error:
     keeps = False
     if request.prev_exist == "false":
         action = "create"
@@ -105,7 +115,7 @@ def _set(model: Model, request: V2Set, kv: KeyValue | None) -> V2Response | V2Er
     return V2Response(action, V2Node(request.key, value, model.revision, created), prev)
 
 
-def _remove(model: Model, kv: KeyValue, action: str) -> V2Response:
+def _remove(model: Keys, kv: KeyValue, action: str) -> V2Response:
     prev = node_of(model, kv)
     model.remove(kv.key)
     return V2Response(action, V2Node(kv.key, b"", model.revision, prev.created), prev)

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from petcd.core.raft import ConfChangeRejected, ConfChangeSingle
 from petcd.core.raft.changer import Changer, Configuration
-from petcd.core.raft.progress import describe_progress
-from petcd.core.raft.tracker import Tracker
+from petcd.core.raft.tracking.tracker import Tracker
 from sim.traces.arguments import CommandError, parse_bool, parse_changes, value_of
+from sim.traces.describe import describe_progress
 from sim.traces.script import Directive
 
 COMMANDS = frozenset(("simple", "enter-joint", "leave-joint"))

@@ -24,11 +24,10 @@ from petcd.core.raft import (
     Snapshot,
     SnapshotMetadata,
     decode_conf_change,
-    describe_message,
-    describe_ready,
 )
 from petcd.core.raft.kinds import NO_LIMIT
 from sim.traces.arguments import CommandError
+from sim.traces.describe import describe_message, describe_ready
 from sim.traces.output import Output
 
 _LOCAL_TARGETS = (LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD)

@@ -17,10 +17,8 @@ from petcd.core.raft import (
     ConfChangeV2,
     RaftError,
     ReadOnlyOption,
-    describe_entries,
 )
 from petcd.core.raft.kinds import NO_LIMIT
-from petcd.core.raft.progress import describe_progress
 from sim.traces.arguments import (
     CommandError,
     bare_numbers,
@@ -31,6 +29,7 @@ from sim.traces.arguments import (
     parse_uint,
     value_of,
 )
+from sim.traces.describe import describe_entries, describe_progress
 from sim.traces.group import ELECTION_TICK, HEARTBEAT_TICK, Group, Node, NodeOptions
 from sim.traces.output import LEVEL_NAMES
 from sim.traces.script import Directive, ScriptError
@@ -158,7 +157,7 @@ class InteractionScript:
 
     def status(self, directive: Directive) -> None:
         """`status 5`: the progress of all nodes in the eyes of this one, if it leads."""
-        progress = self._first_node(directive).raw.status().progress
+        progress = self._first_node(directive).raw.raft.tracker.progress
         self.group.output.write(describe_progress(progress))
 
     # ---- requests ----

@@ -11,14 +11,14 @@ lowered. Any difference is printed.
 
 from __future__ import annotations
 
-from petcd.core.raft.quorum import (
+from petcd.core.raft.tracking.quorum import (
     INDEX_MAX,
-    VOTE_RESULT_NAMES,
     JointVoters,
     majority_committed,
     majority_vote,
 )
 from sim.traces.arguments import parse_uint
+from sim.traces.describe import VOTE_RESULT_NAMES
 from sim.traces.script import Directive, ScriptError
 
 COMMANDS = frozenset(("committed", "vote"))

@@ -8,7 +8,7 @@ import pytest
 from etcd_versions import accepted_flags
 from etcdctl_runs import StartServer
 
-from bench.servers import Server
+from testkit.servers import Server
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,8 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -33,10 +34,11 @@ from article import (
 from etcdctl_runs import StartServer, program
 from v2_calls import Call, Player
 
-from bench.clusters import Cluster
-from bench.servers import Server, command_of
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.systemd_files import environment_file
+from testkit.clusters import Cluster
+from testkit.polling import wait_until
+from testkit.servers import Server, command_of
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
 
@@ -146,11 +148,7 @@ def watched(players: Sequence[Player]) -> bool:
     )
 
 
-def until(holds: Callable[[], bool], complaint: str) -> None:
-    ending = time.monotonic() + STEP_TIMEOUT_S
-    while not holds():
-        assert time.monotonic() < ending, complaint
-        time.sleep(0.02)
+until = partial(wait_until, timeout_s=STEP_TIMEOUT_S)
 
 
 def matches(step: Step, expected: str | None, seen: str) -> bool:

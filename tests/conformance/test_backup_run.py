@@ -17,12 +17,14 @@ from commands import Ran, run
 from secure_servers import SecureServer
 
 import petcd
-from bench.servers import Server, binaries_of
 from petcd.cli import petcd_runner as program
+from petcd.storage.backup.catalog import read_catalog
+from petcd.storage.backup.errors import Ambiguous
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.internal import StoredLease
+from testkit.servers import Server, binaries_of
 
 KINDS = ["petcd", pytest.param("etcd", marks=pytest.mark.real_etcd)]
 Content = list[tuple[bytes, int, int, int, bytes, int]]
@@ -166,13 +168,18 @@ def test_gaps_are_reported_and_histories_do_not_mix(kind: str, tmp_path: Path) -
         # A restored cluster has all stored changes, and differs only in its revision and index.
         server.kill()
         shutil.rmtree(server.folder / "data")
-        restore(directory, server)
+        first, second = (timeline.name for timeline in read_catalog(str(directory)))
+        restore(directory, server, f"--timeline={second}")
         asyncio.run(server.start())
         backup.wait_for_revision(2_000_000_000, timelines=3)
         client.get("b")
         backup.wait_for_revision(client.put("b", "restored").revision, timelines=3)
         assert backup.ranges()[1:] == [[(revision, revision)], [(2_000_000_000, 2_000_000_001)]]
         backup.stop()
+        # The third timeline descends from the second, but the first is unrelated to both.
+        ran = petcd_command("backup", "verify", directory)
+        assert ran.code == 1 and f"--timeline {first}  (1 keys at revision 5" in ran.err, ran
+        shutil.rmtree(directory / first)
         assert petcd_command("backup", "verify", directory).code == 0
 
 
@@ -202,6 +209,7 @@ def test_a_wrong_delete_is_undone_with_tls_authentication_and_encryption(
             revision = root.put("/app/leased", "", lease=root.lease(900, renew=False)).revision
             before = [(kv[0], kv[4:]) for kv in content(root)]
             root.delete(prefix="/app/")
+            assert petcd_command("backup", "snapshot", directory, "--key-file", key).code == 0
             backup.stop()
             undo = ("--to-revision", revision, "--prefix=/app/", "--yes")
             ran = petcd_command("backup", "restore", directory, *flags, *undo)
@@ -225,8 +233,10 @@ def test_changes_that_are_read_late_are_not_dated_earlier_or_exactly(tmp_path: P
         backup.start()
         backup.wait_for_revision(4)
         backup.stop()
-    with open_state(str(backup.directory), Target(time_ms=during_outage_ms), None) as state:
-        assert state.revision == 2 and state.warnings
+    during = open_state(str(backup.directory), Target(time_ms=during_outage_ms), None)
+    with pytest.raises(Ambiguous, match="at unknown times") as raised, during:
+        pass
+    assert raised.value.candidates[0].at_index == 2
     with open_state(str(backup.directory), Target(revision=3), None) as state:
         assert [StoredLease.decode(row).ID for _, row in state.rows(b"lease")] == [lease.id]
 
@@ -288,3 +298,17 @@ def test_failures_end_the_command_with_an_error(tmp_path: Path) -> None:
         client.put("a", "1")
         assert backup.process.wait(TIMEOUT_S) == 1
         assert f"Error: {directory}" in backup.log() and "Traceback" not in backup.log()
+
+
+def test_a_raised_cluster_version_causes_a_snapshot(tmp_path: Path) -> None:
+    directory, server = tmp_path / "backup", Server("petcd")
+    with serving(server), backing_up(directory, "--endpoints", endpoint_of(server)) as backup:
+        server.kill()
+        server.flags = ("--etcd-version=3.7",)
+        asyncio.run(server.start())
+
+        def version() -> bytes | None:
+            with open_state(str(directory), Target(), None) as state:
+                return dict(state.rows(b"cluster")).get(b"clusterVersion")
+
+        backup.wait_until(lambda: version() == b"3.7.0")

@@ -12,14 +12,14 @@ import pytest
 from commands import Ran, run
 from external_tools import etcd_kind, etcd_release
 
-from bench.ports import free_port
-from bench.servers import Server
 from petcd.cli import etcdctl, etcdutl
 from petcd.cli.ctl.table import ROOT as CTL
 from petcd.cli.framework.commands import Group, find
 from petcd.cli.utl import lock_wait
 from petcd.cli.utl.table import ROOT as UTL
 from petcd.storage.datadir import DataDir
+from testkit.ports import free_port
+from testkit.servers import Server
 
 pytestmark = pytest.mark.timeout(120)
 

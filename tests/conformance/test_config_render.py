@@ -6,8 +6,7 @@ The template and the resource are those that confd's documentation shows for ngi
 import io
 import subprocess
 import sys
-import threading
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -17,6 +16,7 @@ from etcdctl_runs import StartServer
 import petcd
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
+from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
 
@@ -77,13 +77,7 @@ def put(endpoint: str, api: int, key: str, value: str) -> None:
     assert code == 0, out.getvalue()
 
 
-def wait_for(holds: Callable[[], bool], what: str) -> None:
-    tick = threading.Event()
-    for _ in range(500):
-        if holds():
-            return
-        tick.wait(0.02)
-    raise AssertionError(f"not within ten seconds: {what}")
+wait_for = partial(wait_until, timeout_s=20)
 
 
 @pytest.mark.parametrize("api", [2, 3])

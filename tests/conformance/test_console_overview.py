@@ -16,8 +16,8 @@ from petcd_commands import run_init
 from steady_clients import spaced_ports
 
 import petcd
-from bench.ports import free_ports
 from petcd.server import timers
+from testkit.ports import free_ports
 
 WAIT_S = 90.0
 PATH = os.pathsep.join((os.path.dirname(sys.executable), os.environ["PATH"]))

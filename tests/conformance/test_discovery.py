@@ -12,8 +12,9 @@ import urllib.request
 import pytest
 from secure_servers import SecureServer
 
-from bench.ports import free_ports
-from bench.servers import command_of, real_etcd
+from testkit.polling import wait_until
+from testkit.ports import free_ports
+from testkit.servers import command_of, real_etcd
 
 WAIT_S = 60.0
 FORM = "application/x-www-form-urlencoded"
@@ -59,10 +60,7 @@ class Founder:
         raise AssertionError(self.log.read_text())
 
     def wait_for_log(self, text):
-        until = time.monotonic() + WAIT_S
-        while text not in self.log.read_text():
-            assert time.monotonic() < until, self.log.read_text()
-            time.sleep(0.05)
+        wait_until(lambda: text in self.log.read_text(), self.log.read_text)
 
     def close(self):
         if self.process.poll() is None:

@@ -3,7 +3,6 @@
 import socket
 import subprocess
 import sys
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -15,6 +14,7 @@ import pytest
 from etcdctl_runs import StartServer
 
 import petcd
+from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
 
@@ -48,12 +48,7 @@ def found(resolver: dns.resolver.Resolver, name: str, kind: str, *, tcp: bool = 
 
 
 def wait_for(ask: Callable[[], list[str]], wanted: list[str]) -> None:
-    tick = threading.Event()
-    for _ in range(500):
-        if (last := ask()) == wanted:
-            return
-        tick.wait(0.02)
-    raise AssertionError(f"not within ten seconds: {wanted}, but {last}")
+    wait_until(lambda: ask() == wanted, lambda: f"expected {wanted}, got {ask()}", timeout_s=20)
 
 
 @pytest.mark.parametrize("kind", ["petcd", "etcd"])

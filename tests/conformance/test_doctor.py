@@ -23,12 +23,6 @@ from external_tools import etcd_kind
 from released import extract_release
 from secure_members import SecureMember
 
-from bench.clusters import Cluster, call, fresh_members
-from bench.ports import free_port, free_ports
-from bench.requests import PUT
-from bench.servers import Server, command_of
-from faults.member import Member
-from faults.stand import Stand
 from petcd.api.console.standalone import Standalone
 from petcd.api.doctor.checks import CHECKS
 from petcd.cli import etcdctl, petcd_runner
@@ -39,7 +33,14 @@ from petcd.server.observability.log import Logger
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from testkit.clusters import Cluster, call, fresh_members
+from testkit.member import Member
+from testkit.polling import wait_until
+from testkit.ports import free_port, free_ports
+from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import PASSING
+from testkit.requests import PUT
+from testkit.servers import Server, command_of
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -110,11 +111,11 @@ def own_route(member: Server, **body: bool) -> Ask:
 
 
 def until(ask: Ask, is_wanted: Callable[[Report], object]) -> Report:
-    deadline = time.monotonic() + WAIT_S
-    while not is_wanted(report := ask()):
-        assert time.monotonic() < deadline, json.dumps(report, indent=1)
-        time.sleep(0.3)
-    return report
+    return wait_until(
+        lambda: is_wanted(report := ask()) and report,
+        lambda: json.dumps(ask(), indent=1),
+        interval_s=0.3,
+    )
 
 
 def has(report: Report, code: str, severity: str = "", **params: str) -> bool:
@@ -287,7 +288,7 @@ def while_writing(ask: Ask, member: Server, count: int, value: bytes = b"") -> A
 
 
 class Faulty(NamedTuple):
-    stand: Stand
+    cluster: ProxiedCluster
     leader: Any
     follower: Any
     other: Any
@@ -298,26 +299,26 @@ class Faulty(NamedTuple):
 
 
 @pytest.fixture(scope="class")
-def stand(background: Background) -> Iterator[Stand]:
+def cluster(background: Background) -> Iterator[ProxiedCluster]:
     flags = ("--quota-backend-bytes=4000000", "--strict-reconfig-check=false")
     members: list[Server] = [Member("petcd", *flags, name=f"m{n}") for n in (1, 2, 3)]
-    stand = Stand(members, free_ports(3))
+    cluster = ProxiedCluster(members, free_ports(3))
     try:
-        background.run(stand.start())
-        yield stand
+        background.run(cluster.start())
+        yield cluster
     finally:
-        background.run(stand.close())
+        background.run(cluster.aclose())
 
 
 class TestPlainCluster:
     """Three members without TLS, whose disks and peer links can be made to fail."""
 
     @pytest.fixture
-    def faulty(self, stand: Stand, background: Background) -> Faulty:
-        background.call(stand.heal)
-        background.run(stand.healthy(WAIT_S))
-        leader = background.run(stand.leader_soon(WAIT_S))
-        return Faulty(stand, leader, *(each for each in stand.members if each is not leader))
+    def faulty(self, cluster: ProxiedCluster, background: Background) -> Faulty:
+        background.call(cluster.heal)
+        background.run(cluster.wait_healthy(WAIT_S))
+        leader = background.run(cluster.leader(WAIT_S))
+        return Faulty(cluster, leader, *(each for each in cluster.members if each is not leader))
 
     def test_missing_security_and_backups_are_warnings(self, faulty: Faulty) -> None:
         for ask in faulty.both():
@@ -362,12 +363,12 @@ class TestPlainCluster:
 
     def test_a_slow_disk_and_a_lagging_member_are_named(self, faulty: Faulty) -> None:
         name = faulty.follower.name
-        faulty.follower.suffer(sync_s=0.2)
+        faulty.follower.set_faults(sync_s=0.2)
         for ask in faulty.both():
             finding(while_writing(ask, faulty.leader, 1), "slow_disk", member=name)
-        faulty.follower.suffer()  # The finding must also end on a cluster without writes.
+        faulty.follower.set_faults()  # The finding must also end on a cluster without writes.
         until(own_route(faulty.leader), lambda report: not has(report, "slow_disk", member=name))
-        faulty.follower.suffer(sync="hang")
+        faulty.follower.set_faults(sync="hang")
         for ask in faulty.both():
             finding(while_writing(ask, faulty.other, 600), "member_lagging", member=name)
             report = finding(ask, "slow_disk", "critical", member=name)
@@ -382,7 +383,7 @@ class TestPlainCluster:
         finding(own_route(faulty.leader), "slow_network", heartbeat="100ms")
 
     def test_a_partitioned_member_is_named(self, faulty: Faulty, background: Background) -> None:
-        name, network = faulty.follower.name, faulty.stand.network
+        name, network = faulty.follower.name, faulty.cluster.network
         for each in (faulty.leader, faulty.other):
             for link in network.both(name, each.name):
                 link.cut = True
@@ -393,14 +394,14 @@ class TestPlainCluster:
     def test_frozen_and_dead_members_use_up_the_failure_tolerance(
         self, faulty: Faulty, background: Background
     ) -> None:
-        background.call(faulty.stand.pause, faulty.follower)
+        background.call(faulty.cluster.pause, faulty.follower)
         with background.console(faulty.leader) as remote:
             asks = [*faulty.both(), remote]
             for ask in asks:
                 report = finding(ask, "no_failure_tolerance", "warning", healthy="2")
                 assert has(report, "member_unreachable", "warning", member=faulty.follower.name)
                 assert "lag" in reasons(report)
-            background.call(faulty.stand.kill, faulty.other)
+            background.call(faulty.cluster.kill, faulty.other)
             for ask in asks:
                 report = finding(ask, "no_quorum", "critical", responding="1", voters="3")
                 assert has(report, "member_unreachable", member=faulty.other.name)
@@ -426,7 +427,7 @@ class TestPlainCluster:
         backend.commit()
         backend.close()
         assert rows
-        background.call(faulty.stand.heal)
+        background.call(faulty.cluster.heal)
         for ask in (command(faulty.leader), own_route(faulty.leader, compare_hashes=True)):
             finding(ask, "hash_mismatch", "critical", members=victim.name)
         assert reasons(own_route(faulty.leader)())["hashes"] == "not_requested"
@@ -457,6 +458,11 @@ def test_a_backup_that_is_corrupt_or_has_stopped_is_reported(tmp_path: Path) -> 
             shutil.rmtree(directory, ignore_errors=True)
             directory.touch()
         finding(while_writing(ask, member, 1), "backup_stale", "warning", member=member.name)
+
+
+def test_a_member_that_does_not_scrub_is_reported() -> None:
+    with running([Server("petcd", "--scrub-interval=0")]) as (member,):
+        finding(command(member, "--max-scrub-delay=1ms"), "scrub_overdue", "warning")
 
 
 class Released(Server):
@@ -498,10 +504,17 @@ def test_etcd_is_checked_as_far_as_its_api_allows(
         report = finding(command(member), "auth_disabled")
         assert has(report, "certificate_expiring", "critical", use="--cert-file")
         assert report["members"][0]["etcd_version"].startswith(series)
-        assert reasons(report) == {"certificates": "hidden_certificates", "backups": "not_reported"}
+        assert reasons(report) == {
+            "certificates": "hidden_certificates",
+            "backups": "not_reported",
+            "scrub": "not_reported",
+        }
         enable_auth(member)
         report = until(command(member, "--user=app:secret"), lambda r: "auth" in r["passed"])
         assert {"members", "lag", "quota"} <= set(report["passed"])
+        login = ("--user=root:secret", "--dial-timeout=30s", "--command-timeout=30s")
+        code, out = run(petcd_runner, "migrate", "check", *flags_of(member), *login)
+        assert code == 0 and "petcd accepts the command line" in out and "enabled; users" in out
         request = AlarmRequest(
             action=AlarmAction.ACTIVATE,
             memberID=int(report["members"][0]["id"], 16),

@@ -8,13 +8,13 @@ import time
 
 import pytest
 
-from bench.servers import ServerFailed, real_etcd
 from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
 from petcd.wire import auth as a
 from petcd.wire.cluster import MemberAddRequest, MemberAddResponse
 from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
+from testkit.servers import ServerFailed, real_etcd
 from tests.support.server_cluster import ServerCluster, free_port
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(120)]

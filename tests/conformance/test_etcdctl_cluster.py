@@ -8,7 +8,7 @@ import pytest
 from cluster_runs import Manager, differences
 from etcdctl_runs import Seen
 
-from bench.servers import ServerFailed, real_etcd
+from testkit.servers import ServerFailed, real_etcd
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 

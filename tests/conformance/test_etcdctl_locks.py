@@ -9,12 +9,12 @@ from collections.abc import Iterator
 import pytest
 from etcdctl_runs import StartServer, program
 
-from bench.servers import Server
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.endpoint import parse_endpoint
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
+from testkit.servers import Server
 
 pytestmark = pytest.mark.real_etcd
 

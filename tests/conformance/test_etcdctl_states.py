@@ -12,14 +12,14 @@ from collections.abc import Callable, Iterator
 import pytest
 from etcdctl_runs import Run, Seen, StartServer, Step, assert_same, program
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import Server
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.endpoint import parse_endpoint
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from testkit.clusters import Cluster, fresh_members
+from testkit.servers import Server
 
 pytestmark = pytest.mark.real_etcd
 PERF_TIMEOUT_S = 150

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.ports import free_ports
-from bench.servers import ServerFailed, command_of, real_etcd
+from testkit.ports import free_ports
+from testkit.servers import ServerFailed, command_of, real_etcd
 
 pytestmark = pytest.mark.real_etcd
 

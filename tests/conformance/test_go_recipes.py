@@ -16,7 +16,7 @@ from external_tools import missing_tool, require_tool
 from peers import start
 
 import petcd
-from bench.servers import ROOT
+from testkit.servers import ROOT
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 SOURCE = Path(__file__).parent / "clients" / "go_recipes"

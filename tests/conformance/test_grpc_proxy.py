@@ -15,8 +15,8 @@ import pytest
 from etcdctl_runs import FOLLOW, Run, Seen, StartServer, Step, assert_same
 
 import petcd
-from bench.ports import free_ports
-from bench.servers import command_of
+from testkit.ports import free_ports
+from testkit.servers import command_of
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 20.0

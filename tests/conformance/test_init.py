@@ -3,14 +3,12 @@ go on and no member restarts."""
 
 import contextlib
 import functools
-import os
 import re
 import shlex
 import signal
 import socket
 import ssl
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -18,18 +16,19 @@ import pytest
 from petcd_commands import run_init as run
 from steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
 
-from bench.servers import real_etcd
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError
 from petcd.client.tls import ClientTls
 from petcd.wire.kv import PutRequest
+from testkit.polling import wait_until
+from testkit.servers import ConfiguredServer, real_etcd
 
 NAMES = ("m1", "m2", "m3")
 
 
-class Cluster:
+class Deployment:
     """Members started by the lines that `petcd init` printed."""
 
     def __init__(self, folder: Path, printed: str) -> None:
@@ -37,20 +36,15 @@ class Cluster:
         self.lines = re.findall(r"^  (.* --config-file .*)$", printed, re.MULTILINE)
         (self.etcdctl,) = re.findall(r"^  (.* endpoint health)$", printed, re.MULTILINE)
         self.endpoints = self.etcdctl.split("--endpoints ")[1].split()[0].split(",")
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.servers = {name: ConfiguredServer("petcd", name=name) for name in NAMES}
 
     def start(self, name: str) -> None:
         """Without waiting for it to serve."""
-        _, flag, path = shlex.split(self.lines[NAMES.index(name)])
-        env = {key: value for key, value in os.environ.items() if not key.startswith("ETCD_")}
-        with open(self.folder.parent / f"{name}.log", "ab") as log:
-            command = [sys.executable, "-m", "petcd.cli.etcd", flag, path]
-            self.processes[name] = subprocess.Popen(command, env=env, stdout=log, stderr=log)
+        self.servers[name].flags = tuple(shlex.split(self.lines[NAMES.index(name)])[1:])
+        self.servers[name].spawn()
 
     def stop(self, name: str) -> None:
-        process = self.processes.pop(name)
-        process.send_signal(signal.SIGTERM)
-        process.wait(TIMEOUT_S)
+        assert self.servers[name].stop() != -signal.SIGKILL, f"{name} ignored SIGTERM"
 
     def channel(self, files: Path, *endpoints: str) -> Channel:
         """A client with the authority and certificate in `files`."""
@@ -75,6 +69,12 @@ class Cluster:
             assert found is not None
             return found
 
+    def is_listening(self) -> bool:
+        try:
+            return all(self.shown("server", name) for name in NAMES)
+        except OSError:
+            return False
+
     def show_their_files(self) -> bool:
         """Whether all members use the certificates that are in the folder now."""
         for name in NAMES:
@@ -87,7 +87,7 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def putting(cluster: Cluster, files: Path) -> Iterator[Clients]:
+def putting(cluster: Deployment, files: Path) -> Iterator[Clients]:
     """Clients with these files, at each member: some keep their connection, some do not."""
     clients = Clients()
     try:
@@ -104,23 +104,24 @@ def putting(cluster: Cluster, files: Path) -> Iterator[Clients]:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Cluster]:
+def cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Deployment]:
     ports = spaced_ports(len(NAMES))
     members = [f"--member={name}=127.0.0.1:{port}" for name, port in zip(NAMES, ports, strict=True)]
     assert run([str(tmp_path / "its tls"), *members]) == 0
-    cluster = Cluster(tmp_path / "its tls", capsys.readouterr().out)
+    cluster = Deployment(tmp_path / "its tls", capsys.readouterr().out)
     try:
         for name in NAMES:
             cluster.start(name)
+        wait_until(cluster.is_listening, lambda: [each.log() for each in cluster.servers.values()])
         yield cluster
     finally:
-        for name in list(cluster.processes):
-            cluster.stop(name)
+        for server in cluster.servers.values():
+            server.close()
 
 
 @pytest.mark.real_etcd
 def test_certificates_and_authorities_change_under_clients_that_never_notice(
-    cluster: Cluster,
+    cluster: Deployment,
 ) -> None:
     folder, late = cluster.folder, cluster.folder.parent / "late"
     (late / "clients").mkdir(parents=True)

@@ -3,13 +3,11 @@
 import asyncio
 import contextlib
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
 from etcdctl_runs import StartServer, program
 
-from bench.servers import Server
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.endpoint import parse_endpoint
@@ -21,9 +19,10 @@ from petcd.wire.kv import (
     RequestOp,
     TxnRequest,
 )
+from testkit.polling import wait_until
+from testkit.servers import Server
 
 pytestmark = pytest.mark.real_etcd
-PATIENCE_S = 30.0
 KEYS = 300
 
 MIRRORS = (
@@ -43,7 +42,7 @@ def delete(key: str, end: str = "") -> RequestOp:
     return RequestOp(request_delete_range=request)
 
 
-class Cluster:
+class KeyClient:
     """A server as a client sees it."""
 
     def __init__(self, server: Server) -> None:
@@ -61,18 +60,15 @@ class Cluster:
         return {pair.key.decode(): pair.value.decode() for pair in found.kvs}
 
     def until(self, is_there: Callable[[dict[str, str]], bool]) -> dict[str, str]:
-        ending_s = time.monotonic() + PATIENCE_S
-        while not is_there(content := self.content()):
-            assert time.monotonic() < ending_s, sorted(content)[:20]
-            time.sleep(0.1)
-        return content
+        wait_until(lambda: is_there(self.content()), lambda: sorted(self.content())[:20])
+        return self.content()
 
 
 @pytest.fixture
 def mirror() -> Iterator[Callable[..., None]]:
     with contextlib.ExitStack() as stack:
 
-        def begin(ctl: str, source: Cluster, destination: Cluster, *options: str) -> None:
+        def begin(ctl: str, source: KeyClient, destination: KeyClient, *options: str) -> None:
             line = [*program(ctl), "--endpoints", source.endpoint, "make-mirror", *options]
             process = subprocess.Popen([*line, destination.endpoint])
             stack.callback(process.wait)
@@ -82,7 +78,7 @@ def mirror() -> Iterator[Callable[..., None]]:
 
 
 def test_ours_copies_what_the_real_one_copies(start_server: StartServer, mirror) -> None:
-    source, theirs, ours = (Cluster(start_server(kind)) for kind in ("petcd", "petcd", "etcd"))
+    source, theirs, ours = (KeyClient(start_server(kind)) for kind in ("petcd", "petcd", "etcd"))
     with contextlib.ExitStack() as stack:
         for cluster in (source, theirs, ours):
             stack.callback(cluster.close)
@@ -116,7 +112,7 @@ def test_a_mirror_goes_on_from_a_revision_and_over_a_restart(
     start_server: StartServer, mirror
 ) -> None:
     servers = [start_server("petcd"), start_server("petcd")]
-    source, copy = (Cluster(server) for server in servers)
+    source, copy = (KeyClient(server) for server in servers)
     with contextlib.closing(source), contextlib.closing(copy):
         source.do(put("a", "1"))  # revision 2
         source.do(put("b", "1"))

@@ -14,10 +14,10 @@ from certificate_chains import LEAF, ROOT, chain
 from certificates import Authority
 from external_tools import etcd_kind
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import Server
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
+from testkit.clusters import Cluster, fresh_members
+from testkit.servers import Server
 
 pytestmark = pytest.mark.timeout(120)
 

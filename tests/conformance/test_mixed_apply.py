@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from bench.clusters import call, running_cluster
-from bench.connection import GrpcError
 from petcd.wire import auth as a
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest
+from testkit.clusters import call, running_cluster
+from testkit.connection import GrpcError
 from tests.support.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(120)

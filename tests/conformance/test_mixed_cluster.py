@@ -10,9 +10,6 @@ from itertools import cycle
 
 import pytest
 
-from bench.clusters import call, fresh_members, running_cluster
-from bench.connection import GrpcError
-from bench.servers import Server, ServerFailed, real_etcd
 from faults.cycles import FLAGS, loaded
 from petcd.wire.auth import (
     AuthEnableRequest,
@@ -26,6 +23,9 @@ from petcd.wire.auth import (
     AuthUserListRequest,
 )
 from petcd.wire.codec import Message
+from testkit.clusters import call, fresh_members, running_cluster
+from testkit.connection import GrpcError
+from testkit.servers import Server, ServerFailed, real_etcd
 
 SEED = 351
 
@@ -46,7 +46,7 @@ def test_v2_writes_are_refused_while_a_member_of_etcd_is_there() -> None:
     async def write() -> tuple[int, str]:
         kinds = ["petcd", "petcd", "etcd"]
         async with loaded(fresh_members(kinds, *FLAGS), SEED) as run:
-            port = run.stand.members[0].port
+            port = run.cluster.members[0].port
             return await asyncio.to_thread(put_v2, port)
 
     status, text = asyncio.run(write())

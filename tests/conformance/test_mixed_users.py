@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from certificates import Authority
 
-from bench.clusters import Cluster
-from bench.servers import Server
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
+from testkit.clusters import Cluster
+from testkit.servers import Server
 
 TOO_OLD = "with authentication enabled, all members must run"
 WAIT_S = 30

@@ -5,23 +5,22 @@ help texts, labels, bucket bounds, and the values that the traffic decides.
 """
 
 import asyncio
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
 
-from bench.clusters import Cluster, call, fresh_members
-from bench.servers import Server, ServerFailed, real_etcd
 from petcd.wire.codec import Message
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest
+from testkit.clusters import Cluster, call, fresh_members
+from testkit.polling import wait_until
+from testkit.servers import Server, ServerFailed, real_etcd
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(180)]
 
 ANSWER_TIMEOUT_S = 10.0
-WAIT_S = 20.0
 
 # What the alert rules (A) and dashboards (D) that come with etcd read, and their types. Some are
 # gauges in spite of their names.
@@ -176,17 +175,12 @@ def watched() -> Iterator[dict[str, Cluster]]:
             cluster.close()
 
 
-def until(holds: Callable[[], bool], what: str) -> None:
-    begin = time.monotonic()
-    while not holds():
-        assert time.monotonic() - begin < WAIT_S, f"{what}: not within {WAIT_S:.0f} s"
-        time.sleep(0.1)
-
-
 def wait_for_equal_revisions(cluster: Cluster) -> list[dict[str, Metric]]:
     """All members have applied everything; their metrics then."""
     name = "etcd_debugging_mvcc_current_revision"
-    until(lambda: len({value(scrape(m), name) for m in cluster.members}) == 1, "equal revisions")
+    wait_until(
+        lambda: len({value(scrape(m), name) for m in cluster.members}) == 1, "equal revisions"
+    )
     return [scrape(member) for member in cluster.members]
 
 
@@ -239,11 +233,11 @@ def test_lost_members_are_seen_by_the_numbers_that_raise_the_alerts(watched) -> 
     def failures() -> float:
         return max(scrape(leader)["etcd_network_peer_sent_failures_total"].samples.values())
 
-    until(lambda: failures() > 5, "failures to send")
+    wait_until(lambda: failures() > 5, "failures to send")
     active = scrape(leader)["etcd_network_active_peers"].samples.values()
     assert sorted(active) == [0, 1]
     others[1].kill()
-    until(lambda: value(scrape(leader), "etcd_server_has_leader") == 0, "nobody leads")
+    wait_until(lambda: value(scrape(leader), "etcd_server_has_leader") == 0, "nobody leads")
     assert value(scrape(leader), "etcd_server_is_leader") == 0
     put = PutRequest(key=b"x").encode()
     with pytest.raises(Exception, match=r"timed out|no leader"):

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from external_tools import missing_tool, require_tool
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import ROOT
+from testkit.clusters import Cluster, fresh_members
+from testkit.servers import ROOT
 
 SCRIPT = Path(__file__).parent / "clients" / "node_etcd3_script.js"
 PACKAGE = "etcd3@1.1.2"

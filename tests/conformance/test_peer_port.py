@@ -9,12 +9,12 @@ from typing import NamedTuple
 import pytest
 from etcdctl_runs import StartServer
 
-from bench.requests import PUT
-from bench.servers import Server
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.wire.internal import LeaseInternalRequest
 from petcd.wire.kv import CompactionRequest, PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest
+from testkit.requests import PUT
+from testkit.servers import Server
 
 LEASE = 7
 

@@ -18,8 +18,6 @@ from typing import Any
 
 from peer_endpoints import Endpoint
 
-from bench.ports import free_ports
-from bench.servers import Server
 from petcd.core.cluster import cluster_id, format_id, member_id
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp.remote_requests import (
@@ -30,6 +28,9 @@ from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE, StreamKind
 from petcd.server.peers.rafthttp.streams import MessageWriter
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.version import ETCD_VERSION
+from testkit.polling import async_wait_until
+from testkit.ports import free_ports
+from testkit.servers import Server
 
 TOKEN = "etcd-cluster"
 
@@ -174,20 +175,14 @@ def run(folder: Path, scenario: Callable[[MixedCluster], Awaitable[None]]) -> No
     asyncio.run(main())
 
 
-async def until(true: Callable[[], bool], seconds: float = 20) -> None:
-    async with asyncio.timeout(seconds):
-        while not true():
-            await asyncio.sleep(0.01)
-
-
 def test_streams_both_ways_replication_and_a_quorum_with_etcd(tmp_path: Path) -> None:
     async def scenario(cluster: MixedCluster) -> None:
         endpoint, follower = cluster.endpoint, cluster.follower
         peers = [endpoint.network.peer(cluster.ids[name]) for name in ("one", "two")]
-        await until(lambda: all(peer is not None and peer.streaming for peer in peers))
+        await async_wait_until(lambda: all(peer is not None and peer.streaming for peer in peers))
         for n in range(30):
             await cluster.put(cluster.servers[n % 2], f"key{n}", "value" * n)
-        await until(lambda: follower.committed == len(follower.log) > 30)
+        await async_wait_until(lambda: follower.committed == len(follower.log) > 30)
         assert {MessageType.APP, MessageType.HEARTBEAT} <= follower.kinds
 
         # etcd's leader commits with our acknowledgements alone.

@@ -11,11 +11,11 @@ import pytest
 from certificates import Authority
 from etcdctl_runs import program
 
-from bench.clusters import Cluster, fresh_members
-from bench.ports import free_ports
-from bench.requests import PUT, RANGE
-from bench.servers import Server
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
+from testkit.clusters import Cluster, fresh_members
+from testkit.ports import free_ports
+from testkit.requests import PUT, RANGE
+from testkit.servers import Server
 
 pytestmark = pytest.mark.real_etcd
 

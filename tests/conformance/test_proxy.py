@@ -12,8 +12,8 @@ import urllib.request
 
 import pytest
 
-from bench.ports import free_ports
-from bench.servers import command_of
+from testkit.ports import free_ports
+from testkit.servers import command_of
 
 KINDS = ("petcd", "etcd")
 WAIT_S = 20.0

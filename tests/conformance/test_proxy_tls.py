@@ -12,8 +12,8 @@ from certificates import Authority, Pair
 from etcdctl_runs import program
 from secure_servers import SecureServer
 
-from bench.ports import free_ports
-from bench.servers import command_of
+from testkit.ports import free_ports
+from testkit.servers import command_of
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 20.0

@@ -20,8 +20,8 @@ from typing import NamedTuple
 import pytest
 from peers import start
 
-from bench.ports import free_ports
-from bench.servers import command_of, compiled
+from testkit.ports import free_ports
+from testkit.servers import command_of, compiled
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = Path(__file__).parent / "clients"

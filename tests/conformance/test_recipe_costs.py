@@ -17,6 +17,7 @@ from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.watches import Watch
 from petcd.wire.kv import RangeResponse, TxnResponse
+from testkit.polling import async_wait_until
 
 pytestmark = pytest.mark.real_etcd
 SMALL = 6
@@ -63,8 +64,9 @@ async def clients(endpoint: str, number: int) -> AsyncIterator[list[petcd.AsyncC
 
 async def wait_for_keys(endpoint: str, prefix: str, count: int) -> None:
     with petcd.Client(endpoint, timeout=60) as uncounted:
-        while uncounted.range(prefix=prefix, count_only=True).count < count:
-            await asyncio.sleep(0.01)
+        await async_wait_until(
+            lambda: uncounted.range(prefix=prefix, count_only=True).count >= count, interval_s=0.01
+        )
 
 
 def assert_flat(

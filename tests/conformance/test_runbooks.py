@@ -7,7 +7,7 @@ from pathlib import Path
 
 from doc_examples import DOCS, Shell, section
 
-from bench.ports import free_port
+from testkit.ports import free_port
 
 CLIENT_PORTS = (12379, 22379, 32379, 14379)
 """The client ports on the pages. Each member's peer port is the next port."""

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.servers import Server, ServerFailed, real_etcd
+from testkit.servers import Server, ServerFailed, real_etcd
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(180)]
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 from external_tools import etcd_kind, etcd_release
 
-from bench.clusters import Cluster
-from bench.servers import Server
+from testkit.clusters import Cluster
+from testkit.servers import Server
 
 pytestmark = [pytest.mark.timeout(300)]
 

@@ -17,8 +17,6 @@ from typing import Any
 
 import pytest
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import Server, ServerFailed, real_etcd
 from petcd.client import methods
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.wire.cluster import (
@@ -28,6 +26,8 @@ from petcd.wire.cluster import (
     MemberRemoveResponse,
 )
 from petcd.wire.kv import PutRequest, PutResponse
+from testkit.clusters import Cluster, fresh_members
+from testkit.servers import Server, ServerFailed, real_etcd
 from tests.support.member_content import Call, ask, describe, fill
 
 SEED = 23

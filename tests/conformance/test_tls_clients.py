@@ -11,8 +11,8 @@ import pytest
 from etcdctl_runs import Run, Seen, Step, assert_same, program
 from secure_servers import SecureServer
 
-from bench.ports import free_ports
-from bench.servers import command_of
+from testkit.ports import free_ports
+from testkit.servers import command_of
 
 Play = Callable[[str, str], list[Seen]]
 

@@ -18,8 +18,8 @@ from certificates import Authority, Pair
 from cryptography.hazmat.primitives.serialization import Encoding
 from etcdctl_runs import program
 
-from bench.ports import free_ports
-from bench.servers import Server
+from testkit.ports import free_ports
+from testkit.servers import Server
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 30

@@ -13,10 +13,10 @@ from etcdctl_runs import program
 from stored_data import unpack
 
 import petcd
-from bench.clusters import Cluster, fresh_members
-from bench.ports import free_ports
-from bench.servers import Server, ServerFailed
 from petcd.transport.tls.contexts import TlsSettings
+from testkit.clusters import Cluster, fresh_members
+from testkit.ports import free_ports
+from testkit.servers import Server, ServerFailed
 
 NAMED_LIKE_ITS_CA = LEAF.but(name="root", key_name="leaf")
 ENCIPHERMENT_ONLY = key_usage("key_encipherment", "data_encipherment")

@@ -6,17 +6,14 @@ Clients write throughout, and none of their requests may fail.
 import contextlib
 import functools
 import io
-import os
 import signal
-import subprocess
-import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
 import yaml
 from petcd_commands import run_init as petcd_init
-from steady_clients import TIMEOUT_S, Clients, spaced_ports
+from steady_clients import Clients, spaced_ports
 
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
@@ -24,19 +21,20 @@ from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.tls import ClientTls
+from testkit.servers import ConfiguredServer
 
 NAMES = ("m1", "m2", "m3")
 PLAIN, SECURE = "http", "https"
 
 
-class Cluster:
+class Deployment:
     """Three members on this machine, each with a pair of ports for each scheme."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.files = folder / "petcd-tls"
         self._ports = {PLAIN: spaced_ports(len(NAMES)), SECURE: spaced_ports(len(NAMES))}
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.servers = {name: ConfiguredServer("petcd", name=name) for name in NAMES}
 
     def urls(self, scheme: str, step: int) -> dict[str, str]:
         """Of all members, for clients (0) or peers (1)."""
@@ -69,15 +67,11 @@ class Cluster:
         path.write_text(yaml.safe_dump(values))
 
     def start(self, name: str, flags: Sequence[str]) -> None:
-        env = {key: value for key, value in os.environ.items() if not key.startswith("ETCD_")}
-        with open(self.folder / f"{name}.log", "ab") as log:
-            command = [sys.executable, "-m", "petcd.cli.etcd", *flags]
-            self._processes[name] = subprocess.Popen(command, env=env, stdout=log, stderr=log)
+        self.servers[name].flags = tuple(flags)
+        self.servers[name].spawn()
 
     def stop(self, name: str) -> None:
-        process = self._processes.pop(name)
-        process.send_signal(signal.SIGTERM)
-        process.wait(TIMEOUT_S)
+        assert self.servers[name].stop() != -signal.SIGKILL, f"{name} ignored SIGTERM"
 
     def restart(self, name: str, scheme: str, flags: Sequence[str]) -> None:
         """The next one's turn comes when this one serves again."""
@@ -114,12 +108,12 @@ class Cluster:
         return Channel(endpoints=turned, io=Io(tls=tls))
 
     def close(self) -> None:
-        for name in list(self._processes):
-            self.stop(name)
+        for server in self.servers.values():
+            server.close()
 
 
 @contextlib.contextmanager
-def putting(cluster: Cluster, scheme: str) -> Iterator[Clients]:
+def putting(cluster: Deployment, scheme: str) -> Iterator[Clients]:
     """Clients at all members; some keep their connection, some of the plain ones do not."""
     clients = Clients()
     try:
@@ -136,8 +130,8 @@ def putting(cluster: Cluster, scheme: str) -> Iterator[Clients]:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    cluster = Cluster(tmp_path)
+def cluster(tmp_path: Path) -> Iterator[Deployment]:
+    cluster = Deployment(tmp_path)
     try:
         for name in NAMES:
             cluster.start(name, cluster.plain_flags(name))
@@ -157,7 +151,7 @@ USERS = (
 
 
 def test_a_running_cluster_gets_tls_and_users_and_loses_them_again_and_no_call_fails(
-    cluster: Cluster,
+    cluster: Deployment,
 ) -> None:
     with contextlib.ExitStack() as secure_clients:
         with putting(cluster, PLAIN):

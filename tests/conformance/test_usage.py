@@ -10,7 +10,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 import urllib.error
 import urllib.request
 
@@ -18,9 +17,10 @@ import pytest
 from released import extract_release
 
 import petcd
-from bench.servers import Server as Process
 from petcd.cli import petcd_runner
 from petcd.cli.ctl.console import Console
+from testkit.polling import wait_until
+from testkit.servers import Server as Process
 
 WAIT_S = 60
 PETCD = (sys.executable, "-m", "petcd.cli.petcd")
@@ -48,15 +48,6 @@ def usage(endpoint, *words):
 
 def top(endpoint, *words):
     return json.loads(text(endpoint, "top", "-w", "json", "--max=100", *words))
-
-
-def until(action):
-    """Repeats `action` until it returns something. Its requests must stay in top's window."""
-    deadline = time.monotonic() + WAIT_S
-    while not (found := action()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    return found
 
 
 def http(endpoint, method, path, body=b"", **headers):
@@ -95,7 +86,7 @@ def test_usage_explains_the_history_of_one_key_until_it_is_compacted(tmp_path):
         assert rows(found, "history_keys", "name", "old_revisions") == [("/app/state", 19)]
         total = found["total"]["live_bytes"] + found["total"]["history_bytes"]
         assert 1_020_000 < total < 1_025_000 and found["notes"] == []
-        assert until(lambda: 0.7 < total / usage(server.endpoint)["db_in_use_bytes"] <= 1)
+        assert wait_until(lambda: 0.7 < total / usage(server.endpoint)["db_in_use_bytes"] <= 1)
         shown = text(server.endpoint, "usage", "--exact", "--max=30")
         assert "951 kB history" in shown and "\x1b" not in shown and r"\x1b[2Jplain" in shown
         assert len(usage(server.endpoint, "/users/", "--max=7")["prefixes"]) == 7
@@ -105,7 +96,7 @@ def test_usage_explains_the_history_of_one_key_until_it_is_compacted(tmp_path):
             found = usage(server.endpoint, "/busy/")
             return found["window_ms"] and found["total"]["writes"]
 
-        assert until(rate)
+        assert wait_until(rate)
         client.delete(prefix="/busy/")
         client.put("/leased/k", "v", ttl=100)
         server.clock.advance(200)
@@ -117,7 +108,7 @@ def test_usage_explains_the_history_of_one_key_until_it_is_compacted(tmp_path):
         assert stored(usage(server.endpoint)) == before
         client.put("/app/state", "")
         server.compact()
-        until(lambda: not usage(server.endpoint)["is_compacting"])
+        wait_until(lambda: not usage(server.endpoint)["is_compacting"])
         assert usage(server.endpoint)["total"]["history_bytes"] == 0
     with process("petcd") as restored:
         words = ["snapshot", "restore", tmp_path / "snapshot", "--bump-revision=1000000"]
@@ -127,7 +118,7 @@ def test_usage_explains_the_history_of_one_key_until_it_is_compacted(tmp_path):
         subprocess.run([*PETCD, "utl", *words], check=True, capture_output=True)
         asyncio.run(restored.start())
         live = [(*row[:3], 0) for row in before if row[1]]
-        until(lambda: stored(usage(f"127.0.0.1:{restored.port}")) == live)
+        wait_until(lambda: stored(usage(f"127.0.0.1:{restored.port}")) == live)
 
 
 def test_top_shows_every_protocol_on_every_member(cluster):
@@ -144,14 +135,14 @@ def test_top_shows_every_protocol_on_every_member(cluster):
         found = top(first)
         return found if sum(row["writes"] > 0 for row in found["prefixes"]) == 4 else None
 
-    found = until(seen)
+    found = wait_until(seen)
     prefixes = {row["prefix"]: row for row in found["prefixes"]}
     assert set(prefixes) == {"/grpc/a/", "/json/b/", "/plain/c/", "/old/d e/"}
     assert all(row["writes"] and row["client"] == "127.0.0.1" for row in prefixes.values())
     assert min(prefixes["/grpc/a/"][name] for name in ("received_bytes", "sent_bytes")) > 5000
     assert prefixes["/old/d e/"]["method"] == "v2 PUT" and prefixes["/old/d e/"]["sent_bytes"]
     assert rows(found, "members", "name", "missing") == [("m1", ""), ("m2", ""), ("m3", "")]
-    assert until(lambda: seen() and "/json/b/" in text(second, "top", "/json/"))
+    assert wait_until(lambda: seen() and "/json/b/" in text(second, "top", "/json/"))
     assert "/grpc/" not in text(second, "top", "/json/")
     assert "members" in http(third, "POST", "/console/api/top", b"{}")
     assert http(third, "POST", "/console/api/usage", b'{"exact":true}')["scanned_percent"] == "100"
@@ -176,9 +167,9 @@ def test_top_names_a_watcher_that_does_not_read(cluster):
             found = top(cluster.endpoints[0])
             return any(row["revisions_behind"] for row in found["lagging_watchers"]) and found
 
-        named = rows(until(lagging), "lagging_watchers", "client", "key", "member")
+        named = rows(wait_until(lagging), "lagging_watchers", "client", "key", "member")
         assert named == [(f"{host}:{stuck.getsockname()[1]}", "/lag", "m2")]
-        until(lambda: "LAGGING WATCHER" in text(cluster.endpoints[0], "top"))
+        wait_until(lambda: "LAGGING WATCHER" in text(cluster.endpoints[0], "top"))
 
 
 def test_a_dead_member_is_reported_and_has_the_same_usage_after_a_snapshot():
@@ -188,11 +179,11 @@ def test_a_dead_member_is_reported_and_has_the_same_usage_after_a_snapshot():
         assert usage(third)["prefixes"] == []
         server.kill("m3")
         with petcd.Client(first, timeout=WAIT_S) as client:
-            until(lambda: server.leader != "m3")
+            wait_until(lambda: server.leader() != "m3")
             fill(client)
         assert "Member m3 did not respond" in text(first, "top")
         server.restart("m3")
-        until(lambda: stored(usage(third)) == stored(usage(first)))
+        wait_until(lambda: stored(usage(third)) == stored(usage(first)))
 
 
 def test_a_restricted_user_sees_only_readable_keys_and_own_requests():
@@ -216,11 +207,11 @@ def test_a_restricted_user_sees_only_readable_keys_and_own_requests():
             found = top(first, f"--user={user}:{users[user]}")
             return found if {"ann", user} <= {row["user"] for row in found["users"]} else None
 
-        own = until(lambda: seen("ann"))
+        own = wait_until(lambda: seen("ann"))
         assert own["is_restricted"] and rows(own, "users", "user") == [("ann",)]
         assert set(rows(own, "slow_requests", "user", "key")) == {("ann", "/app/open")}
         assert not any(word in json.dumps(own) for word in ("secret", "root", "forged"))
-        assert "/app/secret" in json.dumps(until(lambda: seen("root"))["slow_requests"])
+        assert "/app/secret" in json.dumps(wait_until(lambda: seen("root"))["slow_requests"])
         found = usage(second, "--user=ann:a")
         assert found["total"]["keys"] == 1 and "secret" not in json.dumps(found)
         assert "may read" in found["notes"][0]
@@ -273,7 +264,7 @@ def test_other_servers_show_what_their_api_allows(kind, tmp_path):
             assert rows(found, "rewritten_keys", "name", "old_revisions") == [("/app/state", 19)]
             assert "does not report history" in text(endpoint, "usage")
             with writing(client):
-                shown = until(lambda: "/hot/x/" in (out := text(endpoint, *QUICK_TOP)) and out)
+                shown = wait_until(lambda: "/hot/x/" in (out := text(endpoint, *QUICK_TOP)) and out)
             assert "clients, users, slow requests and lagging watchers are missing" in shown
         with console(endpoint) as (address, key):
             found = http(address, "POST", "/console/api/usage", b"{}", **key)

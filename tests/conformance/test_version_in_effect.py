@@ -10,8 +10,8 @@ import pytest
 from commands import run
 from external_tools import etcd_kind
 
-from bench.servers import Server
 from petcd.cli import etcdctl
+from testkit.servers import Server
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -11,7 +11,7 @@ from petcd.client.endpoint import AddressError, split_host_port
 from petcd.proxy.membership import ClusterFile, parse_members
 from petcd.proxy.request_lines import HOP_BY_HOP, InvalidRequest, request_bytes
 from petcd.proxy.srv_endpoints import remote_of
-from petcd.server.start.discovery_registry import DiscoveryFailed, Entry, initial_cluster
+from petcd.server.start.discovery.registry import DiscoveryFailed, Entry, initial_cluster
 from petcd.transport.http import HttpRequest
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.options import TransportLimits

@@ -12,7 +12,7 @@ import pytest
 from etcdctl_runs import program
 from v2_calls import Player, get, put
 
-from bench.servers import Server
+from testkit.servers import Server
 
 pytestmark = pytest.mark.slow
 

@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 
 from faults.cycles import FLAGS
-from faults.local import make_stand
-from faults.stand import Stand
+from faults.local import make_cluster
 from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio import watches as aio
@@ -22,6 +21,7 @@ from petcd.client.blocking.channel import Channel as BlockingChannel
 from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.wire.kv import PutRequest
 from petcd.wire.watch import WatchCreateRequest
+from testkit.proxied_cluster import ProxiedCluster
 
 FAULTS = int(os.environ.get("PETCD_WATCH_FAULTS", "2"))
 WATCHES, WRITERS = 10, 5
@@ -78,25 +78,25 @@ async def write(channel: Channel, stopping: asyncio.Event) -> None:
         await asyncio.sleep(0.001)
 
 
-async def harm_leader(stand: Stand, is_cut_off: bool) -> None:
-    leader = await stand.leader_soon()
+async def harm_leader(cluster: ProxiedCluster, is_cut_off: bool) -> None:
+    leader = await cluster.leader()
     if is_cut_off:
-        for other in stand.members:
+        for other in cluster.members:
             if other is not leader:
-                for link in stand.network.both(leader.name, other.name):
+                for link in cluster.network.both(leader.name, other.name):
                     link.held = True
-        stand.network.changed()
-        await stand.sleep(1.5, 3.0)
+        cluster.network.changed()
+        await cluster.sleep(1.5, 3.0)
     else:
-        stand.kill(leader)
-        await stand.sleep(0.5, 1.5)
-    stand.heal()
-    await stand.healthy(RECOVERY_S)
+        cluster.kill(leader)
+        await cluster.sleep(0.5, 1.5)
+    cluster.heal()
+    await cluster.wait_healthy(RECOVERY_S)
 
 
-async def watched(stand: Stand) -> tuple[Seen, list[Seen]]:
+async def watched(cluster: ProxiedCluster) -> tuple[Seen, list[Seen]]:
     """What a watch sees after everything, and what those saw that ran meanwhile."""
-    endpoints = [parse_endpoint(f"127.0.0.1:{member.port}") for member in stand.members]
+    endpoints = [parse_endpoint(f"127.0.0.1:{member.port}") for member in cluster.members]
     channel = Channel(endpoints=endpoints)
     watches = aio.Watches(channel)
     in_thread: Seen = []
@@ -108,7 +108,7 @@ async def watched(stand: Stand) -> tuple[Seen, list[Seen]]:
     stopping = asyncio.Event()
     writing = [asyncio.create_task(write(channel, stopping)) for _ in range(WRITERS)]
     for number in range(FAULTS):
-        await harm_leader(stand, is_cut_off=number % 2 == 1)
+        await harm_leader(cluster, is_cut_off=number % 2 == 1)
     stopping.set()
     await asyncio.gather(*writing)
     await put(channel, LAST)
@@ -123,13 +123,13 @@ async def watched(stand: Stand) -> tuple[Seen, list[Seen]]:
 @pytest.mark.timeout(60 + 15 * FAULTS)
 def test_watches_miss_and_repeat_nothing_while_leaders_are_lost(tmp_path: Path) -> None:
     async def main() -> tuple[Seen, list[Seen]]:
-        stand = make_stand(["petcd"] * 3, tmp_path, True, FLAGS)
+        cluster = make_cluster(["petcd"] * 3, tmp_path, True, FLAGS)
         try:
-            await stand.start()
+            await cluster.start()
             async with asyncio.timeout(50 + 15 * FAULTS):
-                return await watched(stand)
+                return await watched(cluster)
         finally:
-            await stand.close()
+            await cluster.aclose()
 
     truth, all_seen = asyncio.run(main())
     assert len(truth) > 20 * FAULTS and truth == sorted(truth)

@@ -19,17 +19,17 @@ from pathlib import Path
 import pytest
 from external_tools import etcd_kind
 
-from bench.clusters import fresh_members
-from bench.etcd_releases import SERIES
-from bench.ports import free_ports
-from bench.servers import Server
 from faults.__main__ import main
 from faults.cycles import FLAGS, Outcome, Run, drawn, harmed, loaded
 from faults.kinds import BY_NAME, FAULTS
-from faults.stand import Stand
 from faults.verdict import kept
 from faults.workload import FAILURES, Client
 from sim.check.history import Put
+from testkit.clusters import fresh_members
+from testkit.etcd_releases import SERIES
+from testkit.ports import free_ports
+from testkit.proxied_cluster import ProxiedCluster
+from testkit.servers import Server
 
 CYCLES = int(os.environ.get("PETCD_FAULT_CYCLES", len(FAULTS)))
 SEED = int(os.environ.get("PETCD_FAULT_SEED", "2379"))
@@ -66,17 +66,17 @@ def test_followers_give_up_on_a_leader_only_if_its_port_refuses() -> None:
         return int(found[1])
 
     async def run() -> None:
-        stand = Stand(fresh_members(["petcd"] * 3, *SLOW_ELECTIONS), free_ports(3), SEED)
+        cluster = ProxiedCluster(fresh_members(["petcd"] * 3, *SLOW_ELECTIONS), free_ports(3), SEED)
         try:
-            await stand.start()
-            await BY_NAME["reset connections"].harm(stand)
-            assert [await failovers(member) for member in stand.members] == [0, 0, 0]
-            leader = await stand.leader_soon()
-            stand.kill(leader)
-            await stand.leader_soon()
-            assert all([await failovers(member) for member in stand.running()])
+            await cluster.start()
+            await BY_NAME["reset connections"].harm(cluster)
+            assert [await failovers(member) for member in cluster.members] == [0, 0, 0]
+            leader = await cluster.leader()
+            cluster.kill(leader)
+            await cluster.leader()
+            assert all([await failovers(member) for member in cluster.running()])
         finally:
-            await stand.close()
+            await cluster.aclose()
 
     asyncio.run(run())
 
@@ -111,11 +111,11 @@ def test_the_check_notices_a_cluster_that_forgot() -> None:
 
 async def put_by(run: Run, move) -> None:
     """Kills all, does something with each data directory and its copy, and starts all."""
-    for member in run.stand.members:
-        run.stand.kill(member)
+    for member in run.cluster.members:
+        run.cluster.kill(member)
         move(member.folder / "data", member.folder / "copy")
-    run.stand.heal()
-    await run.stand.healthy(RECOVERY_S)
+    run.cluster.heal()
+    await run.cluster.wait_healthy(RECOVERY_S)
 
 
 def put_back(data: Path, copy: Path) -> None:
@@ -149,8 +149,8 @@ def test_a_full_disk_of_one_member_stops_nobody_else_and_loses_nothing(small_dis
             filler.unlink()
             if cramped.process is not None and cramped.process.poll() is not None:
                 cramped.process = None
-            run.stand.heal()
-            await run.stand.healthy(RECOVERY_S)
+            run.cluster.heal()
+            await run.cluster.wait_healthy(RECOVERY_S)
             await run.traffic(0.5)
             return await run.finish()
 

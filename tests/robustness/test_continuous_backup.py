@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.clusters import UNREACHABLE, Cluster, call, fresh_members
-from bench.requests import COMPACT, DELETE_RANGE, HASH_KV, PUT, RANGE, compact, one_range
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.store import Store
 from petcd.storage.backup.catalog import read_catalog
@@ -30,6 +28,9 @@ from petcd.wire.kv import (
     RangeResponse,
 )
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
+from testkit.clusters import UNREACHABLE, Cluster, call, fresh_members
+from testkit.polling import async_wait_until
+from testkit.requests import COMPACT, DELETE_RANGE, HASH_KV, PUT, RANGE, compact, one_range
 
 pytestmark = pytest.mark.slow
 
@@ -77,13 +78,11 @@ async def advance(cluster: Cluster, revisions: int) -> int:
 
 
 async def until_backed_up(directory: Path, revision: int) -> None:
-    async with asyncio.timeout(TIMEOUT_S):
-        while not any(
-            last.revision >= revision
-            for timeline in read_catalog(str(directory))
-            for _, last in timeline.ranges()
-        ):
-            await asyncio.sleep(0.1)
+    def is_backed_up() -> bool:
+        timelines = read_catalog(str(directory))
+        return any(last.revision >= revision for each in timelines for _, last in each.ranges())
+
+    await async_wait_until(is_backed_up, timeout_s=TIMEOUT_S, interval_s=0.1)
 
 
 async def sample(cluster: Cluster, revision: int) -> tuple[list[KeyValue], int, int]:

@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from bench.clusters import Cluster, running_cluster
-from bench.requests import PUT
-from bench.servers import Server
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import AlarmMember, AlarmRequest, AlarmResponse, AlarmType
+from testkit.clusters import Cluster, running_cluster
+from testkit.requests import PUT
+from testkit.servers import Server
 
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 FOUND_TIMEOUT_S = 30.0

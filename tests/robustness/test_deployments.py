@@ -4,22 +4,15 @@ No container engine is involved. `deployment_files` lists what stands in for it.
 """
 
 import contextlib
-import time
 
 import pytest
 from deployment_files import Container, Engine, compose, kubernetes
 
 import petcd
+from testkit.polling import wait_until
 
 # A member logs this line after a round in which no --join URL has responded.
 WAITING = "waiting to join"
-
-
-def until(condition, what) -> None:
-    deadline_s = time.monotonic() + 90
-    while not condition():
-        assert time.monotonic() < deadline_s, what()
-        time.sleep(0.1)
 
 
 def client_of(engine: Engine, member: Container) -> petcd.Client:
@@ -29,13 +22,13 @@ def client_of(engine: Engine, member: Container) -> petcd.Client:
 
 def wait_until_ready(engine: Engine, *members: Container) -> None:
     for member in members:
-        until(
+        wait_until(
             lambda member=member: "ready to serve" in engine.log(member),
             lambda member=member: engine.log(member),
         )
     for member in members:
         for probe in member.probes:
-            until(lambda m=member, p=probe: engine.passes(m, p), lambda p=probe: p)
+            wait_until(lambda m=member, p=probe: engine.passes(m, p), lambda p=probe: p)
 
 
 def voters(engine: Engine, member: Container) -> dict[str, int]:
@@ -59,7 +52,7 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(read, t
     with contextlib.closing(Engine(deployment, tmp_path)) as engine:
         # An operator starts a member before the bootstrap.
         engine.start(first)
-        until(lambda: WAITING in engine.log(first), lambda: engine.log(first))
+        wait_until(lambda: WAITING in engine.log(first), lambda: engine.log(first))
         engine.kill(first)
 
         assert engine.start(deployment.bootstrap).wait() == 0, engine.log(deployment.bootstrap)
@@ -74,7 +67,7 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(read, t
         engine.kill(*members)
         engine.wipe(first)
         engine.start(first)
-        until(lambda: WAITING in engine.log(first), lambda: engine.log(first))
+        wait_until(lambda: WAITING in engine.log(first), lambda: engine.log(first))
         assert not engine.passes(first, "readinessProbe")
         assert not list((tmp_path / first.volume).rglob("*.wal"))
         engine.start(second)
@@ -105,5 +98,5 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(read, t
 
         if "livenessProbe" in third.probes:  # A lost quorum must not restart the survivor.
             engine.kill(second)
-            until(lambda: not engine.passes(third, "readinessProbe"), lambda: "still ready")
+            wait_until(lambda: not engine.passes(third, "readinessProbe"), lambda: "still ready")
             assert engine.passes(third, "livenessProbe")

@@ -11,10 +11,10 @@ import sys
 
 import pytest
 
-from bench.ports import free_port
 from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
+from testkit.ports import free_port
 
 DISK_BYTES = 12 * 1024 * 1024
 VALUE_BYTES = 100_000

@@ -8,7 +8,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -16,7 +15,8 @@ from doc_examples import DOCS
 
 import petcd
 from bench.failover.busy_host import hold
-from bench.ports import free_ports
+from testkit.polling import wait_until
+from testkit.ports import free_ports
 
 EXAMPLES = re.findall(r"```python\n(.*?)```", (DOCS / "python/embedding.md").read_text(), re.DOTALL)
 
@@ -47,13 +47,14 @@ def launch(tmp_path):
 
 def wait_for_exit(data_dir: Path) -> None:
     """Wait until no member holds the lock of the data directory."""
-    deadline_s = time.monotonic() + 60
-    with open(data_dir / "member" / "lock") as lock:
-        while True:
-            with contextlib.suppress(BlockingIOError):
-                return fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            assert time.monotonic() < deadline_s, f"the member in {data_dir} is still running"
-            time.sleep(0.02)
+
+    def is_unlocked() -> bool:
+        with open(data_dir / "member" / "lock") as lock, contextlib.suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return True
+        return False
+
+    wait_until(is_unlocked, f"the member in {data_dir} is still running", timeout_s=60)
 
 
 def on_loopback(code: str, ports: list[int]) -> str:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from faults.cycles import FLAGS
-from faults.local import make_stand
+from faults.local import make_cluster
 
 EXAMPLES = sorted((Path(__file__).resolve().parents[2] / "examples").glob("*.py"))
 HALF_WAY_S = 0.7
@@ -33,19 +33,19 @@ def main_of(path: Path) -> Callable[[str], None]:
 @pytest.mark.timeout(90)
 def test_examples_outlive_the_loss_of_the_leader(tmp_path: Path, capsys) -> None:
     async def run() -> None:
-        stand = make_stand(["petcd"] * 3, tmp_path, True, FLAGS)
+        cluster = make_cluster(["petcd"] * 3, tmp_path, True, FLAGS)
         try:
-            await stand.start()
-            leader = await stand.leader_soon()
-            endpoints = ",".join(f"127.0.0.1:{member.port}" for member in stand.members)
+            await cluster.start()
+            leader = await cluster.leader()
+            endpoints = ",".join(f"127.0.0.1:{member.port}" for member in cluster.members)
             running = [asyncio.to_thread(main_of(path), endpoints) for path in EXAMPLES]
             ended = asyncio.gather(*running, return_exceptions=True)  # none goes on alone
             await asyncio.sleep(HALF_WAY_S)
-            stand.kill(leader)
+            cluster.kill(leader)
             faults = dict(zip([path.stem for path in EXAMPLES], await ended, strict=True))
             assert not any(faults.values()), faults
         finally:
-            await stand.close()
+            await cluster.aclose()
 
     asyncio.run(run())
     lines = capsys.readouterr().out.splitlines()

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 from external_tools import missing_tool
 
-from bench.go_programs import GoUnavailable
 from faults.cycles import harmed
 from faults.go_client import GoClient, build, counts
 from faults.kinds import BY_NAME
+from testkit.go_programs import GoUnavailable
 
 pytestmark = pytest.mark.timeout(600)  # The first build of the Go client takes minutes.
 TIMEOUTS_MIN = 50

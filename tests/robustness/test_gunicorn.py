@@ -15,8 +15,9 @@ import pytest
 from external_tools import etcd_kind
 
 import petcd
-from bench.ports import free_port
-from bench.servers import Server
+from testkit.polling import wait_until
+from testkit.ports import free_port
+from testkit.servers import Server
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples" / "gunicorn_scheduler"
 WAIT_S = 60
@@ -78,13 +79,6 @@ def gunicorn(directory: Path, client, home: Path) -> Iterator[Callable[[], str]]
         master.wait(WAIT_S)
         print(log.read_text())
     assert "Autorestarting worker" in log.read_text() and "Traceback" not in log.read_text()
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    until = time.monotonic() + WAIT_S
-    while not condition():
-        assert time.monotonic() < until, "timed out"
-        time.sleep(0.02)
 
 
 def test_workers_see_updates_and_leave_the_master_its_lock(client, tmp_path: Path) -> None:

@@ -32,8 +32,8 @@ from external_tools import etcd_kind
 from hazards.scenarios import SCENARIOS
 
 import petcd
-from bench.clusters import Cluster, fresh_members
 from petcd.client.aio import recipes
+from testkit.clusters import Cluster, fresh_members
 
 SUPPORT = Path(__file__).resolve().parents[1] / "support"
 RECIPES = os.environ.get("PETCD_HAZARD_RECIPES", "").split() or list(SCENARIOS)

@@ -3,21 +3,20 @@
 import asyncio
 import shutil
 import subprocess
-import time
 
 import pytest
 from certificates import Authority
 from released import extract_release
 from secure_members import AUTH, SecureMember
 
-from bench.clusters import call
-from bench.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
-from bench.servers import Server
-from faults.stand import serves
 from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
 from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
 from petcd.wire.kv import RangeResponse
+from testkit.clusters import call, serves
+from testkit.polling import async_wait_until
+from testkit.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
+from testkit.servers import Server
 
 TIMEOUT_S = 90.0
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
@@ -37,12 +36,14 @@ def log_of(member):
 
 
 async def until(condition, *members):
-    until_s = time.monotonic() + TIMEOUT_S
-    while not await condition():
+    async def holds():
+        if await condition():
+            return True
         for member in members:
             assert member.process.poll() is None, log_of(member)
-        assert time.monotonic() < until_s, [member.log() for member in members]
-        await asyncio.sleep(0.1)
+        return False
+
+    await async_wait_until(holds, lambda: [member.log() for member in members], interval_s=0.1)
 
 
 async def ready(*members):

@@ -16,8 +16,8 @@ from collections.abc import Iterator
 import pytest
 from written_history import Books, Ledger, within, write_until
 
-from bench.requests import COMPACT, compact
-from bench.servers import Server
+from testkit.requests import COMPACT, compact
+from testkit.servers import Server
 
 ROUNDS = int(os.environ.get("PETCD_KILL_ROUNDS", "50"))
 SEED = int(os.environ.get("PETCD_KILL_SEED", "2379"))

@@ -5,14 +5,12 @@
 
 import asyncio
 import json
-import time
 import urllib.request
 from pathlib import Path
 
 import pytest
 from released import extract_release
 
-from bench.clusters import Cluster, call, member_id, status
 from bench.failover.leadership import (
     cluster_of,
     kill_and_return,
@@ -21,10 +19,12 @@ from bench.failover.leadership import (
     slow_down_leader,
     until_leader,
 )
-from bench.requests import MOVE_LEADER
-from bench.servers import Server
 from petcd.server.autopilot.gate import OFF, ON
 from petcd.wire.maintenance import MoveLeaderRequest
+from testkit.clusters import Cluster, call, member_id, status
+from testkit.polling import async_wait_until
+from testkit.requests import MOVE_LEADER
+from testkit.servers import Server
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -44,10 +44,7 @@ def metrics(server: Server) -> list[str]:
 
 
 async def until_logged(server: Server, message: str) -> None:
-    until_s = time.monotonic() + 60
-    while not lines(server, message):
-        assert time.monotonic() < until_s, f"{server.name} did not log: {message}"
-        await asyncio.sleep(0.1)
+    await async_wait_until(lambda: lines(server, message), f"{server.name} did not log: {message}")
 
 
 async def move_leader(cluster: Cluster, to: Server) -> None:
@@ -107,7 +104,7 @@ def test_leadership_stays_while_a_member_runs_etcd_or_release_0_1_0(kind, tmp_pa
             await until_logged(leader, OFF)
             await move_leader(cluster, leader)
             transfers = len(lines(leader, TRANSFERRING))
-            leader.suffer(sync_s=0.2)
+            leader.set_faults(sync_s=0.2)
             async with load([leader]):
                 await asyncio.sleep(2.5)
             assert len(lines(leader, TRANSFERRING)) == transfers

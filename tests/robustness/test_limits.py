@@ -10,12 +10,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from bench.clusters import UNREACHABLE
-from bench.connection import Connection
-from bench.requests import PUT, RANGE
-from bench.servers import Server
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.maintenance import DefragmentRequest
+from testkit.clusters import UNREACHABLE
+from testkit.connection import Connection
+from testkit.requests import PUT, RANGE
+from testkit.servers import Server
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="limits are set from outside")
 

@@ -4,13 +4,13 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from faults.log_lines import readable
+from testkit.polling import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMAND = [sys.executable, "-m", "faults.local"]
@@ -40,14 +40,10 @@ class Terminal:
 
     def until(self, line: str, wanted: str) -> str:
         """Sends a command until the answer matches."""
-        begin = time.monotonic()
-        while True:
-            answer = self.send(line)
-            if re.search(wanted, answer.stdout):
-                return answer.stdout
-            screen = self.log.read_text()
-            assert time.monotonic() - begin < WAIT_S, f"{answer}\n{screen}"
-            time.sleep(0.1)
+        return wait_until(
+            lambda: re.search(wanted, self.send(line).stdout),
+            lambda: f"{self.send(line)}\n{self.log.read_text()}",
+        ).string
 
     def end(self) -> int:
         """Ctrl-C."""

@@ -6,11 +6,11 @@ import sys
 
 import pytest
 
-from bench.connection import Connection
-from bench.requests import COMPACT, PUT, RANGE, WATCH, compact, revision_of
-from bench.servers import Server
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from testkit.connection import Connection
+from testkit.requests import COMPACT, PUT, RANGE, WATCH, compact, revision_of
+from testkit.servers import Server
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is set from outside")
 

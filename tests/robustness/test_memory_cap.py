@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from bench.clusters import fresh_members
-from bench.connection import GrpcError
-from bench.ports import free_ports
-from bench.requests import PUT
-from bench.servers import Server
-from faults.stand import Stand
 from petcd.server.process.memory_limits import LIMITS_INTERVAL_S
 from petcd.wire.kv import PutRequest
+from testkit.clusters import fresh_members
+from testkit.connection import GrpcError
+from testkit.ports import free_ports
+from testkit.proxied_cluster import ProxiedCluster
+from testkit.requests import PUT
+from testkit.servers import Server
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is set from outside")
 
@@ -32,21 +32,21 @@ def cap(member: Server) -> None:
 
 def test_the_leader_and_its_followers_survive_and_accept_writes() -> None:
     async def scenario() -> None:
-        stand = Stand(fresh_members(["petcd"] * 3), free_ports(3))
+        cluster = ProxiedCluster(fresh_members(["petcd"] * 3), free_ports(3))
         try:
-            await stand.start()
-            for member in stand.members:
+            await cluster.start()
+            for member in cluster.members:
                 cap(member)
             await asyncio.sleep(LIMITS_INTERVAL_S + 1.0)
-            connection, accepted = await (await stand.leader_soon()).connect(), 0
+            connection, accepted = await (await cluster.leader()).connect(), 0
             for _ in range(PUTS):
                 with contextlib.suppress(GrpcError):
                     await connection.call(PUT, PutRequest(key=b"key", value=VALUE).encode())
                     accepted += 1
             connection.close()
-            await stand.healthy(30.0)
+            await cluster.wait_healthy(30.0)
             assert accepted > 0.9 * PUTS
         finally:
-            await stand.close()
+            await cluster.aclose()
 
     asyncio.run(scenario())

@@ -9,25 +9,25 @@ import asyncio
 import contextlib
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
 from certificates import Authority
 from external_tools import etcd_kind
-from released import extract_release
+from released import RELEASES, extract_release
 from secure_members import PASSWORD_CLIENTS, SecureMember, enable_authentication, log_in
 
-from bench.clusters import UNREACHABLE, call, status
-from bench.connection import GrpcError
-from bench.etcd_releases import SERIES
-from bench.requests import HASH_KV, PUT, RANGE, one_range
-from bench.servers import ServerFailed, binaries_of
 from faults.cycles import Run, loaded
 from petcd.client.methods import DOWNGRADE
 from petcd.wire.kv import PutRequest, RangeResponse
 from petcd.wire.maintenance import DowngradeAction, DowngradeRequest, HashKVRequest, HashKVResponse
+from testkit.clusters import UNREACHABLE, call, status
+from testkit.connection import GrpcError
+from testkit.etcd_releases import SERIES
+from testkit.polling import async_wait_until
+from testkit.requests import HASH_KV, PUT, RANGE, one_range
+from testkit.servers import ServerFailed, binaries_of
 
 SEED = 351
 TIMEOUT_S = 90.0
@@ -40,13 +40,12 @@ pytestmark = pytest.mark.timeout(600)
 
 
 async def until(what: str, holds: Callable[[], Awaitable[bool]]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
+    async def attempt() -> bool:
         with contextlib.suppress(*UNREACHABLE):
-            if await holds():
-                return
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        await asyncio.sleep(0.1)
+            return await holds()
+        return False
+
+    await async_wait_until(attempt, f"waiting until {what}", interval_s=0.1)
 
 
 class Migration:
@@ -54,8 +53,8 @@ class Migration:
 
     def __init__(self, run: Run, series: str) -> None:
         self.run = run
-        self.stand = run.stand
-        self.members: list[SecureMember] = run.stand.members
+        self.cluster = run.cluster
+        self.members: list[SecureMember] = run.cluster.members
         self.series = series
 
     async def wait_for_version(self) -> None:
@@ -91,8 +90,8 @@ class Migration:
 
     async def lead(self, member: SecureMember) -> None:
         async def leads() -> bool:
-            await self.stand.lead(member)
-            return await self.stand.leader() is member
+            await self.cluster.move_leader(member)
+            return await self.cluster.current_leader() is member
 
         await until(f"{member.name} leads", leads)
 
@@ -107,7 +106,7 @@ class Migration:
         await self.lead(leader)
         log = member.folder / "log"
         received = log.read_text().count(SNAPSHOT_RECEIVED)
-        await self.stand.replace(member, kind)
+        await self.cluster.replace(member, kind)
         await self.verify()
         assert log.read_text().count(SNAPSHOT_RECEIVED) > received
 
@@ -118,10 +117,10 @@ class Migration:
 
     async def crash(self, member: SecureMember, *, take_over: bool = False) -> None:
         """Kills `member` and restarts it. With `take_over`, petcd starts on etcd's directory."""
-        self.stand.kill(member)
+        self.cluster.kill(member)
         if take_over:
             member.kind, member.flags = "petcd", (*member.flags, "--take-over")
-        self.stand.spawn(member)
+        self.cluster.spawn(member)
         await self.verify()
 
 
@@ -272,18 +271,19 @@ def test_a_downgrade_from_3_7_to_3_6_completes_while_petcd_leads(tmp_path: Path)
             for member in theirs:
                 assert await downgrading() - {None} == {True}
                 member.kind = older
-                await migration.stand.restart(member)
+                await migration.cluster.restart(member)
                 await migration.verify()
             await until("the downgrade is complete", is_complete)
-            assert await migration.stand.leader() is ours
+            assert await migration.cluster.current_leader() is ours
             await migration.replace(theirs[0], older, leader=ours)
 
     asyncio.run(downgrade())
 
 
-def test_release_0_1_0_is_upgraded_member_by_member(tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", RELEASES)
+def test_a_release_is_upgraded_member_by_member(version: str, tmp_path: Path) -> None:
     members = m1, m2, m3 = cluster_of("petcd", tmp_path)
-    source = extract_release(tmp_path / "release", "src") / "src"
+    source = extract_release(tmp_path / "release", "src", version=version) / "src"
     for member in members:
         member.source = source
 
@@ -291,7 +291,7 @@ def test_release_0_1_0_is_upgraded_member_by_member(tmp_path: Path) -> None:
         async with migrating(members, "3.5") as migration:
             for member in members:
                 member.source = None
-                await migration.stand.restart(member)
+                await migration.cluster.restart(member)
                 await migration.verify()
                 if member is m1:  # Each version leads, and sends a snapshot to the other.
                     await migration.replace(m2, "petcd", leader=m1)

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from bench.ports import free_ports
+from testkit.ports import free_ports
 from testkit.proxy import Network, Proxy
 
 SOON_S = 0.05

@@ -6,14 +6,14 @@ import json
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
 from v2_calls import Call, Player, put
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import Server
+from testkit.clusters import Cluster, fresh_members
+from testkit.polling import wait_until
+from testkit.servers import Server
 
 pytestmark = pytest.mark.slow
 
@@ -37,13 +37,6 @@ def ctl(member: Server, *words: str) -> str:
 
 def recover(member: Server, *flags: str) -> tuple[int, str]:
     return run("petcd", "recover", "--data-dir", str(member.folder / "data"), *flags)
-
-
-def wait_for(condition: Callable[[], object]) -> None:
-    until_s = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < until_s
-        time.sleep(0.2)
 
 
 def log_position(member: Server) -> tuple[int, int] | None:
@@ -109,7 +102,7 @@ def test_an_acknowledged_write_that_force_new_cluster_drops_is_kept(start):
     assert ctl(survivor, "get", "/dir", "--prefix", "--keys-only").split() == ["/dir/file"]
 
     stale.spawn()
-    wait_for(lambda: "cluster ID mismatch" in (stale.folder / "log").read_text())
+    wait_until(lambda: "cluster ID mismatch" in (stale.folder / "log").read_text())
     assert ctl(survivor, "put", "new", "write") == "OK\n"
     assert ctl(survivor, "member", "list").count("\n") == 1
 
@@ -131,7 +124,7 @@ def test_running_survivors_are_counted_and_compared(start):
 
     better.kill()
     stale.spawn()  # Without a quorum, the member opens only its peer port.
-    wait_for(lambda: log_position(stale))
+    wait_until(lambda: log_position(stale))
     term, index = log_position(stale)
     code, output = recover(better)
     assert code == 0 and f"{stale.name}  running, log position {term}/{index}\n" in output, output

@@ -14,7 +14,7 @@ from external_tools import etcd_kind
 from released import extract_release
 
 import petcd
-from bench.servers import Server
+from testkit.servers import Server
 
 INTERPRETER = """
 import sys, petcd

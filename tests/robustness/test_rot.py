@@ -9,9 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.clusters import Cluster, call, member_id, running_cluster, status
-from bench.requests import COMPACT, HASH_KV, PUT, compact
-from bench.servers import Server
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import PutRequest, PutResponse
 from petcd.wire.maintenance import (
@@ -21,6 +18,9 @@ from petcd.wire.maintenance import (
     HashKVRequest,
     HashKVResponse,
 )
+from testkit.clusters import Cluster, call, member_id, running_cluster, status
+from testkit.requests import COMPACT, HASH_KV, PUT, compact
+from testkit.servers import Server
 
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 WAIT_S = 60.0
@@ -106,7 +106,7 @@ def complaint(server: Server) -> dict[str, str]:
         (in_the_log, ("WAL is corrupt", ".wal at offset ")),
         (in_a_page_of_the_database, ("/snap/db: page ", " is corrupt: ")),
         (in_a_row_of_the_database, ("/snap/db: page ", " is corrupt: ")),
-        (in_a_value_of_the_database, ("/snap/db: DecodeError: ",)),
+        (in_a_value_of_the_database, ("has a wrong checksum", "at revision 22")),
         (in_the_head_of_the_database, ("/snap/db: page ", " is corrupt: ")),
     ],
 )

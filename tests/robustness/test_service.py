@@ -12,9 +12,9 @@ import urllib.request
 
 import pytest
 
-from bench.ports import free_ports
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.systemd_files import environment_file
+from testkit.ports import free_ports
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
 WAIT_S = 30.0

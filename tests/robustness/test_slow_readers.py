@@ -5,11 +5,11 @@ import contextlib
 import os
 from collections.abc import AsyncIterator
 
-from bench.connection import Connection, static_block
-from bench.requests import PUT, RANGE, WATCH, watch_create
-from bench.servers import Server
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchResponse
+from testkit.connection import Connection, static_block
+from testkit.requests import PUT, RANGE, WATCH, watch_create
+from testkit.servers import Server
 
 KEY = b"key"
 VALUE_BYTES = 250_000

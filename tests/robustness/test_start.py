@@ -4,6 +4,7 @@ Every bad start ends with a message of one line that says what is wrong, never w
 and leaves what it found as it was.
 """
 
+import contextlib
 import json
 import os
 import pty
@@ -17,7 +18,8 @@ import urllib.request
 
 import pytest
 
-from bench.ports import free_port
+from testkit.polling import wait_until
+from testkit.ports import free_port
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
 START_S = 20.0
@@ -42,15 +44,13 @@ def flags(data_dir, port, peer_port=None):
 
 
 def wait_until_healthy(port, process):
-    until = time.monotonic() + START_S
-    while time.monotonic() < until:
+    def health():
         assert process.poll() is None, process.stderr.read()
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/health", timeout=1) as answer:
-                return json.loads(answer.read())
-        except OSError:
-            time.sleep(0.02)
-    raise AssertionError("the member did not become healthy")
+        url = f"http://127.0.0.1:{port}/health"
+        with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=1) as response:
+            return json.load(response)
+
+    return wait_until(health, "the member did not become healthy")
 
 
 class Started:

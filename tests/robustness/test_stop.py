@@ -6,9 +6,13 @@ many revisions -> one kind of work begins -> SIGTERM at once -> exit code 0 -> s
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from bench.connection import Connection
 from bench.million import load
-from bench.requests import (
+from petcd.wire.kv import PutRequest
+from petcd.wire.lease import LeaseGrantRequest
+from petcd.wire.maintenance import DefragmentRequest, HashRequest
+from petcd.wire.watch import WatchCreateRequest, WatchRequest
+from testkit.connection import Connection
+from testkit.requests import (
     COMPACT,
     HASH_KV,
     LEASE_GRANT,
@@ -22,11 +26,7 @@ from bench.requests import (
     prefix_end,
     revision_of,
 )
-from bench.servers import Server
-from petcd.wire.kv import PutRequest
-from petcd.wire.lease import LeaseGrantRequest
-from petcd.wire.maintenance import DefragmentRequest, HashRequest
-from petcd.wire.watch import WatchCreateRequest, WatchRequest
+from testkit.servers import Server
 
 MAINTENANCE = "/etcdserverpb.Maintenance"
 KEYS = 20_000

@@ -19,12 +19,12 @@ from commands import run as run_in_process
 from http_calls import HttpCalls
 
 import petcd
-from bench.ports import free_ports
-from bench.servers import Server
 from petcd.cli import etcdctl, etcdutl
 from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.framework.commands import Group
 from petcd.cli.utl.table import ROOT as ETCDUTL
+from testkit.ports import free_ports
+from testkit.servers import Server
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,6 @@ In API 2 the same users have the same rights to `/a` and `/w/*`.
 from typing import NamedTuple
 
 from petcd.api.json_gateway.routes import PREFIX
-from petcd.api.json_gateway.routes import TABLE as GATEWAY_TABLE
 from petcd.wire import auth as a
 from petcd.wire import cluster as c
 from petcd.wire import election as e
@@ -45,6 +44,7 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
 )
 from petcd.wire.lock import LockRequest, UnlockRequest
+from petcd.wire.rpcs import json_routes
 from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
@@ -248,9 +248,7 @@ CONSOLE = (
 # By path of the JSON gateway: the rows of a method hold for its paths, too.
 JSON_PATHS = {"/console/api/usage": "Usage/Usage", "/console/api/top": "Usage/Top"}
 JSON_PATHS |= {
-    PREFIX + path: f"{service.rpartition('.')[2]}/{entry[0]}"
-    for service, paths in GATEWAY_TABLE.items()
-    for path, entry in paths.items()
+    path: rpc.path.decode().rpartition(".")[2] for path, rpc in json_routes(PREFIX).items()
 } | {
     f"/console/api/{path}": f"Console/{name}"
     for path, name in (

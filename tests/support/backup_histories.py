@@ -5,17 +5,18 @@ from pathlib import Path
 from typing import NamedTuple
 
 from petcd.base.buckets import Row
+from petcd.base.steps import StepBudget, finish
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.revision import main_bound
-from petcd.core.mvcc.step_budget import StepBudget
 from petcd.core.mvcc.store import Store
 from petcd.storage.backend import BUCKETS
+from petcd.storage.backup.catalog import read_timeline
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.records import Change, Hash, Mark
+from petcd.storage.backup.records import Change, Hash, Mark, Run
+from petcd.storage.backup.samples import Sample
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest
-from petcd.wire.stepwise import finish
 
 START_MS = 1_700_000_000_000
 ENTRY_MS = 100
@@ -50,8 +51,11 @@ def observe(backend, store: Store, mark: Mark) -> Applied:
     )
 
 
-def random_history(seed: int, entries: int) -> list[Applied]:
-    """Return the database after each entry. An entry's index is its position in the list."""
+def random_history(seed: int, entries: int, fork: int = 0) -> list[Applied]:
+    """Return the database after each entry. An entry's index is its position in the list.
+
+    After the index `fork`, the entries differ from the seed's usual entries.
+    """
     rng, backend = random.Random(seed), MemoryBackend()
     store, lessor = load_store(backend)
     leases: list[int] = []
@@ -76,11 +80,13 @@ def random_history(seed: int, entries: int) -> list[Applied]:
             backend.put(b"authUsers", key, b"user %d" % index)
         store.take_changes()
         history.append(observe(backend, store, Mark(index, 0, START_MS + index * ENTRY_MS)))
+        if index == fork:
+            rng.seed(seed + 1000)
     return history
 
 
 class Backup:
-    """One writer's backup of a history. The writer's clock is `delay_ms` ahead."""
+    """A run that continues the timeline's last file. The writer's clock is `delay_ms` ahead."""
 
     def __init__(
         self,
@@ -91,16 +97,24 @@ class Backup:
         timeline: str = "t",
         keys: Keys | None = None,
         delay_ms: int = 0,
+        origin: str = "",
     ) -> None:
         self.history, self.delay_ms = history, delay_ms
-        self.writer = TimelineWriter(str(directory), timeline=timeline, writer=writer, keys=keys)
+        last = read_timeline(str(directory), timeline).last_file
+        run = Run(parent=last.name if last else "", origin=origin)
+        self.writer = TimelineWriter(
+            str(directory), timeline=timeline, writer=writer, keys=keys, run=run
+        )
 
     def mark(self, index: int) -> Mark:
         mark = self.history[index].mark
         return mark._replace(time_ms=mark.time_ms + self.delay_ms)
 
     def snapshot(self, index: int) -> Path:
-        file, applied = self.writer.snapshot(), self.history[index]
+        applied = self.history[index]
+        sample = Sample(applied.mark.revision)
+        sample.add_rows(sorted(applied.buckets[b"key"].items()))
+        file = self.writer.snapshot(sample.tail())
         file.add_buckets(
             (name, iter([sorted(rows.items())])) for name, rows in applied.buckets.items()
         )
@@ -108,14 +122,22 @@ class Backup:
         file.mark(self.mark(index))
         return Path(file.finish())
 
-    def segment(self, start: int, end: int, batch: int = 3, hash: Hash | None = None) -> Path:
-        file = self.writer.segment(self.history[start].mark.position)
+    def segment(
+        self,
+        start: int,
+        end: int,
+        batch: int = 3,
+        hash: Hash | None = None,
+        *,
+        fills_gap: bool = False,
+    ) -> Path:
+        file = self.writer.segment(self.history[start].mark.position, fills_gap=fills_gap)
         for index in range(start + 1, end + 1):
             before, after = self.history[index - 1], self.history[index]
             file.add_rows(_new_rows(before, after))
             file.add_changes(_changes(before, after))
             if index % batch == 0 or index == end:
-                file.mark(self.mark(index))
+                file.mark(self.mark(index)._replace(auth=int(fills_gap)))
         if hash is not None:
             file.add_hash(hash)
         return Path(file.finish())

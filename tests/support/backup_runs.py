@@ -5,20 +5,13 @@ import json
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from petcd.storage.backup.catalog import read_catalog
+from testkit.polling import wait_until
 
 TIMEOUT_S = 90.0
-
-
-def wait_until(condition: Callable[[], object], describe: Callable[[], str] = str) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, describe()
-        time.sleep(0.05)
 
 
 class BackupRun:

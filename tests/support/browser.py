@@ -16,6 +16,8 @@ from pathlib import Path
 
 from external_tools import missing_tool
 
+from testkit.polling import wait_until
+
 DRIVER, CHROMIUM = shutil.which("chromedriver"), shutil.which("chromium")
 QUIET = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run"),
@@ -100,13 +102,12 @@ class Browser:
 
     def wait(self, condition: str, *arguments: object) -> object:
         """Until an expression is true; returns it."""
-        until = time.monotonic() + PATIENCE_S
-        while time.monotonic() < until:
-            found = self.run(f"return {condition}", *arguments)
-            if found:
-                return found
-            time.sleep(0.02)
-        raise AssertionError(f"never true: {condition}\n{self.text()[:2000]}")
+        return wait_until(
+            lambda: self.run(f"return {condition}", *arguments),
+            lambda: f"{condition}\n{self.text()[:2000]}",
+            timeout_s=PATIENCE_S,
+            interval_s=0.02,
+        )
 
     def text(self, selector: str = "body") -> str:
         """What people read there."""

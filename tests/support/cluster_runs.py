@@ -7,15 +7,15 @@ ids, which are hashes of their addresses.
 import asyncio
 import json
 import re
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 
 from etcd_versions import accepted_flags
 from etcdctl_runs import Run, Seen, Step, is_same
 
-from bench.clusters import Cluster, fresh_members
-from bench.servers import Server
+from testkit.clusters import Cluster, fresh_members
+from testkit.polling import wait_until
+from testkit.servers import Server
 
 HIDDEN = (
     r'"raft_?[tT]erm":\d+',
@@ -31,7 +31,6 @@ HIDDEN = (
     r"(?m)(?<=, )\d+, \d+, \d+(?=, $)",  # term and indexes in a simple status
 )
 NUMBERS_IN_TABLE = r"(?<=\| ) *\d+ +(?=\|)"
-WAIT_S = 20.0
 
 
 class Manager:
@@ -73,13 +72,12 @@ class Manager:
 
     def until(self, line: str, wanted: str) -> None:
         """Repeats a command until its output, or its complaint, has `wanted` in it."""
-        begin = time.monotonic()
-        while True:
+
+        def output() -> str:
             seen = self.quietly(line)
-            if wanted in seen.out + seen.err:
-                return
-            assert time.monotonic() - begin < WAIT_S, f"{line}: no {wanted!r} in\n{seen}"
-            time.sleep(0.1)
+            return seen.out + seen.err
+
+        wait_until(lambda: wanted in output(), lambda: f"{line}: no {wanted!r} in\n{output()}")
 
     # --- what commands need ---
 

@@ -23,7 +23,7 @@ from typing import Any
 
 import yaml
 
-from bench.ports import free_port
+from testkit.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy"

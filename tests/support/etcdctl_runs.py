@@ -21,8 +21,8 @@ from pathlib import Path
 import etcd_versions
 from external_tools import etcd_kind
 
-from bench.servers import Server, binaries_of
 from petcd.wire.varint import uvarint
+from testkit.servers import Server, binaries_of
 
 StartServer = Callable[..., Server]
 COMMAND_TIMEOUT_S = 30

@@ -11,7 +11,7 @@ from typing import NoReturn
 
 import pytest
 
-from bench import etcd_releases
+from testkit import etcd_releases
 
 
 def missing_tool(reason: str) -> NoReturn:
@@ -38,6 +38,6 @@ def etcd_release(series: str) -> Path:
 
 
 def etcd_kind(series: str) -> str:
-    """Returns the `kind` that makes `bench.servers.Server` run the etcd release of `series`."""
+    """Returns the `kind` that makes `testkit.servers.Server` run the etcd release of `series`."""
     etcd_release(series)
     return f"etcd-{series}"

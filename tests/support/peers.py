@@ -12,8 +12,8 @@ from typing import Generic, NamedTuple, TypeVar
 import grpc
 from etcd_versions import accepted_flags
 
-from bench.servers import Server
 from petcd.wire.codec import Message
+from testkit.servers import Server
 
 CALL_TIMEOUT_S = 20
 

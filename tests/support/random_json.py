@@ -15,8 +15,9 @@ from base64 import b64encode
 from random import Random
 from typing import Any
 
-from petcd.api.json_gateway.routes import PREFIX, TABLE
+from petcd.api.json_gateway.routes import PREFIX
 from petcd.api.json_gateway.shapes import Row, Shape, shape_of
+from petcd.wire.rpcs import json_routes
 from petcd.wire.walking import BOOL, BYTES, ENUM, MESSAGE, STRING
 
 KEYS = (b"a", b"b", b"c", b"d/1", b"d/2", b"\0", b"")
@@ -44,7 +45,7 @@ PATHS = {
     "lock/unlock": 1,
     "nothing": 1,
 }
-REQUESTS = {path: entry[1] for paths in TABLE.values() for path, entry in paths.items()}
+REQUESTS = {path.removeprefix(PREFIX): rpc.request for path, rpc in json_routes(PREFIX).items()}
 DEPTH = 4
 # What stands where it does not belong. No integer among these fits an enum.
 ANYTHING = (None, True, False, 1.5, 1e300, "", "x", "Zm9", "YQ==\n", "_-8=", "é", " 1 ", "1e2")

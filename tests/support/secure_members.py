@@ -14,14 +14,14 @@ from typing import Any
 
 from certificates import Authority
 
-from bench.clusters import call
-from bench.connection import CONNECT_TIMEOUT_S, Connection, literal
-from bench.servers import Server, command_of
 from faults.cycles import FLAGS, Run
-from faults.member import Member
 from faults.recording import Session
 from faults.workload import ANSWER_TIMEOUT_S, Client, guards, keys, somewhere
 from petcd.wire import auth
+from testkit.clusters import call
+from testkit.connection import CONNECT_TIMEOUT_S, Connection, literal
+from testkit.member import Member
+from testkit.servers import Server, command_of
 
 AUTH = "/etcdserverpb.Auth/"
 PASSWORD_CLIENTS = {21: keys, 22: guards}  # by their number in the history

@@ -5,8 +5,8 @@ from pathlib import Path
 from certificates import Authority
 from etcd_versions import accepted_flags
 
-from bench.ports import free_ports
-from bench.servers import Server
+from testkit.ports import free_ports
+from testkit.servers import Server
 
 
 class SecureServer:

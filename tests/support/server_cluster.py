@@ -6,12 +6,12 @@ import json
 import socket
 import threading
 
-from bench.ports import free_port
 from petcd.client.blocking.connection import Connection
 from petcd.server.config.settings import default_config
 from petcd.server.observability.log import Logger
 from petcd.server.server import Server
 from petcd.transport.event_loop import new_event_loop
+from testkit.ports import free_port
 
 
 class ServerCluster:

@@ -5,10 +5,10 @@ import threading
 import time
 from collections.abc import Callable
 
-from bench.ports import free_port
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import ClientError
 from petcd.wire.kv import PutRequest
+from testkit.ports import free_port
 
 PUT = b"/etcdserverpb.KV/Put"
 TIMEOUT_S = 30.0

@@ -18,8 +18,6 @@ from typing import NamedTuple, TypeVar
 
 import google_crc32c
 
-from bench.connection import Connection, static_block
-from bench.requests import HASH_KV, PUT, RANGE, TXN, WATCH
 from petcd.wire.kv import (
     DeleteRangeRequest,
     Event,
@@ -35,6 +33,8 @@ from petcd.wire.kv import (
 )
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from testkit.connection import Connection, static_block
+from testkit.requests import HASH_KV, PUT, RANGE, TXN, WATCH
 
 KEYS = 300
 VALUE_BYTES_MAX = 3_000

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.servers import ServerFailed, command_of
+from testkit.servers import ServerFailed, command_of
 from tools.leaks.calls import store_data
 from tools.leaks.cluster import Member, enable_authentication, running_members
 from tools.leaks.connections import CONNECTIONS, UnexpectedResponse

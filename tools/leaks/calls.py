@@ -3,11 +3,11 @@
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from petcd.api.json_gateway.routes import TABLE
 from petcd.api.json_gateway.shapes import shape_of
 from petcd.api.json_gateway.writing import write_message
 from petcd.wire import auth, cluster, election, kv, lease, lock, maintenance, watch
 from petcd.wire.codec import Message
+from petcd.wire.rpcs import json_routes
 from tools.leaks.cluster import PASSWORD, Member
 
 HOLDER_LEASE, WAITER_LEASE, MISSING_LEASE = 1, 2, 3
@@ -45,12 +45,11 @@ class Call:
 
 def v3(path: str, request: Message, response: Response = Response.SUCCESS) -> Call:
     """Returns a call of the gRPC method that the JSON gateway serves at /v3/`path`."""
-    service = next(name for name, paths in TABLE.items() if path in paths)
     return Call(
         response=response,
         path=f"/v3/{path}",
         body=write_message(shape_of(type(request)), request.encode()),
-        grpc_path=f"/{service}/{TABLE[service][path][0]}",
+        grpc_path=json_routes("/v3/")[f"/v3/{path}"].path.decode(),
         message=request.encode(),
     )
 

@@ -16,10 +16,10 @@ from typing import Any
 
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from bench.clusters import Cluster
-from bench.ports import free_port
-from bench.servers import START_TIMEOUT_S, Server, ServerFailed
 from petcd.tools.cluster_files.authority import Authority
+from testkit.clusters import Cluster
+from testkit.ports import free_port
+from testkit.servers import START_TIMEOUT_S, Server, ServerFailed
 
 HOST = "127.0.0.1"
 TIMEOUT_S = 30.0

@@ -14,7 +14,7 @@ from io import BufferedReader
 
 import hpack
 
-from bench import connection as h2
+from testkit import connection as h2
 from tools.leaks.calls import Call, Port, Response
 from tools.leaks.cluster import HOST
 

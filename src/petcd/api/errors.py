@@ -23,6 +23,7 @@ from petcd.core.cluster import (
 from petcd.core.lease import LeaseExists, LeaseNotFound, TtlTooLarge
 from petcd.core.member import errors as member
 from petcd.core.mvcc import errors as mvcc
+from petcd.storage.errors import BackendCorrupt
 from petcd.wire.codec import DecodeError
 
 OK: Final = 0
@@ -123,6 +124,8 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
     # Memory can run out at any point, even after a write was applied. Clients treat UNAVAILABLE as
     # an unknown outcome: they retry a read, but not a write.
     MemoryError: (UNAVAILABLE, "petcd: the member ran out of memory while serving the request"),
+    # The member is about to stop, and the client should try another member.
+    BackendCorrupt: (UNAVAILABLE, "etcdserver: server stopped"),
     member.Stopped: (UNAVAILABLE, "etcdserver: server stopped"),
     auth.UserNameEmpty: (INVALID_ARGUMENT, "etcdserver: user name is empty"),
     auth.UserExists: (FAILED_PRECONDITION, "etcdserver: user name already exists"),

@@ -12,7 +12,7 @@ from petcd.api.service_host import Export, Maintenance
 
 # The size of each chunk that is read and sent. Sending one chunk occupies the event loop for about
 # 0.3 ms.
-SLICE_BYTES = 256 * 1024
+CHUNK_BYTES = 256 * 1024
 QUEUE_BYTES = 1024 * 1024
 
 
@@ -53,7 +53,7 @@ class ExportReader:
         export = self._export
         if export is not None and not self._reading and self._queued_bytes() < QUEUE_BYTES:
             self._reading = True
-            size = min(SLICE_BYTES, self._left_bytes)
+            size = min(CHUNK_BYTES, self._left_bytes)
             self._maintenance.read_export(export, size, self._read, None)
 
     def close(self) -> None:

@@ -1,6 +1,6 @@
 """Rechecks open streams when users or roles change, and closes streams that lost permission.
 
-The check runs in short time slices, between which the event loop serves other requests.
+The check runs in short steps, between which the event loop serves other requests.
 """
 
 from collections.abc import Callable, Generator

@@ -30,6 +30,8 @@ ResultT = TypeVar("ResultT")
 Done = Callable[[ContextT, ResultT | Exception], None]
 # The callback of a proposal. The type of the outcome depends on the request in the Raft entry.
 Applied = Callable[[ContextT, Outcome], None]
+# The signature of `Host.propose`.
+Propose = Callable[[int, bytes, Applied[Any], Any, object], None]
 Members = list[MemberInfo]
 # The result of a TTL query: the lease's TTLs, and its keys if the caller requested them.
 LeaseStatus = tuple[TimeToLive, list[bytes]]

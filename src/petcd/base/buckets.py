@@ -40,7 +40,7 @@ class Rows(Protocol):
     ) -> Iterator[list[Row]]:
         """Scan in chunks of up to `rows` rows, which is faster than `scan` for large ranges.
 
-        A chunk holds at most a few MiB, however large the values are (see `petcd.base.slices`). The
+        A chunk holds at most a few MiB, however large the values are (see `petcd.base.steps`). The
         iterator remains valid across writes, but may miss writes to keys that it has already
         passed.
         """
@@ -69,6 +69,13 @@ class RowRun(Protocol):
 
 class Buckets(Lookup, Rows, Protocol):
     """Full read and write access to the backend."""
+
+    def get_many(self, bucket: bytes, keys: list[bytes]) -> list[bytes]:
+        """Return the values of rows that must exist and never change, faster than `get` would.
+
+        The result ends early, with the value that exhausts one step's byte budget.
+        """
+        ...
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         """Set a key's value. The key must not be empty."""

@@ -23,7 +23,7 @@ Invariants:
 * The scheduler reads time only from its stopwatch. If the stopwatch does not advance during a step,
   as in the simulator, each priority runs one step per iteration.
 
-`petcd.base.slices` defines how much work one step may do.
+`petcd.base.steps` defines how much work one step may do.
 """
 
 from __future__ import annotations

@@ -9,9 +9,13 @@ petcd                                   aliases for the three programs above, pl
   keys/  recipes/                       tree, dump, load, diff; queue, topic, register
   init  init_actions  init_output       TLS certificates and member configuration
   render  config_render                 systemd files; confd templates
+  backup/  recover/  migrate            backups, quorum recovery, migration checks
+  doctor  usage/                        health checks; storage and traffic by prefix
   console  dns  compile                 web console, DNS server, mypyc build
 framework/                              command lookup, flag parsing, help, shell completion
 ```
+
+This package has the flags and the output. The logic of the commands is in `petcd.tools`.
 """
 
 COMMAND_PREFIX_VARIABLE = "PETCD_COMMAND_PREFIX"

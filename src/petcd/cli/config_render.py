@@ -14,8 +14,7 @@ from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTE
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, DURATION, STRING, UINT, Flag
-from petcd.cli.keys.cluster import LATER_TIMEOUT_S
-from petcd.cli.keys.nodes import open_keys
+from petcd.cli.keys.connection import open_keys
 from petcd.client.errors import ClientError
 from petcd.tools.config_render.readers import (
     Outage,
@@ -30,6 +29,7 @@ from petcd.tools.config_render.readers import (
 from petcd.tools.config_render.renderer import Renderer, keep_updated
 from petcd.tools.config_render.resources import BadResource, Resource, resources
 from petcd.tools.config_render.settings import flag_values
+from petcd.tools.keys.cluster import LATER_TIMEOUT_S
 
 CONFDIR = "/etc/confd"
 CONFIG_FILE = "confd.toml"

@@ -10,7 +10,14 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import aclosing
 
-from petcd.api.doctor.checks import BACKUP_AGE_MAX_S, CHECKS, CRITICAL, WARNING, Options
+from petcd.api.doctor.checks import (
+    BACKUP_AGE_MAX_S,
+    CHECKS,
+    CRITICAL,
+    SCRUB_DELAY_MAX_S,
+    WARNING,
+    Options,
+)
 from petcd.api.doctor.client_source import ClientSource, Timeouts
 from petcd.api.doctor.examination import examine
 from petcd.api.doctor.survey import HEALTHY
@@ -39,7 +46,10 @@ def run(session: Session) -> None:
     if unknown := sorted(skipped - CHECKS.keys()):
         raise UsageError(f"--skip: unknown check {unknown[0]!r}; choose from {', '.join(CHECKS)}")
     options = Options(
-        compares_hashes=True, skipped=skipped, backup_age_max_s=flags.seconds("max-backup-age")
+        compares_hashes=True,
+        skipped=skipped,
+        backup_age_max_s=flags.seconds("max-backup-age"),
+        scrub_delay_max_s=flags.seconds("max-scrub-delay"),
     )
     try:
         report = asyncio.run(_examine(session, options))
@@ -57,16 +67,25 @@ def run(session: Session) -> None:
 
 
 async def _examine(session: Session, options: Options) -> DoctorResponse:
-    """Raises ClientError or CommandError."""
+    if options.backup_age_max_s <= 0:
+        raise UsageError("--max-backup-age: all durations must be positive")
+    if options.scrub_delay_max_s <= 0:
+        raise UsageError("--max-scrub-delay: all durations must be positive")
+    async with aclosing(open_source(session)) as source:
+        return await examine(source, options)
+
+
+def open_source(session: Session) -> ClientSource:
+    """Return a source for the cluster that the global flags name. Raises CommandError."""
     endpoints = [session.parsed(text) for text in session.endpoint_texts]
     flags, credentials = session.flags, session.credentials
     timeouts = Timeouts(flags.seconds("dial-timeout"), session.timeout_s)
-    if not endpoints or min(timeouts) <= 0 or options.backup_age_max_s <= 0:
+    if not endpoints or min(timeouts) <= 0:
         raise UsageError("--endpoints must not be empty, and all durations must be positive")
     if "command-timeout" in flags.given:
         timeouts = timeouts._replace(hash_s=session.timeout_s)
     token = credentials.token if credentials else b""
-    source = ClientSource(
+    return ClientSource(
         endpoints=endpoints,
         tls=session.tls_for(endpoints),
         page_tls=session.tls_for(endpoints, "http/1.1"),
@@ -76,8 +95,6 @@ async def _examine(session: Session, options: Options) -> DoctorResponse:
         if credentials and not token
         else None,
     )
-    async with aclosing(source):
-        return await examine(source, options)
 
 
 def _described(report: DoctorResponse) -> dict[str, object]:
@@ -122,6 +139,7 @@ def _described_member(member: MemberHealth) -> dict[str, object]:
         "quota_bytes": member.quota_bytes or None,
         "wal_sync_seconds": member.sync_us / 1e6 or None,
         "round_trip_seconds": member.round_trip_us / 1e6 or None,
+        "scrub_age_seconds": member.scrub and member.scrub.age_s,
         "backup_age_seconds": member.backup and member.backup.age_ms / 1000,
     }
 
@@ -155,7 +173,20 @@ def _lines(report: DoctorResponse) -> Iterator[str]:
 
 
 def _member_table(members: list[MemberHealth]) -> Iterator[str]:
-    rows = [("NAME", "ID", "ROLE", "HEALTH", "LAG", "VERSION", "DB SIZE", "WAL SYNC", "BACKUP AGE")]
+    rows = [
+        (
+            "NAME",
+            "ID",
+            "ROLE",
+            "HEALTH",
+            "LAG",
+            "VERSION",
+            "DB SIZE",
+            "WAL SYNC",
+            "BACKUP AGE",
+            "SCRUB AGE",
+        )
+    ]
     for member in members:
         etcd = member.etcd_version and f"etcd {member.etcd_version}"
         rows.append(
@@ -169,6 +200,7 @@ def _member_table(members: list[MemberHealth]) -> Iterator[str]:
                 format_size(member.db_bytes) if member.db_bytes else "",
                 f"{member.sync_us / 1000:.1f}ms" if member.sync_us else "",
                 f"{member.backup.age_ms / 1000:.1f}s" if member.backup else "",
+                f"{member.scrub.age_s // 60}m" if member.scrub else "",
             )
         )
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
@@ -227,6 +259,12 @@ cluster cannot be checked. A check that cannot run is listed as not checked.
             DURATION,
             int(BACKUP_AGE_MAX_S) * SECOND,
             "warn if a member's backup has not advanced for this long",
+        ),
+        Flag(
+            "max-scrub-delay",
+            DURATION,
+            int(SCRUB_DELAY_MAX_S) * SECOND,
+            "warn if a member's database scrub is overdue by this long",
         ),
     ),
     flag_error_code=UsageError.EXIT_CODE,

@@ -23,11 +23,12 @@ from petcd.server.config.environment import environment
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.observability.log import Logger, reason
+from petcd.server.process.host_process import OwnProcess
 from petcd.server.process.proxy_mode import ProxyServer, is_proxy
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
 from petcd.server.start.data_on_disk import DataOnDisk
-from petcd.server.start.discovery_registry import ClusterFull
+from petcd.server.start.discovery.registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.storage.errors import BackendCorrupt, StorageError, WalCorrupt, WalNotFound
 from petcd.tools.compiling import fallback
@@ -40,7 +41,9 @@ PROGRESS_ROWS = 100_000
 LOG_INTERVAL_S = 10.0
 CORRUPTION_ADVICE = (
     "if the other members have a quorum, replace this member with `etcdctl member replace`; "
-    "otherwise restore a snapshot with `etcdctl snapshot restore`"
+    "otherwise run `petcd recover` on an intact member, `petcd backup restore` or "
+    "`etcdctl snapshot restore`; without a backup, `etcdutl snapshot salvage` exports the intact "
+    "data"
 )
 UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, OSError)
 # How long a removed member keeps running. etcd also waits one second.
@@ -159,7 +162,8 @@ class Member:
     """Runs a `Server` as the `etcd` process. It shows loading progress, handles signals, and makes
     the process exit when the member is removed from the cluster."""
 
-    def __init__(self, config: ServerConfig, log: Logger) -> None:
+    def __init__(self, config: ServerConfig, log: Logger, *, restarts: bool = False) -> None:
+        """With `restarts`, a member that has started restarts itself to repair its database."""
         warn_of_slow_checksums(log)
         if reason := fallback.fallback_reason():
             log.warn(fallback.NOTICE, reason=reason, advice=fallback.ADVICE)
@@ -168,7 +172,9 @@ class Member:
             config = replace(config, take_over=True)
         self.is_removed = False
         self._log = log
-        self._server = Server(config, log)
+        self._restarts = restarts
+        self._process = OwnProcess(config, log)
+        self._server = Server(config, log, self._process)
         self._has_audit_log = bool(config.audit_log)
 
     async def start(self) -> None:
@@ -178,6 +184,7 @@ class Member:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
         await self._server.start(loading_progress(is_interactive(), self._log))
+        self._process.may_restart = self._restarts
         assert self._server.engine is not None
         self._server.engine.report_empty_passwords()
         self._server.removed.add_done_callback(self._end)
@@ -190,6 +197,7 @@ class Member:
 
     async def stop(self) -> None:
         """Stop the server gracefully."""
+        self._process.may_restart = False
         await self._server.stop()
 
 
@@ -212,8 +220,11 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
             sys.stderr.write(banner(config, kind))
 
     if not is_proxy(config):
+        # A restart with --force-new-cluster would remove the other members. systemd's watchdog
+        # would interrupt a long repair, so systemd must restart the member instead.
+        restarts = not config.force_new_cluster and "WATCHDOG_USEC" not in os.environ
         try:
-            serve(Member(config, log), log, lambda: show("member"))
+            serve(Member(config, log, restarts=restarts), log, lambda: show("member"))
             return
         except ClusterFull as error:
             if config.discovery.fallback != "proxy":

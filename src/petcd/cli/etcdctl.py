@@ -163,13 +163,13 @@ def _run(root: Group, words: Sequence[str], env: Mapping[str, str], console: Con
 
 
 def execute(command: Command, session: Session) -> None:
-    """Run `command`, then close `session`. If the command raises ClientError, convert that error to
-    CommandError."""
+    """Run `command`, then close `session`. ClientError and ToolError become CommandError."""
     from petcd.client.errors import ClientError
+    from petcd.tools import ToolError
 
     try:
         command.run(session)
-    except ClientError as error:
+    except (ClientError, ToolError) as error:
         raise CommandError(ERROR, str(error)) from None
     except UnicodeEncodeError:
         raise CommandError(BAD_ARGUMENTS, "names and passwords must be valid UTF-8") from None

@@ -22,22 +22,22 @@ class SnapshotFile:
     """Writes a snapshot to `path.part`, which `finish` renames to `path`.
 
     Use it as a context manager: leaving the block deletes `path.part` unless `finish` has renamed
-    it.
+    it. With `direct`, which is for pipes and devices, the data goes to `path` itself.
     """
 
-    def __init__(self, path: str | PathLike[str]) -> None:
+    def __init__(self, path: str | PathLike[str], *, direct: bool = False) -> None:
         """Create the temporary file. Raises OSError."""
         self._path = os.fspath(path)
-        self._part = f"{self._path}.part"
-        self._file = open(self._part, "wb", opener=_private)  # noqa: SIM115
+        self.part = self._path if direct else f"{self._path}.part"
+        self._file = open(self.part, "wb", opener=_private)  # noqa: SIM115
         self._digest = hashlib.sha256()
         self._last = b""
-        self._size = 0
+        self.size = 0
 
     def write(self, piece: bytes) -> None:
         """Append a chunk of the snapshot."""
         self._file.write(piece)
-        self._size += len(piece)
+        self.size += len(piece)
         held = self._last + piece
         self._digest.update(held[:-DIGEST_BYTES])
         self._last = held[-DIGEST_BYTES:]
@@ -47,21 +47,22 @@ class SnapshotFile:
 
         Returns the file's size in bytes. Raises SnapshotCorrupt or OSError.
         """
-        if self._size <= DIGEST_BYTES or self._digest.digest() != self._last:
-            raise SnapshotCorrupt(f"checksum mismatch after {self._size} bytes; try again")
+        if self.size <= DIGEST_BYTES or self._digest.digest() != self._last:
+            raise SnapshotCorrupt(f"checksum mismatch after {self.size} bytes; try again")
         self._file.flush()
-        os.fsync(self._file.fileno())
-        os.replace(self._part, self._path)
-        _sync_folder(os.path.dirname(self._path) or ".")
-        return self._size
+        if self.part != self._path:
+            os.fsync(self._file.fileno())
+            os.replace(self.part, self._path)
+            _sync_folder(os.path.dirname(self._path) or ".")
+        return self.size
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._file.close()
-        with suppress(FileNotFoundError):
-            os.unlink(self._part)
+        with self._file, suppress(FileNotFoundError):  # closing fails if the disk is full
+            if self.part != self._path:
+                os.unlink(self.part)
 
 
 def _private(path: str, flags: int) -> int:

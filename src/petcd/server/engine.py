@@ -22,7 +22,7 @@ from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import Scheduler
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.fast_failover import FastFailover
 from petcd.server.autopilot.gate import Gate
@@ -48,6 +48,9 @@ from petcd.server.durability.long_jobs import LongJobs
 from petcd.server.durability.maintenance import Maintenance
 from petcd.server.durability.wal_truncation import WalTruncation
 from petcd.server.durability.wal_writer import WalWriter
+from petcd.server.integrity.learner_check import AskHash, LearnerCheck
+from petcd.server.integrity.resignation import fatal_errors
+from petcd.server.integrity.scrub import Scrub
 from petcd.server.lease_renewal import Leases
 from petcd.server.login.empty_passwords import EmptyPasswordCheck
 from petcd.server.login.logins import Logins
@@ -97,6 +100,7 @@ class Engine:
         die: Callable[[BaseException], None],
         calls: PeerCalls | None = None,
         ask_versions: AskVersions = assume_same_version,
+        ask_hash: AskHash | None = None,
         signed_tokens: Tokens | None = None,
         memory: MemoryBudget | None = None,
         passwords: PasswordHashing | None = None,
@@ -111,7 +115,7 @@ class Engine:
         self._config = config
         self.features = config.features
         self._log = log
-        self._die = die
+        self._die = die = fatal_errors(opened, network, environment.loop, die)
         # Called once this member has applied its own removal.
         self.removed: Callable[[], None] = lambda: None
         self._removal_reported = self._has_replayed = False
@@ -142,7 +146,7 @@ class Engine:
         self._assemble_storage(network)
         self._assemble_requests(network)
         self._assemble_cycles()
-        self._assemble_operations()
+        self._assemble_operations(ask_hash)
         self._assemble_leadership(network)
         self._assemble_runtime(network, passwords)
         self.timers = self._assemble_timers()
@@ -157,6 +161,8 @@ class Engine:
         # waits for at most one login's password check. The password workers are separate from the
         # backend worker, so hashing and checking passwords never delay a backend commit.
         self._password_jobs = LongJobs(environment, environment.password_workers[0])
+        interval_s = self._config.scrub_interval_s
+        self.scrub = Scrub(environment.loop, opened.backend, self._jobs, interval_s, self._log)
         self._snapshots = snapshots_of(opened.backend)
         self.maintenance = Maintenance(
             environment=environment,
@@ -324,9 +330,12 @@ class Engine:
             die=self._die,
         )
 
-    def _assemble_operations(self) -> None:
+    def _assemble_operations(self, ask_hash: AskHash | None) -> None:
         config, loop = self._config, self._environment.loop
         self.member_changes = MemberChanges(
+            learners=None
+            if ask_hash is None
+            else LearnerCheck(self.member, loop, self.scheduler, ask_hash, self._log),
             member=self.member,
             proposals=self.proposals,
             trigger=self.trigger,
@@ -400,7 +409,6 @@ class Engine:
             backend=self.opened.backend,
             proposals=self.proposals,
             reads=self.reads,
-            after_cycle=self.cycles.hooks,
             mailbox=self.mailbox,
             maintenance=self.maintenance,
             member_changes=self.member_changes,
@@ -509,6 +517,7 @@ class Engine:
             ),
         )
         self.timers.start()
+        self.scrub.schedule()
         if config.initial_election_tick_advance:
             self._poll_peers(self._environment.loop.time() + PEERS_AWAITED_S)
         # Replay the WAL before any peer connects, so that the member list is current by then.

@@ -28,6 +28,8 @@ from typing import Any, Generic, NamedTuple, TypeAlias
 
 from petcd.api.service_host import Applied, ContextT, Done, LeaseStatus, ResultT
 from petcd.base.scheduler import URGENT, Scheduler
+from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
+from petcd.base.steps import finish as finish_steps
 from petcd.core.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
 from petcd.core.member import Member
 from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, Outcome
@@ -50,14 +52,12 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
-from petcd.wire.stepwise import STEP_ITEMS, decode_steps, encode_steps, is_light
-from petcd.wire.stepwise import finish as finish_steps
+from petcd.wire.stepwise import decode_steps, encode_steps, is_light
 
 RENEW_PATH = "/leases"
 TIME_TO_LIVE_PATH = "/leases/internal"
 # Delay between retries while the leader does not respond. etcd's value.
 RETRY_S = 0.05
-RETRIES_PER_STEP = 128
 # How long after a leadership confirmation the leader may respond, as a fraction of the election
 # timeout that a successor adds to every TTL. The rest is a margin for clock drift.
 CONFIRMED_FOR = 0.8
@@ -390,7 +390,7 @@ class Leases:
     def _retry_steps(self, retries: list[_LeaderRequest[Any]]) -> Generator[None, None, None]:
         for number, pending in enumerate(retries, 1):
             self._dispatch(pending)
-            if number % RETRIES_PER_STEP == 0 or self._scheduler.is_step_over():
+            if number % STEP_REQUESTS == 0 or self._scheduler.is_step_over():
                 yield
 
 

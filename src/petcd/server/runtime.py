@@ -5,6 +5,7 @@
 """
 
 from collections.abc import Callable
+from functools import partial
 
 from petcd.api import service_host
 from petcd.api.large_responses import LargeResponses
@@ -45,7 +46,6 @@ class Runtime:
         backend: Buckets,
         proposals: Proposals,
         reads: LinearReads,
-        after_cycle: list[Callable[[], None]],
         mailbox: Mailbox,
         maintenance: service_host.Maintenance,
         member_changes: service_host.MemberChanges,
@@ -56,7 +56,6 @@ class Runtime:
         passwords: PasswordHashing,
         slow_requests: SlowRequests,
     ) -> None:
-        """`after_cycle` is the list `RaftCycles.hooks`."""
         self.member = member
         self.scheduler = scheduler
         self.memory = memory
@@ -66,7 +65,6 @@ class Runtime:
             )
             for account in (memory.responses, memory.write_responses)
         ]
-        self.after_cycle = after_cycle
         self.maintenance = maintenance
         self.member_changes = member_changes
         self.joins = joins
@@ -80,6 +78,7 @@ class Runtime:
         self._loop = loop
         self._backend = backend
         self._proposals = proposals
+        self._filtered: service_host.Propose | None = None
         self._reads = reads
         self._mailbox = mailbox
         self._passwords = passwords
@@ -112,7 +111,14 @@ class Runtime:
         caller: object = None,
     ) -> None:
         """Queue an encoded internal request for the Raft log."""
-        self._proposals.propose(request_id, data, finish, context, caller)
+        if self._filtered is None or caller is None:
+            self._proposals.propose(request_id, data, finish, context, caller)
+        else:
+            self._filtered(request_id, data, finish, context, caller)
+
+    def filter_proposals(self, check: Callable[..., None]) -> None:
+        """Send each client's proposal to `check(propose, *arguments)`, which may pass it on."""
+        self._filtered = partial(check, self._proposals.propose)
 
     def read(
         self,

@@ -12,7 +12,6 @@ Startup and shutdown happen in this order:
 """
 
 import asyncio
-import os
 import random
 import socket
 import time
@@ -23,36 +22,18 @@ from typing import TYPE_CHECKING
 
 from petcd.api.console.routes import ConsoleRoutes
 from petcd.api.errors import status_of
-from petcd.api.http import HttpEndpoints, PrefixHandler
-from petcd.api.interceptors.leader_gate import Gate
-from petcd.api.interceptors.request_gate import gated
+from petcd.api.http import HttpEndpoints
 from petcd.api.json_gateway.calls import json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.api.json_gateway.plain_mode import PlainMode
-from petcd.api.tenants.gate import TenantGate
-from petcd.api.tenants.limits import TenantLimits, TenantSettings
-from petcd.api.v2.endpoints import V2Endpoints
-from petcd.api.v3.auth import AuthService
-from petcd.api.v3.cluster import ClusterService
-from petcd.api.v3.election import ElectionService
-from petcd.api.v3.health import HealthService
-from petcd.api.v3.kv import KvService
-from petcd.api.v3.lease import LeaseService
-from petcd.api.v3.lock import LockService
-from petcd.api.v3.lock_queue import Queues
-from petcd.api.v3.login import LoginService
-from petcd.api.v3.maintenance import MaintenanceService
-from petcd.api.v3.observation import Observations
-from petcd.api.v3.watch import WatchService
 from petcd.base.scheduler import URGENT
 from petcd.core.cluster import format_id
 from petcd.core.member.errors import Stopped
 from petcd.server.audit import AuditLog
-from petcd.server.audit.calls import audited
-from petcd.server.audit.http_requests import AuditedHandler
 from petcd.server.audit.log import AuditFile
 from petcd.server.autopilot.joined_member import become_voter
+from petcd.server.client_services import ClientServices
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.durability.wal_thread import WalThread
@@ -62,14 +43,12 @@ from petcd.server.integrity.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.integrity.corruption_check import CorruptionCheck
 from petcd.server.login.logins import signed_tokens
 from petcd.server.metrics.collection import observe_clients, observe_member
-from petcd.server.metrics.overload_samples import memory_families, tenant_families
-from petcd.server.observability.console_methods import console_methods
+from petcd.server.metrics.overload_samples import memory_families
 from petcd.server.observability.doctor import Doctor
-from petcd.server.observability.guest_notice import GuestNotice
 from petcd.server.observability.log import Logger, rejections
 from petcd.server.observability.long_steps import LongSteps, TimedLoop
 from petcd.server.observability.member_facts import OwnFacts
-from petcd.server.observability.usage_service import UsageService
+from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_port import PeerPort
 from petcd.server.process.certificates import check_own_certificates, peer_tls_for, tls_for
 from petcd.server.process.host_process import HostProcess, OwnProcess
@@ -80,7 +59,6 @@ from petcd.server.start.bootstrap import describe
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
 from petcd.server.tracing import Tracing, start_tracing
-from petcd.server.tracing.calls import traced
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
@@ -132,7 +110,6 @@ class Server:
         self._audit: AuditLog | None = None
         self._tracing: Tracing | None = None
         self._gateway: JsonGateway | None = None
-        self._tenants: TenantLimits | None = None
         self._backup: BackupService | None = None
 
     async def start(self, progress: Callable[[int], None] = lambda rows: None) -> None:
@@ -169,7 +146,6 @@ class Server:
             tls=self._peer_tls,
         )
         network, calls = process.network(port)
-        self._calls = calls
         engine = self._engine = Engine(
             opened=opened,
             network=network,
@@ -179,6 +155,7 @@ class Server:
             die=process.die,
             calls=calls,
             ask_versions=port.ask_versions,
+            ask_hash=port.ask_hash,
             signed_tokens=tokens,
             memory=self._memory.budget,
         )
@@ -203,9 +180,10 @@ class Server:
         await become_voter(config, engine, port.network.client, self.removed, log)
         if self.removed.done():
             raise MemberRemoved
-        await self._listen(sockets, http_sockets, engine)
+        services = self._services = self._client_services(engine, port, calls)
+        listener = self._connect(engine, services, self._begin_checks(check, engine, port))
+        await self._listen(listener, sockets, http_sockets)
         await self._listen_for_metrics(metrics_sockets, engine)
-        self._begin_checks(check, engine, port)
         log.info("ready to serve client requests")
 
     async def _compare(self, check: CorruptionCheck, opened: Opened) -> None:
@@ -221,7 +199,9 @@ class Server:
         if is_sound is None and self.config.initial_corrupt_check:
             await check.before_serving()
 
-    def _begin_checks(self, check: CorruptionCheck, engine: Engine, port: PeerPort) -> None:
+    def _begin_checks(
+        self, check: CorruptionCheck, engine: Engine, port: PeerPort
+    ) -> CorruptAlarmHandler:
         """Start the CORRUPT alarm handler and the periodic corruption checks that are enabled."""
         config = self.config
         check.start(config.corrupt_check_time_s)
@@ -234,7 +214,6 @@ class Server:
             is_repaired=engine.opened.is_repaired,
         )
         corrupt_alarm.check()
-        engine.runtime.after_cycle.append(corrupt_alarm.check)
         self._checks += [check, corrupt_alarm]
         if config.compact_hash_check_time_s:
             compactions = CompactionCheck(
@@ -242,6 +221,7 @@ class Server:
             )
             compactions.start(config.compact_hash_check_time_s)
             self._checks.append(compactions)
+        return corrupt_alarm
 
     def _start_backup(self, engine: Engine, environment: Environment) -> None:
         if self.config.backup is not None:
@@ -313,33 +293,33 @@ class Server:
             )
             self.removed.set_result(None)
 
-    async def _listen(
-        self, sockets: list[ClientPort], http_sockets: list[ClientPort], engine: Engine
-    ) -> None:
-        config, runtime = self.config, engine.runtime
-        router = Router()
-        services = (KvService, LeaseService, ClusterService, MaintenanceService, LoginService)
-        for service in (*services, AuthService, HealthService):
-            service(runtime).register(router)
-        watches = WatchService(engine.hub, runtime)
-        watches.register(router)
-        queues = self._queues = Queues(engine.hub, runtime)
-        observations = Observations(queues)
-        LockService(queues).register(router)
-        ElectionService(queues, observations).register(router)
-        usage = self._usage_service(engine, watches)
-        usage.register(router)
-        runtime.after_cycle += [watches.refresh, observations.refresh]
-        self._tenants = self._limit_tenants(engine, router)
-        runtime.after_cycle.append(Gate(runtime, router, config.election_ms / 1000).refresh)
-        v2: PrefixHandler | None = self._v2_endpoints(engine) if config.enable_v2 else None
-        if self._audit is not None:
-            router = audited(router, self._audit, engine.member.lessor.keys_if_any)
-            v2 = AuditedHandler(v2, self._audit) if v2 is not None else None
-        router = gated(router)
-        if self._tracing is not None:
-            router = traced(router, self._tracing)
-        v2 = usage.meter(router, v2)
+    def _client_services(self, engine: Engine, port: PeerPort, calls: PeerCalls) -> ClientServices:
+        assert self._member_loop is not None
+        return ClientServices(
+            engine=engine,
+            config=self.config,
+            loop=self._member_loop,
+            wall_ns=self._process.wall_ns,
+            port=port,
+            calls=calls,
+            log=self._log,
+            metrics=self._metrics,
+            audit=self._audit,
+            tracing=self._tracing,
+        )
+
+    def _connect(
+        self, engine: Engine, services: ClientServices, corrupt_alarm: CorruptAlarmHandler
+    ) -> Listener:
+        """Create the client listener, and add all of the server's end-of-cycle hooks."""
+        listener = self._listener = self._client_listener(engine, services)
+        # These hooks run after the engine's own. The flush sends the responses of the cycle.
+        engine.cycles.hooks += [*services.after_cycle, listener.flush, corrupt_alarm.check]
+        engine.applying.after_unbatched.append(listener.flush)
+        return listener
+
+    def _client_listener(self, engine: Engine, services: ClientServices) -> Listener:
+        config, router = self.config, services.router
         limits = replace(transport_limits(config), max_connections=self._connections_max)
         console = None
         if config.enable_grpc_gateway:
@@ -353,72 +333,36 @@ class Server:
             )
             if config.console:
                 pages = OriginPolicy(hosts=config.pages.hosts)
-                methods = self._console_methods(engine, router, usage)
-                self._doctor.register(methods)
+                methods = services.start_console(self._doctor)
                 console = ConsoleRoutes(methods, loop, limits.max_message_bytes, pages)
         self._endpoints = HttpEndpoints(
-            host=runtime,
+            host=engine.runtime,
             metrics=self._metrics.render,
             origins=config.cors,
             hosts=config.host_whitelist,
-            v2=v2,
+            v2=services.v2,
             v3=self._plain_mode(router),
             console=console,
         )
-        self._listener = Listener(
+        listener = Listener(
             router, self._endpoints.handle, limits, scheduler=engine.scheduler, memory=engine.memory
         )
-        observe_clients(
-            self._metrics, engine, router, self._listener, self._endpoints, config.metrics
-        )
-        self._listener.on_refused = self._log_refused_connections
-        self._listener.on_rejected = rejections(self._log)
-        self._listener.on_evicted = self._log_eviction
-        self._connect(self._listener, engine)
-        grpc_only = Offer(router, None) if http_sockets else None
+        observe_clients(self._metrics, engine, router, listener, self._endpoints, config.metrics)
+        listener.on_refused = self._log_refused_connections
+        listener.on_rejected = rejections(self._log)
+        listener.on_evicted = self._log_eviction
+        return listener
+
+    async def _listen(
+        self, listener: Listener, sockets: list[ClientPort], http_sockets: list[ClientPort]
+    ) -> None:
+        grpc_only = Offer(listener.router, None) if http_sockets else None
         http_only = Offer(Router(), self._endpoints.handle)
         for ports, offer in ((sockets, grpc_only), (http_sockets, http_only)):
             for bound, has_tls, has_plaintext in ports:
                 tls = self._tls if has_tls else None
-                await self._listener.start_on(bound, tls, offer, allow_plaintext=has_plaintext)
+                await listener.start_on(bound, tls, offer, allow_plaintext=has_plaintext)
         self.client_addresses += [address_of(port.socket) for port in sockets]
-
-    def _limit_tenants(self, engine: Engine, router: Router) -> TenantLimits | None:
-        """Apply the configured tenant limits to the router. Return None if there are none."""
-        config = self.config
-        bytes_max, keys_max = (
-            {os.fsencode(prefix): most for prefix, most in by_prefix.items()}
-            for by_prefix in (config.prefix_bytes_limits, config.prefix_keys_limits)
-        )
-        if not (config.user_rate_limits or bytes_max or keys_max):
-            return None
-        assert self._member_loop is not None
-        settings = TenantSettings(config.user_rate_limits, bytes_max, keys_max)
-        limits = TenantLimits(settings, engine.runtime, self._member_loop)
-        TenantGate(engine.runtime, limits).guard(router)
-        self._metrics.add(lambda: tenant_families(limits))
-        return limits
-
-    def _usage_service(self, engine: Engine, watches: WatchService) -> UsageService:
-        loop, streams = self._member_loop, watches.streams
-        assert loop is not None
-        return UsageService(
-            engine=engine, config=self.config, loop=loop, calls=self._calls, streams=streams
-        )
-
-    def _console_methods(self, engine: Engine, services: Router, usage: UsageService) -> Router:
-        assert self._peer_port is not None and self._member_loop is not None
-        return console_methods(
-            engine=engine,
-            config=self.config,
-            calls=self._calls,
-            audit=self._audit,
-            metrics=self._metrics,
-            peers=self._peer_port.network.counters,
-            services=services,
-            usage=usage,
-            loop=self._member_loop,
-        )
 
     def _plain_mode(self, router: Router) -> PlainMode | None:
         """Return the handler for /v3/ paths, which wraps the JSON gateway; None if disabled."""
@@ -438,30 +382,6 @@ class Server:
             connections_max=self._connections_max,
             advice="raise the open file limit (ulimit -n) to accept more clients",
         )
-
-    def _connect(self, listener: Listener, engine: Engine) -> None:
-        """Connect the listener to the runtime.
-
-        Each Raft cycle flushes the listener's responses.
-        """
-        engine.runtime.after_cycle.append(listener.flush)
-        engine.applying.after_unbatched.append(listener.flush)
-
-    def _v2_endpoints(self, engine: Engine) -> V2Endpoints:
-        change_listeners, port = engine.change_listeners, self._peer_port
-        assert port is not None
-        endpoints = V2Endpoints(
-            host=engine.runtime,
-            watchers=change_listeners.v2,
-            listings=change_listeners.listings,
-            clock_ns=self._process.wall_ns,
-            appends=port.network,
-            tenants=self._tenants,
-            with_certificates=self.config.client_tls.client_cert_auth,
-        )
-        notice = GuestNotice(engine.member.applier.users, self._log)
-        engine.runtime.after_cycle += [endpoints.refresh, notice.check]
-        return endpoints
 
     async def _listen_for_metrics(self, sockets: list[socket.socket], engine: Engine) -> None:
         """Start the metrics port, which serves only the health and metrics endpoints."""
@@ -509,7 +429,7 @@ class Server:
         if self._listener is not None and engine is not None:
             stop_message = status_of(Stopped())[1]
             engine.change_listeners.v2.close()
-            self._queues.close()
+            self._services.queues.close()
             if self._gateway is not None:
                 self._gateway.close(stop_message)
             await self._listener.stop(STOP_GRACE_S, stop_message)

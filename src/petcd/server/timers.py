@@ -13,10 +13,11 @@ every interval      leader: automatic compaction
 from collections.abc import Callable
 from itertools import islice
 
+from petcd.base.steps import STEP_ROWS
 from petcd.core.cluster import format_id
 from petcd.core.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.core.member.quota import Quota
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.durability.auto_compaction import AutoCompaction
 from petcd.server.membership.cluster_version import ClusterVersion
 from petcd.server.observability.log import LogLines
@@ -32,10 +33,8 @@ from petcd.wire.v2request import Request
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
 WATCH_MEMORY_INTERVAL_S = 1.0
-# The most lease revocations proposed per `LEASE_INTERVAL_S`, and in one step. etcd revokes at most
-# 1,000 leases per second.
+# The most lease revocations proposed per `LEASE_INTERVAL_S`. etcd revokes 1,000 per second.
 REVOKES_MAX = 2_000
-REVOKES_PER_STEP = 200
 CHECKPOINTS_MAX = 1_000
 # How long the database must stay below its quota before the member clears its own NOSPACE alarm.
 # The delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find
@@ -213,7 +212,7 @@ class Timers:
             return
         lessor = self._runtime.member.lessor
         now_s = self._loop.time()
-        expired = lessor.expired(now_s, min(REVOKES_PER_STEP, self._revokes_left))
+        expired = lessor.expired(now_s, min(STEP_ROWS, self._revokes_left))
         self._revokes_left -= len(expired)
         self.leases_expired += len(expired)
         payloads = [
@@ -227,7 +226,7 @@ class Timers:
                 payloads.append(self._request(LEASE_CHECKPOINT, request))
         if payloads:
             self._propose_as_leader(payloads)
-        if lessor.unfinished or len(expired) == REVOKES_PER_STEP:
+        if lessor.unfinished or len(expired) == STEP_ROWS:
             self._handles["leases again"] = self._loop.call_later(0, self._lead)
 
     def _request(self, field_number: int, request: Message) -> bytes:

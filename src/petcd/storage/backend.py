@@ -20,9 +20,11 @@ interpret the contents of the buckets.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, Protocol
 
 from petcd.base.buckets import Buckets, Rows
+from petcd.storage.checksums import Verifier
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import Overlay
 
@@ -77,6 +79,8 @@ class Backend(Buckets, Protocol):
     user and role buckets (NAMED) can be longer.
     """
 
+    verifier: Verifier
+    """Verifies every stored row that is read. Reads of corrupt rows raise BackendCorrupt."""
     journal: Journal | None
     """Receives every write, if continuous backup has attached a journal."""
 
@@ -114,6 +118,9 @@ class Backend(Buckets, Protocol):
     def size(self) -> int:
         """Return the file size in bytes as of the last commit."""
 
+    def manifest_bytes(self) -> int:
+        """Return the size of the checksum manifests, which `size_in_use` and the quota exclude."""
+
     def snapshot_view(self) -> View:
         """Return a view of the last commit that later writes do not affect."""
 
@@ -126,7 +133,7 @@ class Backend(Buckets, Protocol):
     def write_defragment(self) -> None:
         """Write and sync the compacted copy, on any thread.
 
-        Raises CopyFailed, after which the caller must call `cancel_defragment`.
+        Raises CopyFailed or BackendCorrupt, after which the caller must call `cancel_defragment`.
         """
 
     def end_defragment(self) -> None:
@@ -140,3 +147,10 @@ class Backend(Buckets, Protocol):
 
     def close(self) -> None:
         """Close the backend and discard pending writes. Idempotent."""
+
+
+def verify_buckets(rows: Rows, names: Iterable[bytes] = BUCKETS) -> None:
+    """Read whole buckets, which verifies their rows. Raises BackendCorrupt."""
+    for name in names:
+        for _ in rows.scan_chunks(name, b"", None):
+            pass

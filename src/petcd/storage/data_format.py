@@ -2,30 +2,28 @@
 
 ::
 
-    <data dir>/member/format       "1 0.1.0": format number, oldest petcd version that reads it
-    <data dir>/member              in format 2 and later, a file that starts with such a line
+    <data dir>/member/format       "2 0.3.0": format number, oldest petcd version that reads it
+    <data dir>/member              a later format may make this a file with such a line
 
 A directory without a ``format`` file has format 1: it was created before petcd wrote that file. The
 number increases when an older petcd would misread the data, but not for additions that an older
 petcd can safely ignore.
 
-etcd, and petcd versions that do not check the number, look for the ``member`` directory. Formats
-after the first therefore store their data under another name (``member-2``) and replace ``member``
-with a file that holds the format line and a human-readable explanation. etcd and those petcd
-versions then fail to start without modifying anything, because ``member`` is not a directory.
-`docs/reference/data-directory.md` lists the other requirements for a new format.
+Format 2 adds checksums to the database, and `lmdb.conversion` converts between the two formats.
+`docs/reference/data-directory.md` lists the requirements for a new format.
 """
 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from typing import Final
 
 from petcd.storage.errors import DataDirNewer, DataDirUnusable
 from petcd.storage.files import FILE_MODE, sync_directory
 
-FORMAT: Final = 1
-_FIRST_VERSION: Final = "0.1.0"
+FORMAT: Final = 2
+_FIRST_VERSIONS: Final = {1: "0.1.0", 2: "0.3.0"}
 _NAME: Final = "format"
 _LINE_BYTES_MAX: Final = 100
 
@@ -51,11 +49,16 @@ def check_format(path: str) -> None:
         raise DataDirNewer(path, int(number), version)
 
 
-def write_format(member: str) -> None:
-    """Write the format file into the new directory `member`. Raises OSError."""
-    path = os.path.join(member, _NAME)
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
-        file.write(f"{FORMAT} {_FIRST_VERSION}\n".encode())
+def write_format(member: str, number: int = FORMAT) -> None:
+    """Atomically and durably set the format of the directory `member`. Raises OSError."""
+    path, line = os.path.join(member, _NAME), f"{number} {_FIRST_VERSIONS[number]}\n".encode()
+    with suppress(FileNotFoundError), open(path, "rb") as current:
+        if current.read(_LINE_BYTES_MAX) == line:
+            return
+    part = path + ".part"
+    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
+        file.write(line)
         file.flush()
         os.fsync(file.fileno())
+    os.replace(part, path)
     sync_directory(member)

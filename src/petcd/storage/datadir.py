@@ -91,6 +91,11 @@ class DataDir:
             raise
 
     @property
+    def member_path(self) -> str:
+        """The directory that contains the format file."""
+        return os.path.join(self.path, "member")
+
+    @property
     def db_path(self) -> str:
         """The path of the database file."""
         return os.path.join(self.path, "member", "snap", "db")

@@ -103,7 +103,7 @@ class OsFile:
 
     def sync(self) -> None:
         """Sync the data and the file length, but not the timestamps (fdatasync)."""
-        _datasync(self._fd)
+        sync_data(self._fd)
 
     def truncate(self, size: int) -> None:
         """Truncate the file to `size` bytes."""
@@ -250,4 +250,4 @@ def _full_sync(fd: int) -> None:
     fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # type: ignore[attr-defined,unused-ignore]
 
 
-_datasync = _full_sync if sys.platform == "darwin" else os.fdatasync
+sync_data = _full_sync if sys.platform == "darwin" else os.fdatasync

@@ -18,6 +18,8 @@ _KEY: Final = b"key"
 _META: Final = b"meta"
 _V2: Final = b"v2"
 _COMPACT_REVISION: Final = b"scheduledCompactRev"
+_CLUSTER: Final = b"cluster"
+_CLUSTER_VERSION: Final = b"clusterVersion"
 # The buckets whose puts and deletes are all recorded.
 STATE_BUCKETS: Final = (b"auth", b"authRoles", b"authUsers", b"lease")
 # The memory that a recorded write uses in addition to its value, and that a row of a run uses.
@@ -50,7 +52,7 @@ class Journal:
         if bucket == _KEY:
             self.rows.append(key)
             self.rows.append(value)
-        elif key == _COMPACT_REVISION if bucket == _META else _is_recorded(bucket):
+        elif _is_recorded(bucket, key):
             self.others.append((bucket, key, value))
         else:
             return
@@ -81,5 +83,9 @@ class Journal:
         return taken
 
 
-def _is_recorded(bucket: bytes) -> bool:
+def _is_recorded(bucket: bytes, key: bytes) -> bool:
+    if bucket == _META:
+        return key == _COMPACT_REVISION
+    if bucket == _CLUSTER:
+        return key == _CLUSTER_VERSION
     return bucket == _V2 or bucket in STATE_BUCKETS

@@ -7,24 +7,27 @@ create a new one on the same store.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 
 from sortedcontainers import SortedDict
 
 from petcd.base.buckets import CHUNK_ROWS, Row
-from petcd.base.slices import take_slice
+from petcd.base.steps import take_rows
 from petcd.storage.backend import BUCKETS, Batch
+from petcd.storage.checksums import CHECKSUM_BYTES, Verifier, seal
 from petcd.storage.errors import BackendBusy
-from petcd.storage.overlay import ROW_BYTES, RowSlice, written_rows
+from petcd.storage.overlay import ROW_BYTES, RowBatch, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
 
 class MemoryStore:
-    """The simulated disk: the committed rows of each bucket and their estimated size."""
+    """The simulated disk: each bucket's sealed rows and manifest, and the rows' estimated size."""
 
-    __slots__ = ("buckets", "commits", "row_bytes", "staged")
+    __slots__ = ("buckets", "commits", "manifests", "row_bytes", "staged")
 
     def __init__(self) -> None:
         self.buckets: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
+        self.manifests: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.commits = 0
         self.row_bytes = 0
         self.staged: MemoryStore | None = None  # A snapshot that is waiting to be installed.
@@ -32,37 +35,45 @@ class MemoryStore:
     def apply(self, batch: Batch) -> None:
         """Apply all writes of a batch."""
         for bucket, overlay in batch.overlays.items():
-            rows = self.buckets[bucket]
+            rows, manifest = self.buckets[bucket], self.manifests[bucket]
             for key in overlay.deletes:
                 self._forget(rows.pop(key, None))
-            for key, value in flatten(written_rows(overlay, CHUNK_ROWS)):
-                self._forget(rows.get(key))
-                rows[key] = value
-                self.row_bytes += len(value) + ROW_BYTES
+                manifest.pop(key, None)
+            for chunk in written_rows(overlay, CHUNK_ROWS):
+                for key, value in seal(chunk)[0]:
+                    self._forget(rows.get(key))
+                    rows[key], manifest[key] = value, value[-CHECKSUM_BYTES:]
+                    self.row_bytes += len(value) - CHECKSUM_BYTES + ROW_BYTES
         self.commits += 1
 
     def _forget(self, value: bytes | None) -> None:
         if value is not None:
-            self.row_bytes -= len(value) + ROW_BYTES
+            self.row_bytes -= len(value) - CHECKSUM_BYTES + ROW_BYTES
 
-    def rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def rows(
+        self, verifier: Verifier, bucket: bytes, start: bytes, end: bytes | None, limit: int
+    ) -> RowBatch:
         """Return up to `limit` rows with ``start <= key < end``, and the `start` for the next call.
 
         The second result is None if the end of the range was reached.
         """
-        rows = self.buckets[bucket]
+        rows, manifest = self.buckets[bucket], self.manifests[bucket]
         keys = rows.irange(start, end, (True, False))
-        found, is_full = take_slice(((key, rows[key]) for key in keys), limit)
+        sealed, is_full = take_rows(((key, rows[key]) for key in keys), limit)
+        listed = islice(manifest.irange(start, end, (True, False)), len(sealed) + (not is_full))
+        found = verifier.rows(bucket, sealed, [(key, manifest[key]) for key in listed])
         return found, found[-1][0] + b"\0" if is_full else None
 
 
 class MemoryView:
     """A ``backend.View`` that holds a copy of the committed rows."""
 
-    __slots__ = ("_store",)
+    __slots__ = ("_store", "_verifier")
 
-    def __init__(self, store: MemoryStore) -> None:
+    def __init__(self, store: MemoryStore, verifier: Verifier) -> None:
+        self._verifier = verifier
         self._store = MemoryStore()
+        self._store.manifests = {name: rows.copy() for name, rows in store.manifests.items()}
         self._store.buckets = {name: rows.copy() for name, rows in store.buckets.items()}
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
@@ -75,7 +86,7 @@ class MemoryView:
         """Yield the rows with ``start <= key < end``, in chunks of up to `rows` rows."""
         follows: bytes | None = start
         while follows is not None:
-            chunk, follows = self._store.rows(bucket, follows, end, rows)
+            chunk, follows = self._store.rows(self._verifier, bucket, follows, end, rows)
             if chunk:
                 yield chunk
 
@@ -90,7 +101,7 @@ class MemoryBackend(PendingWrites):
     __slots__ = ("store",)
 
     def __init__(self, store: MemoryStore | None = None) -> None:
-        super().__init__()
+        super().__init__(Verifier("memory"))
         self.store = MemoryStore() if store is None else store
 
     def write_commit(self, batch: Batch) -> None:
@@ -106,9 +117,13 @@ class MemoryBackend(PendingWrites):
         """Return the estimated size of the committed rows and the pending writes."""
         return self.size() + self.pending_bytes()
 
+    def manifest_bytes(self) -> int:
+        """Return 0, since `size` does not count the manifests."""
+        return 0
+
     def snapshot_view(self) -> MemoryView:
         """Return a copy of the committed rows."""
-        return MemoryView(self.store)
+        return MemoryView(self.store, self.verifier)
 
     def begin_defragment(self) -> None:
         """Suspend commits, as a real defragmentation does. Raises BackendBusy."""
@@ -133,9 +148,24 @@ class MemoryBackend(PendingWrites):
 
     def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
         """Return the committed value of a key, or None."""
-        value: bytes | None = self.store.buckets[bucket].get(key)
-        return value
+        sealed, checksum = (
+            self.store.buckets[bucket].get(key),
+            self.store.manifests[bucket].get(key),
+        )
+        return self.verifier.lookup(bucket, key, sealed, checksum)
 
-    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def stored_many(self, bucket: bytes, keys: list[bytes]) -> list[bytes]:
+        """Return the committed values of the first `keys`, which must exist."""
+        rows, _ = take_rows(self._existing(bucket, keys), len(keys))
+        return [value for _, value in rows]
+
+    def _existing(self, bucket: bytes, keys: list[bytes]) -> Iterator[Row]:
+        for key in keys:
+            value = self.stored_get(bucket, key)
+            if value is None:
+                raise self.verifier.mismatch(bucket)
+            yield key, value
+
+    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` committed rows of a range."""
-        return self.store.rows(bucket, start, end, limit)
+        return self.store.rows(self.verifier, bucket, start, end, limit)

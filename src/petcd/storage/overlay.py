@@ -20,12 +20,12 @@ from itertools import islice
 from typing import Final
 
 from petcd.base.buckets import RowRun
-from petcd.base.slices import SLICE_BYTES, take_slice
+from petcd.base.steps import STEP_BYTES, take_rows
 
 Row = tuple[bytes, bytes]
 # One step of a range scan: (rows read, key at which the next step starts). The key is None if the
 # scan has reached the end of the range.
-RowSlice = tuple[list[Row], bytes | None]
+RowBatch = tuple[list[Row], bytes | None]
 
 # Estimated bytes of file space per row in addition to its value: a 17-byte revision key, LMDB's
 # per-row header and offset, and a share of the unused space in pages.
@@ -65,6 +65,15 @@ class Overlay:
             return None
         return dict(self.runs[n].rows()).get(key)
 
+    def without_written(self, keys: list[bytes]) -> list[bytes]:
+        """Return the `keys` that this overlay neither puts nor deletes."""
+        puts, deletes = self.puts, self.deletes
+        rest = [key for key in keys if key not in puts and key not in deletes]
+        if not self.runs:
+            return rest
+        first = self.runs[0].bounds()[0]
+        return [key for key in rest if key < first or self.get_from_runs(key) is None]
+
     def put_below(self, key: bytes) -> None:
         """Prepare for a put of a `key` that is not greater than `self.last`.
 
@@ -90,7 +99,7 @@ class Overlay:
                 keys[:] = sorted(puts)
         return keys
 
-    def rows(self, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def rows(self, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` written rows with ``start <= key < end``, in key order."""
         n = bisect_left(self._run_lasts, start)
         if n == len(self.runs):
@@ -108,15 +117,15 @@ class Overlay:
             rows = [row for row in rows if start <= row[0] < stop and row[0] not in self.deletes]
         return (rows, last + b"\0") if len(rows) <= limit else (rows[:limit], rows[limit][0])
 
-    def _put_rows(self, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def _put_rows(self, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         if not self.puts or start > self.last:
             return [], None
         keys, puts = self.sorted_keys(), self.puts
         first = bisect_left(keys, start)
         last = len(keys) if end is None else bisect_left(keys, end, first)
         rows = [(key, puts[key]) for key in keys[first : min(last, first + limit)]]
-        if self.row_bytes > SLICE_BYTES:
-            rows, _ = take_slice(iter(rows), limit)
+        if self.row_bytes > STEP_BYTES:
+            rows, _ = take_rows(iter(rows), limit)
         return rows, keys[first + len(rows)] if first + len(rows) < last else None
 
 
@@ -130,8 +139,8 @@ def written_rows(overlay: Overlay, limit: int) -> Iterator[list[Row]]:
 
 
 def merge(
-    stored: RowSlice, overlays: list[Overlay], start: bytes, end: bytes | None, limit: int
-) -> RowSlice:
+    stored: RowBatch, overlays: list[Overlay], start: bytes, end: bytes | None, limit: int
+) -> RowBatch:
     """Return a chunk of stored rows with the pending writes in `overlays` applied to it.
 
     `stored` is the chunk, which was read starting at the key `start`. `overlays` must be ordered

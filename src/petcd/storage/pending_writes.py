@@ -1,6 +1,6 @@
 """The write buffer that all backends share: pending writes layered over the stored rows.
 
-Subclasses implement the storage: ``stored_get``, ``stored_rows``, ``write_commit`` and the size
+Subclasses implement the storage: the ``stored_`` methods, ``write_commit`` and the size
 methods. Writes go to one in-memory overlay per bucket. During a commit, reads check those overlays,
 then the batch being committed, then the stored rows. The ``backend`` module defines the contract.
 """
@@ -12,9 +12,11 @@ from itertools import islice
 from typing import Final
 
 from petcd.base.buckets import CHUNK_ROWS, Row, RowRun
+from petcd.base.steps import STEP_BYTES
 from petcd.storage.backend import BUCKETS, Batch
+from petcd.storage.checksums import Verifier
 from petcd.storage.journal import Journal
-from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, merge
+from petcd.storage.overlay import ROW_BYTES, Overlay, RowBatch, merge
 
 # A scan reads rows in chunks. Most scans need few rows, so the first chunk has only this many rows,
 # and later chunks are larger.
@@ -34,10 +36,11 @@ class PendingWrites:
 
     __slots__ = (
         "_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "is_entry_open", "journal",
-        "pending",
+        "pending", "verifier",
     )  # fmt: skip
 
-    def __init__(self) -> None:
+    def __init__(self, verifier: Verifier) -> None:
+        self.verifier = verifier
         self._active = {name: Overlay() for name in BUCKETS}
         # The batch being committed, from `begin_commit` to `end_commit`.
         self._batch: Batch | None = None
@@ -70,6 +73,30 @@ class PendingWrites:
                 if below.runs and (value := below.get_from_runs(key)) is not None:
                     return value
         return self.stored_get(bucket, key)
+
+    def get_many(self, bucket: bytes, keys: list[bytes]) -> list[bytes]:
+        """Return the values of immutable rows that must exist, until `STEP_BYTES` are read."""
+        overlays = self._overlays(bucket)
+        unbuffered = keys
+        for overlay in overlays:
+            unbuffered = overlay.without_written(unbuffered)
+        stored = self.stored_many(bucket, unbuffered)
+        if len(unbuffered) == len(keys):
+            return stored
+        values: list[bytes] = []
+        left, n = STEP_BYTES, 0
+        for key in keys:
+            if n < len(stored) and key is unbuffered[n]:
+                value: bytes | None = stored[n]
+                n += 1
+            else:
+                value = self.get(bucket, key)
+            assert value is not None, f"no row {key!r}"
+            values.append(value)
+            left -= len(value)
+            if left <= 0:
+                break
+        return values
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         """Buffer a put. The overlay update is inlined because this is the hot path."""
@@ -176,9 +203,23 @@ class PendingWrites:
         """Return the committed value of a key, or None."""
         raise NotImplementedError
 
-    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def stored_many(self, bucket: bytes, keys: list[bytes]) -> list[bytes]:
+        """Return the committed values of rows that must exist, until `STEP_BYTES` are read."""
+        raise NotImplementedError
+
+    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` committed rows with ``start <= key < end``."""
         raise NotImplementedError
+
+    def _overlays(self, bucket: bytes) -> list[Overlay]:
+        """Return the overlays that have writes to a bucket, oldest first."""
+        overlays = []
+        if self._batch is not None and bucket in self._batch.overlays:
+            overlays.append(self._batch.overlays[bucket])
+        active = self._active[bucket]
+        if active.puts or active.deletes or active.runs:
+            overlays.append(active)
+        return overlays
 
     def _chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int, rows_max: int
@@ -189,14 +230,8 @@ class PendingWrites:
         """
         follows: bytes | None = start
         while follows is not None and (end is None or follows < end):
-            overlays = []
-            if self._batch is not None and bucket in self._batch.overlays:
-                overlays.append(self._batch.overlays[bucket])
-            active = self._active[bucket]
-            if active.puts or active.deletes or active.runs:
-                overlays.append(active)
             stored = self.stored_rows(bucket, follows, end, rows)
-            chunk, follows = merge(stored, overlays, follows, end, rows)
+            chunk, follows = merge(stored, self._overlays(bucket), follows, end, rows)
             if chunk:
                 yield chunk
             rows = min(rows * 4, rows_max)

@@ -61,9 +61,6 @@ TLS_PIECE_BYTES: Final = 32 << 10
 """The most bytes that are decrypted at once. The size bounds the number of TLS records per step."""
 URGENT_INPUT_BYTES_MAX: Final = 2 << 10
 """Only a socket read up to this size is examined for lease renewals and health checks."""
-STREAMS_PER_STEP: Final = 256
-"""How many streams of a connection are ended in one step, at a deadline or when the connection
-closes. Also, how many connections are checked for timeouts in one step."""
 
 # -- header blocks ---------------------------------------------------------------------------------
 HEADER_BLOCK_BYTES_MAX: Final = 64 << 10

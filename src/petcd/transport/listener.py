@@ -19,8 +19,8 @@ from typing import Any, cast
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import CLIENT, Job, Scheduler
+from petcd.base.steps import STEP_ROWS
 from petcd.transport.http import HttpHandler
-from petcd.transport.limits import STREAMS_PER_STEP
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
 from petcd.transport.server_connection import ConnectionGroup, Offer, ServerConnection
@@ -200,8 +200,8 @@ class Listener(ConnectionGroup):
             self._sweeping.start()
 
     def _sweep_step(self) -> bool:
-        now, batch = self.loop.time(), self._unswept[-STREAMS_PER_STEP:]
-        del self._unswept[-STREAMS_PER_STEP:]
+        now, batch = self.loop.time(), self._unswept[-STEP_ROWS:]
+        del self._unswept[-STEP_ROWS:]
         for connection in batch:
             if connection in self.connections:
                 connection.sweep(now)

@@ -1,4 +1,4 @@
-"""The table of gRPC methods.
+"""Dispatches gRPC calls to their handlers.
 
 A `Method` holds an RPC's path, streaming kind, handler and counters. A `Router` finds methods by
 path. This module does no I/O.
@@ -7,18 +7,20 @@ path. This module does no I/O.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from petcd.transport.call_meter import CallMeter
 from petcd.transport.grpc_status import UNIMPLEMENTED
+
+if TYPE_CHECKING:
+    from petcd.wire.rpcs import Rpc
 
 UNARY: Final = 0
 SERVER_STREAM: Final = 1
 CLIENT_STREAM: Final = 2
 BIDI: Final = 3
 
-# Lease renewals and health checks, which run before other client work.
-URGENT_PATHS: Final = (b"/etcdserverpb.Lease/LeaseKeepAlive", b"/grpc.health.v1.Health/Check")
+# Lease renewals and health checks over HTTP/1, which run before other client work.
 URGENT_REQUEST_LINES: Final = (
     b"GET /health",
     b"GET /livez",
@@ -82,6 +84,8 @@ class Method:
         kind: int,
         handler: Callable[..., None],
         max_message_bytes: int | None = None,
+        *,
+        is_urgent: bool = False,
     ) -> None:
         service, _, name = path.lstrip(b"/").decode("ascii").rpartition("/")
         assert service and name and path[:1] == b"/", path
@@ -90,7 +94,7 @@ class Method:
         self.service = service
         self.name = name
         self.kind = kind
-        self.is_urgent = path in URGENT_PATHS
+        self.is_urgent = is_urgent
         self.handler: Callable[..., Any] = handler
         self.max_message_bytes = max_message_bytes
         self.observe_s: Callable[[float, int], None] | None = None
@@ -99,6 +103,12 @@ class Method:
         self.handled = [0] * 17
         self.msg_received = 0
         self.msg_sent = 0
+
+    def with_handler(self, handler: Callable[..., None]) -> Method:
+        """Return a method for the same RPC, with another handler and its own counters."""
+        return Method(
+            self.path, self.kind, handler, self.max_message_bytes, is_urgent=self.is_urgent
+        )
 
     @property
     def started(self) -> int:
@@ -133,6 +143,12 @@ class Router:
         assert method.path not in self._methods, method.path
         self._methods[method.path] = method
         self._services.add(method.service)
+
+    def serve(self, service: dict[str, Rpc], **handlers: Callable[..., None]) -> None:
+        """Add handlers for methods of a service in `wire.rpcs`, by method name."""
+        for name, handler in handlers.items():
+            rpc = service[name]
+            self.add(Method(rpc.path, rpc.kind, handler, is_urgent=rpc.is_urgent))
 
     def find(self, path: bytes) -> Method | None:
         return self._methods.get(path, self._fallback)

@@ -35,6 +35,13 @@ class BackupFacts(Message):
     is_verification_failing: bool = field(4, BOOL)
 
 
+class ScrubFacts(Message):
+    """The time since a member last verified its whole database. ``interval_s`` is 0 if disabled."""
+
+    age_s: int = field(1, INT64)
+    interval_s: int = field(2, INT64)
+
+
 class MemberFacts(Message):
     """What one member reveals about itself. A field is absent or zero if it is unknown.
 
@@ -53,6 +60,7 @@ class MemberFacts(Message):
     backup: BackupFacts | None = field(9, BackupFacts)
     has_auth: bool = field(10, BOOL)
     is_complete: bool = field(11, BOOL)
+    scrub: ScrubFacts | None = field(12, ScrubFacts)
 
 
 class DoctorRequest(Message):
@@ -110,6 +118,7 @@ class MemberHealth(Message):
     heartbeat_ms: int = field(14, INT64)
     election_ms: int = field(15, INT64)
     backup: BackupFacts | None = field(16, BackupFacts)
+    scrub: ScrubFacts | None = field(17, ScrubFacts)
 
 
 class DoctorResponse(Message):

@@ -10,9 +10,9 @@ runs of fields to the same code in `walking`.
 from __future__ import annotations
 
 from collections.abc import Generator
-from heapq import merge
 from typing import Any, Final, TypeVar
 
+from petcd.base.steps import ITEM_BYTES, STEP_ITEMS, StepBudget
 from petcd.wire import walking
 from petcd.wire.codec import Message
 from petcd.wire.varint import DecodeError, read_varint, uvarint
@@ -32,64 +32,12 @@ from petcd.wire.walking import (
     skip_field,
 )
 
-T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
-# A step handles about this many items, such as fields or keys, at about a microsecond each.
-STEP_ITEMS: Final = 1024
-# Copying this many bytes costs as much as one item.
-ITEM_BYTES: Final = 512
 # A field has at least two bytes, so a message of this length has at most STEP_ITEMS fields.
 LIGHT_BYTES: Final = 2 * STEP_ITEMS
 # The decoder passes runs of fields of about this length to `walking.merge`.
 _RUN_BYTES: Final = 256
-_SORTED_AT_ONCE: Final = 4 * STEP_ITEMS
-
-
-class Pace:
-    """Counts the work of a generator, and of the generators that it delegates to."""
-
-    __slots__ = ("_left",)
-
-    def __init__(self) -> None:
-        self._left = STEP_ITEMS
-
-    def is_due(self, items: int = 1) -> bool:
-        """Count `items` as done, and return whether the caller must yield now."""
-        self._left -= items
-        if self._left > 0:
-            return False
-        self._left = STEP_ITEMS
-        return True
-
-
-def finish(steps: Generator[None, None, T]) -> T:
-    """Run all steps of a generator without pausing, and return its result."""
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-
-
-def sort_steps(items: list[T]) -> Generator[None, None, list[T]]:
-    """Return the items in ascending order. `items` is empty afterwards."""
-    runs: list[list[Any]] = []
-    while items:
-        run: list[Any] = items[-_SORTED_AT_ONCE:]
-        del items[-_SORTED_AT_ONCE:]
-        run.sort()
-        if not items and not runs:
-            return run
-        runs.append(run)
-        yield
-    ordered: list[T] = []
-    for item in merge(*runs):
-        ordered.append(item)
-        if len(ordered) % STEP_ITEMS == 0:
-            yield
-    return ordered
 
 
 # -- decoding --------------------------------------------------------------------------------------
@@ -164,7 +112,7 @@ class _Decoder:
     def __init__(self, data: bytes, items_max: int) -> None:
         self._data = data
         self._items_max = items_max
-        self._pace = Pace()
+        self._budget = StepBudget()
 
     def merge(self, message: Any, pos: int, end: int, depth: int) -> Generator[None, None, None]:
         """Read the fields in `data[pos:end]` into `message`, like `walking.merge`."""
@@ -179,7 +127,7 @@ class _Decoder:
                 items = 8
             pos = stop
             self._trim(message, depth)
-            if self._pace.is_due(items):
+            if self._budget.spend(items):
                 yield
 
     def _end_of_run(self, tables: Tables, start: int, end: int) -> int:
@@ -220,7 +168,7 @@ class _Decoder:
         message = getattr(parent, name) if mode in (IMPLICIT, ALWAYS) else None
         if message is None:
             message = walking.blank(target, target.tables())
-        if self._pace.is_due(8):
+        if self._budget.spend(8):
             yield
         yield from self.merge(message, start, start + size, depth - 1)
         if mode >= REPEATED:
@@ -242,7 +190,7 @@ class _Decoder:
             walking.read_run(getattr(message, name), kind, data, pos, stop)
             pos = stop
             self._trim(message, depth)
-            if self._pace.is_due(_RUN_BYTES):
+            if self._budget.spend(_RUN_BYTES):
                 yield
 
     def _skip_group(self, pos: int, end: int) -> Generator[None, None, int]:
@@ -262,7 +210,7 @@ class _Decoder:
                 raise DecodeError("truncated field")
             if not groups:
                 return pos
-            if self._pace.is_due(2):
+            if self._budget.spend(2):
                 yield
 
     def _trim(self, message: Any, depth: int) -> None:
@@ -291,10 +239,10 @@ def encode_steps(message: Message) -> Generator[None, None, bytes]:
 
 def encode_parts_steps(message: Message) -> Generator[None, None, list[bytes]]:
     """Encode a message as a list of parts, each of which is the work of about one step."""
-    return (yield from _encode(message, Pace()))
+    return (yield from _encode(message, StepBudget()))
 
 
-def _encode(message: Any, pace: Pace) -> Generator[None, None, list[bytes]]:
+def _encode(message: Any, budget: StepBudget) -> Generator[None, None, list[bytes]]:
     parts: list[bytes] = []
     out: list[bytes] = []
     for row in message.tables().rows:
@@ -305,7 +253,7 @@ def _encode(message: Any, pace: Pace) -> Generator[None, None, list[bytes]]:
             continue
         for element in value if mode == REPEATED else (value,):
             if kind == MESSAGE and not element.tables().is_flat:
-                inner = yield from _encode(element, pace)
+                inner = yield from _encode(element, budget)
                 out += (tag, uvarint(sum([len(part) for part in inner])), inner[0])
                 if len(inner) > 1:
                     parts += (b"".join(out), *inner[1:])
@@ -313,7 +261,7 @@ def _encode(message: Any, pace: Pace) -> Generator[None, None, list[bytes]]:
             else:
                 walking.write_field(out, kind, tag, element)
             copied = len(out[-1]) if out else 0
-            if pace.is_due((8 if kind == MESSAGE else 2) + copied // ITEM_BYTES):
+            if budget.spend((8 if kind == MESSAGE else 2) + copied // ITEM_BYTES):
                 parts.append(b"".join(out))
                 out.clear()
                 yield
@@ -326,7 +274,7 @@ def release_steps(message: Any) -> Generator[None, None, None]:
 
     Freeing the largest transaction at once would take tens of milliseconds.
     """
-    pace, pending = Pace(), [message]
+    budget, pending = StepBudget(), [message]
     while pending:
         parent = pending.pop()
         for name, kind, mode, _, _ in parent.tables().rows:
@@ -339,5 +287,5 @@ def release_steps(message: Any) -> Generator[None, None, None]:
             pending += (parent, *value[-16:])
             del value[-16:]
             break
-        if pace.is_due(2):
+        if budget.spend(2):
             yield

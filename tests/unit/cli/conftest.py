@@ -4,11 +4,8 @@ from collections.abc import Callable
 
 import pytest
 from commands import Ran, run
-from fake_servers import serving
 
 from petcd.cli import etcdctl as program
-
-serve = pytest.fixture(serving, name="serve")
 
 
 @pytest.fixture

@@ -15,6 +15,8 @@ from petcd.server.start.offline_checks import hash_snapshot, verify
 from petcd.storage.backup.encryption import load_keys
 from petcd.storage.backup.replay import State
 from petcd.storage.snapshots.file import check_digest
+from petcd.storage.wal.log import Wal
+from petcd.wire.internal import Metadata
 from tests.support.backup_histories import Backup, random_history
 from tests.support.commands import Ran, run
 
@@ -99,6 +101,12 @@ def test_the_default_bump_exceeds_the_whole_backup_and_is_marked_compacted(
     assert "at revision 14;" in ran.out and "will reuse for different data" in ran.err
 
 
+def cluster_id(data_dir: str) -> int:
+    wal, replay = Wal.open(f"{data_dir}/member/wal", (3, 1), background=False)
+    wal.close()
+    return Metadata.decode(replay.metadata).ClusterID
+
+
 def test_the_printed_flags_give_other_members_the_same_state(files: list[Path]) -> None:
     def restore(name: str, *flags: str) -> Ran:
         member = ("--name", name, "--initial-advertise-peer-urls", f"http://{name}:2380")
@@ -110,6 +118,48 @@ def test_the_printed_flags_give_other_members_the_same_state(files: list[Path]) 
     assert restore("b", *flags).code == 0
     first, second = verify("a", ""), verify("b", "")
     assert repr(first.hash) == repr(second.hash) and first.member_id != second.member_id
+    assert restore("c").code == 0  # The latest state is now another state.
+    assert cluster_id("a") == cluster_id("b") != cluster_id("c")
+
+
+@pytest.mark.parametrize(
+    "words", ["verify", "restore --data-dir new", "prune --retention 0", "snapshot"]
+)
+def test_an_empty_restart_makes_every_command_list_the_candidates(
+    files: list[Path], words: str
+) -> None:
+    Backup(Path("backups"), HISTORY, timeline="empty", delay_ms=10**6).snapshot(0)
+    before = sorted(Path().rglob("*"))
+    ran = backup(*words.split(), "backups")
+    assert ran.code == 1 and sorted(Path().rglob("*")) == before
+    assert "--timeline empty  (0 keys at revision 1, 2023-11-14T22:30:00.000Z)" in ran.err
+    assert f"--timeline t  ({len(HISTORY[60].keys)} keys at " in ran.err
+
+
+def test_prune_counts_back_from_the_end_and_spares_a_damaged_copy(files: list[Path]) -> None:
+    writer = Backup(Path("backups"), random_history(5, 90))
+    writer.snapshot(60)
+    last = writer.segments(60, 90)[-1]
+    prune = ("prune", "backups", "--retention-count=1")
+    assert "removed 0 of 11" in backup(*prune, "--retention=7d").out
+    assert "would remove 7 of 11" in backup(*prune, "--retention=2s", "--dry-run").out
+    last.rename("away")
+    assert backup(*prune, "--retention=2s").code == 1 and all(map(Path.exists, files))
+    os.rename("away", last)
+    assert backup(*prune, "--retention=2s").code == 0 and not any(map(Path.exists, files))
+    assert backup("verify", "backups").code == 0
+
+
+def test_unknown_users_need_a_flag_unless_another_writer_has_them(files: list[Path]) -> None:
+    history = random_history(5, 90)
+    filler, exact = Backup(Path("backups"), history), Backup(Path("backups"), history, "b")
+    filler.segment(60, 90, batch=1000, fills_gap=True)
+    words = ("restore", "backups", "--to-revision", history[70].mark.revision, "--snapshot")
+    ran = backup(*words, "1")
+    assert ran.code == 1 and "--to-index 90" in ran.err
+    assert backup(*words, "1", "--allow-stale-users").code == 0
+    exact.segments(60, 80)
+    assert backup(*words, "2").code == 0
 
 
 def test_a_snapshot_file_has_the_recorded_hash_and_is_never_overwritten(files: list[Path]) -> None:
@@ -171,6 +221,11 @@ def test_an_encrypted_backup_needs_its_key(tmp_path: Path) -> None:
         ("verify backups/t", 1, "is one timeline of a backup"),
         ("verify .", 1, "contains no backup"),
         ("list none", 1, "none: No such file or directory"),
+        ("prune backups", 2, "--retention 30d"),
+        ("prune backups --retention 1M", 2, "such as 12h or 7d"),
+        ("prune backups --retention=-1d", 2, "must not be negative"),
+        ("snapshot backups --timeout 0", 1, "check that a member"),
+        ("restore backups --data-dir x --to-index 31", 1, "cannot restore index 31"),
         ("list", 2, "expected one argument"),
         ("list backups -w yaml", 2, "must be table or json"),
     ],
@@ -204,6 +259,7 @@ def test_times_may_be_rfc_3339_local_or_relative(
     [
         *((text, "not a valid time") for text in ("10m", "3 months ago", "01/02/2023", "1:", "9")),
         *((text, "not a valid time") for text in ("9999w ago", "0001-01-01", "1700000000")),
+        ("1M ago", "minutes or months"),
         ("2023-10-29 02:30", "ambiguous"),
         ("2023-03-26 02:30", "ambiguous"),
     ],

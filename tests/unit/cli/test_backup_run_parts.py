@@ -92,12 +92,12 @@ class FakeSource:
     ],
 )
 def test_a_cluster_with_another_history_is_recognized(source: FakeSource, reason: str) -> None:
-    history = History(revision=5, raft_index=20, witness=(row_key(5, 0), STORED.encode()))
+    history = History(revision=5, raft_index=20, witnesses=((row_key(5, 0), STORED.encode()),))
     assert divergence(source, history) == reason
 
 
 def test_a_cluster_that_lacks_the_last_delete_has_another_history() -> None:
-    history = History(revision=6, witness=(row_key(6, 0) + b"t", tombstone_value(b"k")))
+    history = History(revision=6, witnesses=((row_key(6, 0) + b"t", tombstone_value(b"k")),))
     assert divergence(FakeSource(), history) and not divergence(FakeSource(kv=None), history)
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from petcd.cli.keys.sources import Difference, differences
 from petcd.cli.keys.tree import Branch, grow
 from petcd.tools.keys.file import Dump, InvalidDump, NewFile
 from petcd.tools.keys.lines import End, Head, InvalidLine, Lease, Line, Node, Pair, read, written
 from petcd.tools.keys.sorting import sorted_rows
+from petcd.tools.keys.sources import Difference, differences
 
 HEAD = written(Head(3, 7, "2026-01-31T12:00:00Z"))
 END = written(End())

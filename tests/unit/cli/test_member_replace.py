@@ -7,9 +7,11 @@ import pytest
 
 from petcd.cli.ctl import member_replace
 from petcd.cli.ctl.exits import CommandError
-from petcd.cli.ctl.printers import Health
+from petcd.cli.ctl.output.printers import Health
 from petcd.storage.datadir import DataDir
 from petcd.storage.wal.log import Wal
+from petcd.tools import ToolError
+from petcd.tools.replaced_data import plan_moves
 from petcd.wire.cluster import Member
 from petcd.wire.internal import Metadata
 
@@ -45,13 +47,13 @@ def test_the_others_must_be_a_majority(
 
 
 def test_data_of_a_running_member_is_not_moved(tmp_path: Path) -> None:
-    with pytest.raises(CommandError, match="is not a member's data directory"):
-        member_replace._moves(str(tmp_path), "", 1)
+    with pytest.raises(ToolError, match="is not a member's data directory"):
+        plan_moves(str(tmp_path), "", 1)
     running = DataDir(path=str(tmp_path))
-    with pytest.raises(CommandError, match=r"is in use by process \d+, .*; is the member stopped"):
-        member_replace._moves(str(tmp_path), "", 1)
+    with pytest.raises(ToolError, match=r"is in use by process \d+, .*; is the member stopped"):
+        plan_moves(str(tmp_path), "", 1)
     running.close()
-    ((source, target),) = member_replace._moves(str(tmp_path), "", 1)
+    ((source, target),) = plan_moves(str(tmp_path), "", 1)
     assert source == str(tmp_path / "member")
     assert Path(target).name.startswith(".member.replaced-")
 
@@ -59,12 +61,12 @@ def test_data_of_a_running_member_is_not_moved(tmp_path: Path) -> None:
 def test_a_log_that_is_not_there_or_another_members_changes_nothing(tmp_path: Path) -> None:
     data_dir, wal_dir = str(tmp_path / "data"), str(tmp_path / "wal")
     DataDir(path=data_dir, wal_dir=wal_dir).close()
-    with pytest.raises(CommandError, match="there is no WAL in "):
-        member_replace._moves(data_dir, wal_dir, 1)
+    with pytest.raises(ToolError, match="there is no WAL in "):
+        plan_moves(data_dir, wal_dir, 1)
     Wal.create(wal_dir, Metadata(NodeID=1, ClusterID=9).encode(), background=False).close()
-    with pytest.raises(CommandError, match="the data belongs to member 1, not 2"):
-        member_replace._moves(data_dir, wal_dir, 2)
-    assert [source for source, _ in member_replace._moves(data_dir, wal_dir, 1)][1] == wal_dir
+    with pytest.raises(ToolError, match="the data belongs to member 1, not 2"):
+        plan_moves(data_dir, wal_dir, 2)
+    assert [source for source, _ in plan_moves(data_dir, wal_dir, 1)][1] == wal_dir
 
 
 def test_a_log_in_a_folder_that_may_not_be_written_to_changes_nothing(
@@ -76,8 +78,8 @@ def test_a_log_in_a_folder_that_may_not_be_written_to_changes_nothing(
     (tmp_path / "disk").mkdir()
     Wal.create(wal_dir, Metadata(NodeID=1, ClusterID=9).encode(), background=False).close()
     monkeypatch.setattr("os.access", lambda path, mode: path != str(tmp_path / "disk"))
-    with pytest.raises(CommandError, match=r"wal/? cannot be moved aside: .*/disk is not writ"):
-        member_replace._moves(data_dir, wal_dir + "/", 1)
+    with pytest.raises(ToolError, match=r"wal/? cannot be moved aside: .*/disk is not writ"):
+        plan_moves(data_dir, wal_dir + "/", 1)
 
 
 def test_a_file_system_cannot_be_moved_aside(
@@ -85,5 +87,5 @@ def test_a_file_system_cannot_be_moved_aside(
 ) -> None:
     (tmp_path / "member").mkdir()
     monkeypatch.setattr("os.path.ismount", lambda path: path == str(tmp_path / "member"))
-    with pytest.raises(CommandError, match="it is a mount point"):
-        member_replace._moves(str(tmp_path), "", 1)
+    with pytest.raises(ToolError, match="it is a mount point"):
+        plan_moves(str(tmp_path), "", 1)

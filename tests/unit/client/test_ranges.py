@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.client.ranges import prefix_end
+from petcd.wire.ranges import prefix_end
 
 
 @pytest.mark.parametrize(

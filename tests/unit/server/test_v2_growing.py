@@ -11,7 +11,7 @@ from petcd.server.membership.v2_entries import is_v2
 from petcd.transport.http import HttpRequest
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
-from tests.unit.server.test_member_changes import V2, add_and_start, do
+from tests.unit.server.membership.test_member_changes import V2, add_and_start, do
 
 FORM = [(b"content-type", b"application/x-www-form-urlencoded")]
 

@@ -5,11 +5,11 @@ import random
 import pytest
 
 from petcd.core.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN
-from petcd.core.mvcc.watch_output import BACKLOG_MAX
+from petcd.core.mvcc.watch.output import BACKLOG_MAX
 from petcd.wire.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.watch import WatchCreateRequest, WatchResponse
-from tests.unit.mvcc.watch.conftest import Sink
-from tests.unit.server.test_apply_queue import propose
+from tests.unit.core.mvcc.watch.conftest import Sink
+from tests.unit.server.cycle.test_apply_queue import propose
 
 JUNK = {"key": b"/junk/", "range_end": b"/junk0"}
 

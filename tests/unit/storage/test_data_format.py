@@ -18,7 +18,7 @@ def contents(path: Path) -> list[str]:
 
 def test_a_new_directory_says_its_format(tmp_path: Path) -> None:
     DataDir(path=str(tmp_path)).close()
-    assert (tmp_path / "member" / "format").read_text() == "1 0.1.0\n"
+    assert (tmp_path / "member" / "format").read_text() == "2 0.3.0\n"
     DataDir(path=str(tmp_path)).close()
 
 
@@ -30,7 +30,7 @@ def test_a_directory_without_a_number_has_format_1(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("layout", ["a number in it", "a file in its place"])
 @pytest.mark.parametrize(
-    ("line", "way_out"), [("2 0.7.0", "petcd 0.7.0 or newer"), ("12", "a newer petcd")]
+    ("line", "way_out"), [("3 0.7.0", "petcd 0.7.0 or newer"), ("12", "a newer petcd")]
 )
 def test_a_later_format_is_refused_and_left_alone(
     tmp_path: Path, layout: str, line: str, way_out: str

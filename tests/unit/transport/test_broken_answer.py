@@ -11,7 +11,7 @@ from petcd.transport.http2.frame_format import INTERNAL_ERROR
 from petcd.transport.options import TransportLimits
 
 if TYPE_CHECKING:
-    from .conftest import Service
+    from tests.unit.transport.conftest import Service
 
 HEAD = [(":method", "GET"), (":scheme", "http"), (":path", "/"), (":authority", "h")]
 

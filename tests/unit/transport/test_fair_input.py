@@ -11,21 +11,22 @@ import pytest
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import RAFT, CallerGone, Scheduler, Steps, Wakeup, run_for
+from petcd.base.steps import STEP_ROWS
 from petcd.transport.buffer_budget import STALL_CHECKS
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.call import Call
-from petcd.transport.limits import OUTPUT_CHUNK_BYTES, STREAMS_PER_STEP
+from petcd.transport.limits import OUTPUT_CHUNK_BYTES
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
-from petcd.transport.router import BIDI, UNARY, URGENT_PATHS, Method, Router
+from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.transport.scheduled_connection import ByteQueue
-from tests.unit.transport.test_listener import Loop, Socket
+from tests.integration.transport.test_listener import Loop, Socket
 
 REQUEST_S = 0.0005
 REQUESTS_PER_ITERATION_MAX = 20  # the budgets of inline input, output and queued steps
-KEEP_ALIVE, HEALTH = URGENT_PATHS
+KEEP_ALIVE, HEALTH = b"/t.T/UrgentStream", b"/t.T/UrgentNow"
 GET = b"GET /flood HTTP/1.1\r\nHost: h\r\n\r\n"
 
 
@@ -61,10 +62,17 @@ class Site:
         self.scheduler = Scheduler(self.loop, lambda: self.spent_s, self._long_step)
         router = Router()
         for path in (b"/t.T/Now", HEALTH):
-            router.add(Method(path, UNARY, lambda call, body: call.reply(self._work(body))))
+            router.add(
+                Method(
+                    path,
+                    UNARY,
+                    lambda call, body: call.reply(self._work(body)),
+                    is_urgent=b"Urgent" in path,
+                )
+            )
         router.add(Method(b"/t.T/Later", UNARY, lambda call, body: self.calls.append(call)))
         for path in (b"/t.T/Stream", KEEP_ALIVE):
-            router.add(Method(path, BIDI, self._stream))
+            router.add(Method(path, BIDI, self._stream, is_urgent=b"Urgent" in path))
 
         async def create() -> Listener:
             return Listener(router, self._http, limits, scheduler=self.scheduler, **options)
@@ -276,7 +284,7 @@ def test_the_work_of_a_caller_that_has_gone_is_closed(how: str) -> None:
 @pytest.mark.parametrize("how", ["disconnect", "deadline"])
 def test_many_calls_end_in_steps(how: str) -> None:
     site = Site()
-    protocol, count = site.connect(), 5 * STREAMS_PER_STEP
+    protocol, count = site.connect(), 5 * STEP_ROWS
     for index in range(1, count + 1):
         opening = headers(index, b"/t.T/Later", (b"grpc-timeout", b"1S"))
         protocol.data_received(opening + f.frame(f.DATA, 1, sid(index), message(b"")))
@@ -286,7 +294,7 @@ def test_many_calls_end_in_steps(how: str) -> None:
         protocol.transport.abort()
     else:
         site.loop.now += 2
-    assert len(site.served) <= STREAMS_PER_STEP and site.run() <= STREAMS_PER_STEP
+    assert len(site.served) <= STEP_ROWS and site.run() <= STEP_ROWS
     assert len(site.served) == count
 
 

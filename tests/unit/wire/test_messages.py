@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from petcd.wire import codec
 from petcd.wire.codec import Field, Message
 
+pytestmark = pytest.mark.slow
+
 KINDS = {
     FieldDescriptor.TYPE_INT64: codec.INT64,
     FieldDescriptor.TYPE_UINT64: codec.UINT64,

@@ -5,16 +5,10 @@ from random import Random
 
 import pytest
 
+from petcd.base.steps import finish, sort_steps
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.kv import Compare, PutRequest, RequestOp, TxnRequest
-from petcd.wire.stepwise import (
-    decode_steps,
-    encode_steps,
-    finish,
-    is_light,
-    release_steps,
-    sort_steps,
-)
+from petcd.wire.stepwise import decode_steps, encode_steps, is_light, release_steps
 from petcd.wire.varint import uvarint
 from petcd.wire.watch import WatchRequest
 

@@ -18,11 +18,9 @@ from petcd.client.endpoint import Endpoint
 from petcd.client.errors import ClientError
 from petcd.client.tls import ClientTls
 from petcd.proxy.grpc.forwarding import metadata_of
-from petcd.transport.router import UNARY, Method
 from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import DoctorRequest, DoctorResponse
 
-DOCTOR: Final = b"/petcd.Console/Doctor"
 MEMBER_TIMEOUT_S: Final = 1.5
 """A member that takes longer counts as unreachable. The page then shows a frozen member within a
 few seconds."""
@@ -63,8 +61,8 @@ class Examinations:
             task.cancel()
 
 
-def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None) -> Method:
-    """Return the Doctor method of `petcd console`."""
+def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None) -> Examinations:
+    """Return the handler of the Doctor method in `petcd console`."""
     page_tls = None if tls is None else tls.with_protocol("http/1.1")
     auth: bool | None = None
     auth_until_s = 0.0
@@ -87,4 +85,4 @@ def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None) -> Metho
         async with aclosing(source):
             return await examine(source, options)
 
-    return Method(DOCTOR, UNARY, Examinations(examine_for).handle)
+    return Examinations(examine_for)

@@ -14,17 +14,16 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from petcd.api.console.audit_page import AUDIT_LOG
-from petcd.api.console.lookups import CHILDREN, SEARCH
-from petcd.api.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
-from petcd.api.console.usage import register_usage
+from petcd.api.console.usage import remote_usage
 from petcd.api.console.walks import Read, Walk, children, search
-from petcd.api.json_gateway.routes import TABLE
+from petcd.api.json_gateway.routes import PREFIX
 from petcd.api.v3.inner_calls import CallError, InnerCall, Resume, Waits, handler_of, inner_call
+from petcd.client.methods import DEFRAGMENT, MOVE_LEADER, RANGE, STATUS
 from petcd.proxy.grpc.forwarding import GrpcForwarding
 from petcd.transport.grpc_status import CANCELLED, OK, UNAVAILABLE
 from petcd.transport.hpack import Field
-from petcd.transport.router import BIDI, SERVER_STREAM, UNARY, Method, Router
+from petcd.transport.router import UNARY, Method, Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import (
     AuditLogResponse,
@@ -43,52 +42,36 @@ from petcd.wire.maintenance import (
     StatusRequest,
     StatusResponse,
 )
+from petcd.wire.usage import TOP, UsageRequest
 
-_RANGE: Final = b"/etcdserverpb.KV/Range"
-_STATUS: Final = b"/etcdserverpb.Maintenance/Status"
-_DEFRAGMENT: Final = b"/etcdserverpb.Maintenance/Defragment"
-_MOVE_LEADER: Final = b"/etcdserverpb.Maintenance/MoveLeader"
 STATUS_TIMEOUT_S: Final = 4.0
 """How long a member has to accept a connection and return its status. This is slightly longer than
 the console's dial timeout (`standalone.DIAL_TIMEOUT_S`)."""
-_STREAMS: Final = {
-    **dict.fromkeys(("Watch", "LeaseKeepAlive"), BIDI),
-    **dict.fromkeys(("Snapshot", "Observe"), SERVER_STREAM),
-}
 
 
-def forwarded(forwarding: GrpcForwarding) -> Router:
-    """Return a router that forwards every method that the JSON gateway exposes."""
-    router = Router()
-    entries = {(service, entry[0]) for service, paths in TABLE.items() for entry in paths.values()}
-    for service, name in sorted(entries):
-        path, kind = f"/{service}/{name}".encode(), _STREAMS.get(name, UNARY)
-        pass_on = _pass_on if kind == UNARY else _pass_stream_on
-        router.add(Method(path, kind, partial(pass_on, forwarding, path)))
-    return router
-
-
-def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Router:
-    """Return a router for the console-only methods, which are not part of the v3 API.
+def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Router:
+    """Return a router for the methods of the JSON gateway and of the console.
 
     `forwarding` sends calls to any available member, and serves key listings and searches. `each`
     holds one forwarder per member, for requests to a particular member.
     """
-    read = partial(_pass_on, forwarding, _RANGE)
-    router = Router()
-    for path, kind, walk in (
-        (CHILDREN, ChildrenRequest, children),
-        (SEARCH, SearchRequest, search),
-    ):
-        steps = partial(_read_all, read, walk)
-        router.add(Method(path, UNARY, handler_of(kind, steps)))
-    register_usage(router, partial(_pass_on, forwarding))
-    router.add(Method(AUDIT_LOG, UNARY, _has_no_audit_log))
-    router.add(Method(MEMBERS, UNARY, handler_of(MembersRequest, partial(_show_members, each))))
-    move_leader = handler_of(MoveLeaderRequest, partial(_move_leader, each))
-    router.add(Method(MOVE_LEADER, UNARY, move_leader))
-    defragment = handler_of(DefragmentMemberRequest, partial(_defragment, each))
-    router.add(Method(DEFRAGMENT, UNARY, defragment))
+    router, forward = Router(), partial(_pass_on, forwarding)
+    for rpc in rpcs.json_routes(PREFIX).values():
+        if router.find(rpc.path) is None:
+            pass_on = _pass_on if rpc.kind == UNARY else _pass_stream_on
+            router.add(Method(rpc.path, rpc.kind, partial(pass_on, forwarding, rpc.path)))
+    read = partial(forward, RANGE)
+    router.serve(rpcs.USAGE, Usage=handler_of(UsageRequest, partial(remote_usage, forward)))
+    router.serve(
+        rpcs.CONSOLE,
+        Children=handler_of(ChildrenRequest, partial(_read_all, read, children)),
+        Search=handler_of(SearchRequest, partial(_read_all, read, search)),
+        Top=partial(forward, TOP),
+        AuditLog=_has_no_audit_log,
+        Members=handler_of(MembersRequest, partial(_show_members, each)),
+        MoveLeader=handler_of(MoveLeaderRequest, partial(_move_leader, each)),
+        Defragment=handler_of(DefragmentMemberRequest, partial(_defragment, each)),
+    )
     return router
 
 
@@ -132,7 +115,7 @@ def _move_leader(each: Sequence[GrpcForwarding], call: Any, wanted: MoveLeaderRe
     # A partitioned member may still believe that it leads, so prefer the highest term.
     for forwarder, status in sorted(found, key=lambda pair: -pair[1].raftTerm):
         if status.header is not None and status.header.member_id == status.leader:
-            yield inner_call(call, partial(_pass_on, forwarder, _MOVE_LEADER), wanted)
+            yield inner_call(call, partial(_pass_on, forwarder, MOVE_LEADER), wanted)
             return MoveLeaderResponse()
     raise CallError(
         UNAVAILABLE,
@@ -146,7 +129,7 @@ def _defragment(
 ) -> Waits:
     for forwarder, status in (yield partial(_query_statuses, each, call)):
         if status.header is not None and status.header.member_id == wanted.ID:
-            yield inner_call(call, partial(_pass_on, forwarder, _DEFRAGMENT), DefragmentRequest())
+            yield inner_call(call, partial(_pass_on, forwarder, DEFRAGMENT), DefragmentRequest())
             return DefragmentResponse()
     raise CallError(UNAVAILABLE, "the member does not respond or is not listed in --endpoints")
 
@@ -181,7 +164,7 @@ def _query_statuses(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -
     timer = asyncio.get_running_loop().call_later(STATUS_TIMEOUT_S, give_up)
     for forwarder in each:
         inner = InnerCall(call, partial(received, forwarder))
-        one = _pass_on(forwarder, _STATUS, inner, StatusRequest().encode())
+        one = _pass_on(forwarder, STATUS, inner, StatusRequest().encode())
         if forwarder in left:
             left[forwarder] = one
 

@@ -15,33 +15,26 @@ from petcd.api.console.walks import SCANNED_KEYS_MAX, Read, Search, children
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
-from petcd.base.slices import SLICE_BYTES
-from petcd.client.ranges import FROM_KEY
+from petcd.base.steps import STEP_BYTES, STEP_KEYS, STEP_ROWS, StepBudget
 from petcd.core.auth import Identity
 from petcd.transport.grpc_status import CANCELLED
 from petcd.transport.http2.call import CancellableCall
-from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import ChildrenRequest, ChildrenResponse, SearchRequest, SearchResponse
 from petcd.wire.fast.hot import kv_value
 from petcd.wire.kv import KeyValue
+from petcd.wire.ranges import FROM_KEY
 
-CHILDREN: Final = b"/petcd.Console/Children"
-SEARCH: Final = b"/petcd.Console/Search"
-CHILDREN_PER_SLICE: Final = 50
+KEYS_PER_SCAN: Final = 5_000
+"""How many keys one step of `_search_unordered` matches, all in one call."""
 KEYS_PER_READ: Final = 2_000
 """How many keys a search of key names reads at a time. The search makes two passes over each batch,
 first to read the keys and then to match them. A batch of this size is small enough to stay in the
 CPU cache between the passes."""
-READS_PER_SLICE: Final = 5
-KEYS_PER_SLICE: Final = 5_000
-"""How many keys `_search_unordered` scans before it lets other requests run. A smaller number would
-make the search yield more often, and therefore take longer on a busy member."""
-VALUES_PER_SLICE: Final = 500
 
 Request = ChildrenRequest | SearchRequest
 Response = ChildrenResponse | SearchResponse
-Slice = tuple[list[tuple[bytes, bytes]], int, bytes]
+Batch = tuple[list[tuple[bytes, bytes]], int, bytes]
 """The result of one read in a search: the key-value pairs to examine, the number of keys scanned,
 and the next key (empty at the end of the range)."""
 
@@ -52,11 +45,6 @@ class Lookups:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._store = host.member.store
-
-    def register(self, router: Router) -> None:
-        """Add the methods to the router."""
-        router.add(Method(CHILDREN, UNARY, self.children))
-        router.add(Method(SEARCH, UNARY, self.search))
 
     def children(self, call: CancellableCall, body: bytes) -> None:
         """Handle Children, which lists one level of the key tree."""
@@ -127,7 +115,7 @@ class Lookups:
                 result = self._store.range(wanted)
                 kvs = [KeyValue.decode(kv) for kv in result.kvs]
                 wanted = walk.send(Read(kvs, result.count))
-                if count % CHILDREN_PER_SLICE == 0:
+                if count % (STEP_ROWS // 4) == 0:
                     yield
         except StopIteration as end:
             response: ChildrenResponse = end.value
@@ -146,14 +134,14 @@ class Lookups:
         read, looked_at_max = self._keys_with, inf
         if request.in_values:
             read, looked_at_max = self._values, SCANNED_KEYS_MAX
-        reads = itertools.count(1)
+        budget = StepBudget(2 * KEYS_PER_SCAN)
         while search.response.looked_at < looked_at_max:
             pairs, looked_at, key = read(search, key, end)
             is_enough = search.scan(pairs)
             search.response.looked_at += looked_at - len(pairs)
             if is_enough or not key:
                 return search.response
-            if request.in_values or next(reads) % READS_PER_SLICE == 0:
+            if request.in_values or budget.spend(KEYS_PER_READ):
                 yield
         search.response.next_key = key
         return search.response
@@ -169,7 +157,7 @@ class Lookups:
         during the scan. In both cases the caller must search again in key order.
         """
         search, looked_at, hits = Search(request), 0, []
-        for keys in self._store.keys_in_memory(KEYS_PER_SLICE):
+        for keys in self._store.keys_in_memory(KEYS_PER_SCAN):
             if keys is None:
                 return None
             looked_at += len(keys)
@@ -186,15 +174,15 @@ class Lookups:
             return []
         return [key for key in keys if search.find_in(key) >= 0 and not self._store.hides(key)]
 
-    def _keys_with(self, search: Search, key: bytes, end: bytes) -> Slice:
+    def _keys_with(self, search: Search, key: bytes, end: bytes) -> Batch:
         keys = self._store.keys_from(key, end, KEYS_PER_READ)
         next_key = keys[-1] + b"\0" if len(keys) == KEYS_PER_READ else b""
         return [(hit, b"") for hit in self._hits(search, keys)], len(keys), next_key
 
-    def _values(self, search: Search, key: bytes, end: bytes) -> Slice:
-        store, pairs, left = self._store, [], SLICE_BYTES
-        keys = store.keys_from(key, end, VALUES_PER_SLICE)
-        next_key = keys[-1] + b"\0" if len(keys) == VALUES_PER_SLICE else b""
+    def _values(self, search: Search, key: bytes, end: bytes) -> Batch:
+        store, pairs, left = self._store, [], STEP_BYTES
+        keys = store.keys_from(key, end, STEP_KEYS)
+        next_key = keys[-1] + b"\0" if len(keys) == STEP_KEYS else b""
         looked_at = len(keys)
         for count, each in enumerate(keys, 1):
             pair = None if store.hides(each) else store.get(each)

@@ -2,16 +2,7 @@
 
     GET  /console/               the page; /console redirects here
     GET  /console/NAME           JavaScript modules and style sheets
-    POST /console/api/children   lists one level of the key tree
-    POST /console/api/search     searches keys or values for a text
-    POST /console/api/members    returns the status of all members
-    POST /console/api/move-leader transfers leadership, also through a follower
-    POST /console/api/samples    returns the last hour of samples for the charts (members only)
-    POST /console/api/defragment defragments one member (`petcd console` only)
-    POST /console/api/doctor     returns the findings of `petcd doctor`
-    POST /console/api/usage      returns the figures of `petcd usage`
-    POST /console/api/top        returns the figures of `petcd top`
-    POST /console/api/audit-log  returns the latest audit records
+    POST /console/api/NAME       the methods that have such a route in `wire.rpcs`
 
 Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` header must name
 this server by one of its own host names (`json_gateway.origin_policy`).
@@ -22,53 +13,18 @@ from __future__ import annotations
 from asyncio import AbstractEventLoop
 from typing import Final
 
-from petcd.api.console.audit_page import AUDIT_LOG
-from petcd.api.console.doctor import DOCTOR
 from petcd.api.console.files import INDEX, PROTECTION, READ_ONLY_INDEX, files
-from petcd.api.console.lookups import CHILDREN, SEARCH
-from petcd.api.console.members import DEFRAGMENT, MEMBERS, MOVE_LEADER
-from petcd.api.console.samples import SAMPLES
 from petcd.api.json_gateway.calls import JsonCall
 from petcd.api.json_gateway.origin_policy import OriginError, OriginPolicy
 from petcd.api.json_gateway.responses import JSON, error_body, send_status
-from petcd.api.json_gateway.routes import Route
-from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.routes import routes_to
 from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import Router
-from petcd.wire.codec import Message
-from petcd.wire.console import (
-    AuditLogRequest,
-    AuditLogResponse,
-    ChildrenRequest,
-    ChildrenResponse,
-    DefragmentMemberRequest,
-    MembersRequest,
-    MembersResponse,
-    SamplesRequest,
-    SamplesResponse,
-    SearchRequest,
-    SearchResponse,
-)
-from petcd.wire.doctor import DoctorRequest, DoctorResponse
-from petcd.wire.maintenance import DefragmentResponse, MoveLeaderRequest, MoveLeaderResponse
-from petcd.wire.usage import TOP, USAGE, TopRequest, TopResponse, UsageRequest, UsageResponse
 
 PREFIX: Final = "/console"
 _PAGE: Final = PREFIX + "/"
-_OWN_REQUESTS: Final[dict[str, tuple[bytes, type[Message], type[Message]]]] = {
-    PREFIX + "/api/children": (CHILDREN, ChildrenRequest, ChildrenResponse),
-    PREFIX + "/api/search": (SEARCH, SearchRequest, SearchResponse),
-    PREFIX + "/api/members": (MEMBERS, MembersRequest, MembersResponse),
-    PREFIX + "/api/move-leader": (MOVE_LEADER, MoveLeaderRequest, MoveLeaderResponse),
-    PREFIX + "/api/samples": (SAMPLES, SamplesRequest, SamplesResponse),
-    PREFIX + "/api/defragment": (DEFRAGMENT, DefragmentMemberRequest, DefragmentResponse),
-    PREFIX + "/api/doctor": (DOCTOR, DoctorRequest, DoctorResponse),
-    PREFIX + "/api/usage": (USAGE, UsageRequest, UsageResponse),
-    PREFIX + "/api/top": (TOP, TopRequest, TopResponse),
-    PREFIX + "/api/audit-log": (AUDIT_LOG, AuditLogRequest, AuditLogResponse),
-}
 ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at its own URL"
 
 
@@ -92,11 +48,7 @@ class ConsoleRoutes:
         self._loop = loop
         self._pages = pages
         self._message_bytes_max = message_bytes_max
-        self._routes: dict[str, Route] = {}
-        for path, (name, request, response) in _OWN_REQUESTS.items():
-            method = router.find(name)
-            if method is not None:
-                self._routes[path] = Route(method, shape_of(request), shape_of(response))
+        self._routes = routes_to(router, False, prefix=PREFIX)
 
     def paths(self) -> list[str]:
         """Return the paths that are served, except for the static files."""

@@ -10,17 +10,13 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from petcd.api.console.members import serve_if
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
-from petcd.api.v3.callers import allow_all
 from petcd.api.v3.header import header_message
 from petcd.transport.http2.call import CancellableCall
-from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import Sample, SamplesRequest, SamplesResponse
 
-SAMPLES: Final = b"/petcd.Console/Samples"
 INTERVAL_S: Final = 5
 KEPT_S: Final = 3600
 
@@ -46,18 +42,14 @@ class Samples:
         """Store a sample, and drop the oldest sample if an hour of samples is stored."""
         self._kept.append((sample.time_ms, SamplesResponse(samples=[sample]).encode()))
 
-    def register(self, router: Router) -> None:
-        """Add the method to the router."""
-        router.add(Method(SAMPLES, UNARY, self.show))
-
     def show(self, call: CancellableCall, body: bytes) -> None:
-        """Respond to any authenticated user with the samples after the requested time."""
+        """Respond with the samples after the requested time."""
         try:
             after_ms = SamplesRequest.decode(body).after_ms
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        serve_if(self._host, call, allow_all, lambda: call.reply(self._response(after_ms)))
+        call.reply(self._response(after_ms))
 
     def _response(self, after_ms: int) -> bytes:
         host = self._host

@@ -20,9 +20,10 @@ from urllib.parse import urlsplit
 
 from petcd.api.console.doctor import remote_doctor
 from petcd.api.console.files import PROTECTION
-from petcd.api.console.forwarding import forwarded, forwarded_lookups
+from petcd.api.console.forwarding import forwarded
 from petcd.api.console.read_only import reading_only
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
+from petcd.api.interceptors import intercepted
 from petcd.api.json_gateway.calls import json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.origin_policy import OriginPolicy, is_same_origin
@@ -39,6 +40,7 @@ from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
+from petcd.wire import rpcs
 
 KEY_HEADER: Final = b"x-console-key"
 KEY_BYTES: Final = 18
@@ -88,19 +90,15 @@ class Standalone:
         """Start listening. Raises OSError."""
         loop = asyncio.get_running_loop()
         self._connections = MemberConnections(DialSettings(self._dial_timeout_s), self._tls)
-        forwarding = self._forwarding_to(self._urls)
-        router = forwarded(forwarding)
-        if self._is_read_only:
-            router = reading_only(router)
+        each = [self._forwarding_to([url]) for url in self._urls]
+        router = forwarded(self._forwarding_to(self._urls), each)
+        router.serve(rpcs.CONSOLE, Doctor=remote_doctor(self._endpoints, self._tls).handle)
+        router = intercepted(router, [reading_only if self._is_read_only else None])
         self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
         pages = OriginPolicy(hosts=(self._host,))
         self._plain = PlainMode(self._gateway, router, pages)
-        lookups = forwarded_lookups(forwarding, [self._forwarding_to([url]) for url in self._urls])
-        lookups.add(remote_doctor(self._endpoints, self._tls))
-        if self._is_read_only:
-            lookups = reading_only(lookups)
         self._routes = ConsoleRoutes(
-            lookups, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
+            router, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
         )
         limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))
         self._listener = Listener(Router(), self.handle, limits)

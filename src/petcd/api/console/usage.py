@@ -11,13 +11,12 @@ from functools import partial
 from typing import Any, Final
 
 from petcd.api.usage.range_walk import RangeWalk
-from petcd.api.v3.inner_calls import CallError, Waits, handler_of, inner_call
+from petcd.api.v3.inner_calls import CallError, Waits, inner_call
 from petcd.client import methods
 from petcd.transport.grpc_status import CANCELLED, UNIMPLEMENTED
-from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.kv import RangeResponse
 from petcd.wire.maintenance import StatusRequest, StatusResponse
-from petcd.wire.usage import TOP, USAGE, UsageRequest, UsageResponse
+from petcd.wire.usage import USAGE, UsageRequest, UsageResponse
 
 # Limits one request to about 50,000 keys or 10 MB.
 PAGES_MAX: Final = 14
@@ -26,13 +25,8 @@ PAGES_MAX: Final = 14
 Forward = Callable[[bytes, Any, bytes], Any]
 
 
-def register_usage(router: Router, forward: Forward) -> None:
-    """Add the methods Usage and Top to the router."""
-    router.add(Method(USAGE, UNARY, handler_of(UsageRequest, partial(_usage, forward))))
-    router.add(Method(TOP, UNARY, partial(forward, TOP)))
-
-
-def _usage(forward: Forward, call: Any, request: UsageRequest) -> Waits:
+def remote_usage(forward: Forward, call: Any, request: UsageRequest) -> Waits:
+    """Handle the Usage method."""
     try:
         return UsageResponse.decode((yield inner_call(call, partial(forward, USAGE), request)))
     except CallError as error:

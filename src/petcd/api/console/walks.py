@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable
 from typing import Final, NamedTuple, TypeVar
 
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.console import (
     Child,
     ChildrenRequest,
@@ -26,6 +25,7 @@ from petcd.wire.console import (
     SearchResponse,
 )
 from petcd.wire.kv import KeyValue, RangeRequest
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 CHILDREN_MAX: Final = 200
 FOUND_MAX: Final = 200

@@ -32,6 +32,7 @@ QUOTA_CRITICAL_SHARE = 0.95
 CERTIFICATE_WARNING_S = 30 * 86_400
 CERTIFICATE_CRITICAL_S = 7 * 86_400
 BACKUP_AGE_MAX_S = 60.0
+SCRUB_DELAY_MAX_S = 86_400.0
 ROUND_TRIPS_PER_ELECTION_MIN = 10
 """etcd's tuning guide asks for an election timeout of at least ten round trips."""
 
@@ -48,6 +49,7 @@ class Options:
     compares_hashes: bool = False
     skipped: frozenset[str] = frozenset()
     backup_age_max_s: float = BACKUP_AGE_MAX_S
+    scrub_delay_max_s: float = SCRUB_DELAY_MAX_S
     now_s: float = field(default_factory=time.time)
 
 
@@ -295,6 +297,13 @@ def _check_backups(survey: Survey, options: Options) -> Results:
         yield _finding("backup_missing", WARNING)
 
 
+def _check_scrub(survey: Survey, options: Options) -> Results:
+    for each, facts in _responding(survey):
+        if facts.scrub and facts.scrub.age_s > facts.scrub.interval_s + options.scrub_delay_max_s:
+            yield _finding("scrub_overdue", WARNING, each, age=_duration(facts.scrub.age_s))
+    yield from _gaps(survey.members, lambda each, facts: facts.scrub)
+
+
 CHECKS: dict[str, Callable[[Survey, Options], Results]] = {
     "quorum": _check_quorum,
     "members": _check_members,
@@ -308,5 +317,6 @@ CHECKS: dict[str, Callable[[Survey, Options], Results]] = {
     "tls": _check_tls,
     "versions": _check_versions,
     "backups": _check_backups,
+    "scrub": _check_scrub,
     "hashes": _check_hashes,
 }

@@ -47,13 +47,14 @@ class Timeouts(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class _Contact:
+class Contact:
     """One URL. If no member responds there, `facts` is None and `error` says why."""
 
     endpoint: Endpoint
     connection: Connection | None = None
     facts: MemberFacts | None = None
     error: str = ""
+    status_error: e.ClientError | None = None
 
     @property
     def member_id(self) -> int:
@@ -88,7 +89,7 @@ class ClientSource:
         self._metadata = metadata
         self._login = login
         self._logging_in = asyncio.Lock()
-        self._contacts: dict[str, _Contact] = {}  # by address
+        self._contacts: dict[str, Contact] = {}  # by address
         self._visits: list[asyncio.Task[None]] = []
         self._members: list[Member] = []
         self._rejection: e.ClientError | None = None
@@ -120,7 +121,7 @@ class ClientSource:
         return Survey(found, is_listed=False)
 
     def _surveyed(self, member: Member) -> Surveyed:
-        if (contact := self._contact_of(member.ID)) is not None:
+        if (contact := self.contact_of(member.ID)) is not None:
             return Surveyed(member, contact.facts)
         reasons = []
         for url in member.clientURLs:
@@ -131,17 +132,17 @@ class ClientSource:
             reasons.append(f"{url}: {reason}")
         return Surveyed(member, error="; ".join(reasons) or "it has no client URL")
 
-    def _contact_of(self, member_id: int) -> _Contact | None:
-        """Prefer a member's advertised URL, because an endpoint may be a load balancer."""
+    def contact_of(self, member_id: int) -> Contact | None:
+        """Return where a member responds. Advertised URLs precede possible load balancers."""
         contacts = reversed(self._contacts.values())
         return next((one for one in contacts if one.member_id == member_id), None)
 
     def _add(self, endpoint: Endpoint) -> None:
         if endpoint.address not in self._contacts:
-            contact = self._contacts[endpoint.address] = _Contact(endpoint)
+            contact = self._contacts[endpoint.address] = Contact(endpoint)
             self._visits.append(asyncio.create_task(self._visit(contact)))
 
-    async def _visit(self, contact: _Contact) -> None:
+    async def _visit(self, contact: Contact) -> None:
         dial_s = self._timeouts.dial_s
         try:
             until = self._io.now() + dial_s
@@ -161,7 +162,7 @@ class ClientSource:
                 self._rejection = self._rejection or error
         await self._read_facts(contact)
 
-    async def _log_in(self, contact: _Contact) -> None:
+    async def _log_in(self, contact: Contact) -> None:
         """Get a token from this member, unless another member has already issued one."""
         async with self._logging_in:
             if self._login is None:
@@ -179,7 +180,7 @@ class ClientSource:
                     raise
             self._login = None
 
-    async def _list_members(self, contact: _Contact) -> None:
+    async def _list_members(self, contact: Contact) -> None:
         listed = await self._call(
             contact, methods.MEMBER_LIST, MemberListRequest(), MemberListResponse
         )
@@ -190,9 +191,9 @@ class ClientSource:
             if (endpoint := parse_endpoint(url)).tls in schemes:
                 self._add(endpoint)
 
-    async def _read_facts(self, contact: _Contact) -> None:
+    async def _read_facts(self, contact: Contact) -> None:
         status, version, text = await asyncio.gather(
-            self._status(contact), self._page(contact, "/version"), self._page(contact, "/metrics")
+            self._status(contact), self.page(contact, "/version"), self.page(contact, "/metrics")
         )
         metrics = pages.Metrics(text.text)
         derived = pages.status_of(metrics)
@@ -202,26 +203,27 @@ class ClientSource:
         if derived is not None and _id_of(derived) != _id_of(status):  # behind a load balancer
             version, metrics = pages.Page(), pages.Metrics("")
         is_etcd = not pages.versions_of(version.text).petcd_version
-        variables = await self._page(contact, "/debug/vars") if is_etcd else pages.Page()
+        variables = await self.page(contact, "/debug/vars") if is_etcd else pages.Page()
         contact.facts, contact.error = pages.facts_of(version, metrics, variables), ""
         contact.facts.status = status
         status.dbSizeQuota = status.dbSizeQuota or metrics.integer(
             "etcd_server_quota_backend_bytes"
         )
 
-    async def _page(self, contact: _Contact, path: str) -> pages.Page:
+    async def page(self, contact: Contact, path: str) -> pages.Page:
+        """Fetch an HTTP page from a member. The page is empty on failure."""
         return await pages.fetch(contact.endpoint, self._page_tls, path, self._timeouts.request_s)
 
-    async def _status(self, contact: _Contact) -> StatusResponse | None:
+    async def _status(self, contact: Contact) -> StatusResponse | None:
         try:
             return await self._call(contact, methods.STATUS, StatusRequest(), StatusResponse)
         except e.ClientError as error:
-            contact.error = error.message
+            contact.error, contact.status_error = error.message, error
             return None
 
     async def _call(
         self,
-        contact: _Contact | None,
+        contact: Contact | None,
         path: bytes,
         request: Message,
         response: type[_Response],
@@ -240,7 +242,7 @@ class ClientSource:
         except DecodeError as error:
             raise e.Internal(f"malformed response: {error}") from None
 
-    def _follower(self) -> _Contact | None:
+    def _follower(self) -> Contact | None:
         """Return the voter with the highest term among the voters that know a leader."""
         terms = {
             each: status.raftTerm
@@ -252,13 +254,13 @@ class ClientSource:
 
     async def status(self, each: Surveyed) -> StatusResponse | None:
         """Return the current status of a member that has responded, or None on failure."""
-        contact, before = self._contact_of(each.member.ID), each.status
+        contact, before = self.contact_of(each.member.ID), each.status
         if contact is None or before is None:
             return None
         if before.raftTerm:
             status = await self._status(contact)
         else:
-            status = pages.status_of(pages.Metrics((await self._page(contact, "/metrics")).text))
+            status = pages.status_of(pages.Metrics((await self.page(contact, "/metrics")).text))
         if status is not None:
             status.dbSizeQuota = before.dbSizeQuota
         return status
@@ -291,7 +293,7 @@ class ClientSource:
         """Return a member's hash, or None if the member lacks `revision`. Raises NotCheckable."""
         try:
             found = await self._call(
-                self._contact_of(each.member.ID),
+                self.contact_of(each.member.ID),
                 methods.HASH_KV,
                 HashKVRequest(revision=revision),
                 HashKVResponse,

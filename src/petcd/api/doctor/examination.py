@@ -50,7 +50,7 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     report = _begin_report(survey, options)
     if options.compares_hashes and survey.is_listed and "hashes" not in options.skipped:
         try:
-            survey.hashes = await _compare_hashes(source, survey.voters)
+            survey.hashes = await compare_hashes(source, survey.voters)
         except NotCheckable as error:
             survey.hashes = str(error)
     _add_check(report, "hashes", survey, options)
@@ -70,7 +70,7 @@ async def _refresh(source: Source, members: Sequence[Surveyed]) -> None:
     await asyncio.gather(*map(refresh, members))
 
 
-async def _compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveyed, KeyHash]:
+async def compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveyed, KeyHash]:
     """Return the hashes of the largest group of voters that have comparable hashes.
 
     Hashes that differ are returned only if they differed in two rounds. Raises NotCheckable.
@@ -179,4 +179,5 @@ def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
         heartbeat_ms=facts.heartbeat_ms,
         election_ms=facts.election_ms,
         backup=facts.backup,
+        scrub=facts.scrub,
     )

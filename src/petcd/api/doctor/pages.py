@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.tls import ClientTls
-from petcd.wire.doctor import BackupFacts, CertificateExpiry, MemberFacts, RoundTrip
+from petcd.wire.doctor import BackupFacts, CertificateExpiry, MemberFacts, RoundTrip, ScrubFacts
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -29,7 +29,7 @@ PERCENTILE = 0.9
 """A higher percentile of a short histogram would be a single slow sample."""
 _VALUE_MAX = 2.0**62 / 1e6
 _UNKNOWN_LEADER = 2**64 - 1
-_SAMPLE = re.compile(r"^(p?etcd_\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
+_SAMPLE = re.compile(r"^((?:p?etcd|process)_\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
 _MEMBER_ID = re.compile(r"[0-9a-f]{1,16}")
 
@@ -39,6 +39,7 @@ class Page(NamedTuple):
 
     text: str = ""
     certificate: bytes | None = None
+    error: str = ""
 
 
 class Metrics:
@@ -81,8 +82,8 @@ class Metrics:
 
 
 async def fetch(endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s: float) -> Page:
-    """Send `GET path`. Return an empty page if the request fails or times out."""
-    with suppress(OSError, AddressError, ValueError, OverflowError):
+    """Send `GET path`. Return an empty page with an `error` if the request fails or times out."""
+    try:
         async with asyncio.timeout(timeout_s):
             reader, writer = await _connect(endpoint, tls if endpoint.tls else None)
             try:
@@ -98,7 +99,8 @@ async def fetch(endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s:
         head, _, body = response.partition(b"\r\n\r\n")
         is_ok = head.split(b" ", 2)[1:2] == [b"200"]
         return Page(body.decode("utf-8", "replace") if is_ok else "", certificate)
-    return Page()
+    except (OSError, AddressError, ValueError, OverflowError) as error:
+        return Page(error=str(error) or "timed out")
 
 
 async def _connect(
@@ -163,6 +165,11 @@ def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
         for labels, value in metrics.all("petcd_certificate_expiry_timestamp_seconds")
     ]
     facts.backup = backup_of(metrics)
+    if metrics.value("petcd_scrub_age_seconds") is not None:
+        facts.scrub = ScrubFacts(
+            age_s=metrics.integer("petcd_scrub_age_seconds"),
+            interval_s=metrics.integer("petcd_scrub_interval_seconds"),
+        )
 
 
 def backup_of(metrics: Metrics) -> BackupFacts | None:
@@ -177,10 +184,15 @@ def backup_of(metrics: Metrics) -> BackupFacts | None:
     )
 
 
+def arguments_of(variables: Page) -> list[str] | None:
+    """Return etcd's command-line arguments from `/debug/vars`, or None if the page lacks them."""
+    words = _json_object(variables.text).get("cmdline")
+    return [str(word) for word in words[1:]] if isinstance(words, list) else None
+
+
 def _flag(variables: Page, name: str) -> int:
     """Return the value of an integer flag on etcd's command line, or 0 if the flag is not there."""
-    words = _json_object(variables.text).get("cmdline")
-    line = " ".join(map(str, words)) if isinstance(words, list) else ""
+    line = " ".join(["", *(arguments_of(variables) or ())])
     values = re.findall(rf" --?{name}[= ]([0-9]{{1,9}})\b", line)
     return int(values[-1]) if values else 0
 

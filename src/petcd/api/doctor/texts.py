@@ -105,6 +105,10 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "The members run different versions: {versions}.",
         "Finish the upgrade or migration, one member at a time.",
     ),
+    "scrub_overdue": (
+        "Member {member} has not verified its whole database for {age}.",
+        "Check that --scrub-interval is not 0, and search the member's log for failed scrubs.",
+    ),
     "backup_missing": (
         "No member writes a continuous backup.",
         "Set --backup-dir on at least two members. If you back up in another way, run `petcd "

@@ -1,6 +1,6 @@
 """Rejects calls that a learner or a leaderless member cannot serve.
 
-    learner      only Status, serializable Range and Snapshot are served
+    learner      only the methods that `wire.rpcs` allows on learners are served
     no leader    calls with the metadata `hasleader: true` are rejected, except during a leadership
                  transfer or a fast failover; open streams with that metadata are closed after three
                  election timeouts
@@ -24,36 +24,43 @@ from petcd.api.interceptors.access_gate import AccessGate
 from petcd.api.service_host import Host
 from petcd.core.member.errors import NoLeader, NotServedByLearner
 from petcd.transport.http2.call import Call
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import UNARY, Method
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import RangeRequest
+from petcd.wire.rpcs import ANY, IF_SERIALIZABLE, RPCS
 
 # Once the member has had no leader for this many election timeouts, it closes every stream that was
 # opened with the gRPC metadata `hasleader: true`.
 ELECTIONS_WITHOUT_LEADER = 3
-_STATUS = "Status"
-_RANGE = "Range"
-_SNAPSHOT = "Snapshot"
 
 
 class Gate:
-    """Guards a router's methods according to the member's role, leader and authentication state.
+    """Guards methods according to the member's role, leader and authentication state.
 
     Call `refresh` after every Raft cycle (one batch of messages, proposals and reads).
     """
 
-    def __init__(self, host: Host, router: Router, election_timeout_s: float) -> None:
+    def __init__(self, host: Host, election_timeout_s: float) -> None:
         self._host = host
         self._access = AccessGate(host)
         self._leaderless_timeout_s = ELECTIONS_WITHOUT_LEADER * election_timeout_s
-        self._unary = [(m, m.handler) for m in router.methods() if m.kind == UNARY]
+        self._unary: list[tuple[Method, Method]] = []  # (guarded method, inner method)
         self._streams: deque[Call] = deque()  # the streams that require a leader
         self._is_restricted = self._checks_auth = False
         self._without_leader_s: float | None = None
-        for method in router.methods():
-            if method.kind != UNARY:
-                method.handler = self._stream_guard(method, method.handler)
         self.refresh()
+
+    def intercept(self, method: Method) -> Method:
+        """Return a method that runs the checks before it calls `method`."""
+        if method.kind != UNARY:
+            return method.with_handler(self._stream_guard(method, method.handler))
+        front = method.with_handler(self._unary_handler(method))
+        self._unary.append((front, method))
+        return front
+
+    def _unary_handler(self, method: Method) -> Callable[..., Any]:
+        served = self._access.guard(method, method.handler) if self._checks_auth else method.handler
+        return self._unary_guard(method, served) if self._is_restricted else served
 
     def refresh(self) -> None:
         """Add or remove the checks around the unary handlers to match the member's state.
@@ -66,9 +73,8 @@ class Gate:
         checks_auth = self._access.checks_auth
         if is_restricted != self._is_restricted or checks_auth != self._checks_auth:
             self._is_restricted, self._checks_auth = is_restricted, checks_auth
-            for method, handler in self._unary:
-                served = self._access.guard(method, handler) if checks_auth else handler
-                method.handler = self._unary_guard(method, served) if is_restricted else served
+            for front, method in self._unary:
+                front.handler = self._unary_handler(method)
         if self._streams:
             self._forget_ended_streams()
         if is_leaderless:
@@ -101,7 +107,7 @@ class Gate:
 
     def _stream_guard(self, method: Method, handler: Callable[..., Any]) -> Callable[[Call], None]:
         def guarded(call: Call) -> None:
-            rejection = self._rejection(call, method.name == _SNAPSHOT)
+            rejection = self._rejection(call, RPCS[method.path].served_by is ANY)
             if rejection is not None:
                 call.finish(*rejection)
                 return
@@ -124,8 +130,9 @@ class Gate:
 
     @staticmethod
     def _is_for_learners(method: Method, body: bytes) -> bool:
-        if method.name != _RANGE:
-            return method.name == _STATUS
+        served_by = RPCS[method.path].served_by
+        if served_by is not IF_SERIALIZABLE:
+            return served_by is ANY
         try:
             return RangeRequest.decode(body).serializable
         except DecodeError:

@@ -1,7 +1,5 @@
 """Guarantees that every gRPC handler can decode its request in one step.
 
-    gRPC or JSON -> request gate -> audit log -> leader and permission checks -> service
-
 A request that is too costly for that (see `wire.stepwise.is_light`) consists of padding: unknown
 fields, repeated scalar fields or endless lists. The gate decodes such a request in steps, and
 passes on its canonical encoding, which has no padding. The Raft log therefore never receives the
@@ -17,44 +15,24 @@ from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from petcd.api.errors import status_of
-from petcd.api.json_gateway.routes import TABLE
 from petcd.api.peer_urls import PEER_URLS_MAX
 from petcd.base.scheduler import run_for
-from petcd.transport.router import UNARY, Method, Router
+from petcd.base.steps import StepBudget
+from petcd.transport.router import UNARY, Method
 from petcd.wire.codec import Message
-from petcd.wire.health import HealthCheckRequest
-from petcd.wire.kv import RangeRequest, TxnRequest
-from petcd.wire.stepwise import LIGHT_BYTES, Pace, decode_steps, encode_steps, is_light
-from petcd.wire.usage import TOP, USAGE, TopRequest, UsageRequest
+from petcd.wire.kv import TxnRequest
+from petcd.wire.rpcs import RPCS
+from petcd.wire.stepwise import LIGHT_BYTES, decode_steps, encode_steps, is_light
 
-# The request type of each RPC, by path.
-REQUEST_KINDS: Final[dict[bytes, type[Message]]] = {
-    **{
-        f"/{service}/{name}".encode(): request
-        for service, routes in TABLE.items()
-        for name, request, _ in routes.values()
-    },
-    b"/etcdserverpb.KV/RangeStream": RangeRequest,
-    b"/grpc.health.v1.Health/Check": HealthCheckRequest,
-    b"/grpc.health.v1.Health/Watch": HealthCheckRequest,
-    USAGE: UsageRequest,
-    TOP: TopRequest,
-}
-# The cost of delivering one message of a stream, apart from its length, in the units of `Pace`.
+# The cost of delivering one message of a stream, apart from its length, in `StepBudget` items.
 _MESSAGE_ITEMS: Final = 32
 
 
-def gated(router: Router) -> Router:
-    """Return a router that passes each call through the gate to its handler in `router`.
-
-    The handler is looked up on every call, so a handler that is replaced later is still used.
-    """
-    front = Router()
-    for method in router.methods():
-        gate = _MethodGate(method, REQUEST_KINDS[method.path])
-        handler: Callable[..., None] = gate.unary if method.kind == UNARY else gate.stream
-        front.add(Method(method.path, method.kind, handler, method.max_message_bytes))
-    return front
+def gated(method: Method) -> Method:
+    """Return a method that passes each call through the gate to `method`."""
+    gate = _MethodGate(method, RPCS[method.path].request)
+    handler: Callable[..., None] = gate.unary if method.kind == UNARY else gate.stream
+    return method.with_handler(handler)
 
 
 def _canonical_steps(kind: type[Message], body: bytes) -> Generator[None, None, bytes]:
@@ -64,7 +42,7 @@ def _canonical_steps(kind: type[Message], body: bytes) -> Generator[None, None, 
 
 
 class _MethodGate:
-    """The handler of one method in the front router."""
+    """The handler of one gated method."""
 
     def __init__(self, method: Method, kind: type[Message]) -> None:
         self._method = method
@@ -126,7 +104,7 @@ class _StreamGate:
             self._call.pause_reading()
 
     def _deliver_steps(self) -> Generator[None, None, None]:
-        call, pace = self._call, Pace()
+        call, budget = self._call, StepBudget()
         while self._waiting and not call.has_ended:
             body = self._waiting[0]
             if not is_light(self._kind, body):
@@ -139,7 +117,7 @@ class _StreamGate:
             self._on_message(body)
             self._pause()
             self._waiting.popleft()
-            if pace.is_due(_MESSAGE_ITEMS + len(body) // 2) and self._waiting:
+            if budget.spend(_MESSAGE_ITEMS + len(body) // 2) and self._waiting:
                 yield
 
     def _delivered(self, _: None, outcome: object) -> None:

@@ -12,7 +12,7 @@ from binascii import a2b_base64
 from collections.abc import Generator
 from typing import Final
 
-from petcd.wire.stepwise import finish
+from petcd.base.steps import finish
 
 _BREAKS: Final = b"\r\n"
 _SPACE: Final = re.compile(rb"[\r\n]*")

@@ -13,7 +13,7 @@ from petcd.api.json_gateway.responses import JSON, RESPONSE_HEADERS, error_body,
 from petcd.api.json_gateway.routes import Route
 from petcd.api.json_gateway.stepwise_reading import read_steps
 from petcd.api.json_gateway.streamed_json import WHOLE_BYTES_MAX, json_portions
-from petcd.api.json_gateway.writing import AT_ONCE_BYTES, write_message, write_slices
+from petcd.api.json_gateway.writing import AT_ONCE_BYTES, write_message, write_steps
 from petcd.base.scheduler import Share, run_for
 from petcd.transport.call_meter import head_of
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, OK, UNKNOWN
@@ -24,7 +24,7 @@ from petcd.transport.http2.stream import prefix_rejection
 from petcd.transport.router import UNARY, Method
 from petcd.transport.streamed_body import StreamedBody
 
-Slices = Generator[None, None, list[bytes]]
+JsonSteps = Generator[None, None, list[bytes]]
 """A generator that builds a response body in steps and returns the body's parts. It yields after
 each step, so that other requests can run."""
 
@@ -276,8 +276,8 @@ class JsonCall(UnaryGatewayCall):
         self.conclude(OK)
         self._respond.on_close = None  # breaks a reference cycle
         if len(body) > AT_ONCE_BYTES:
-            slices = write_slices(self._route.response, body, 0, len(body))
-            send_slices(self._respond, 200, self._more + RESPONSE_HEADERS, slices, loop=self._loop)
+            steps = write_steps(self._route.response, body, 0, len(body))
+            send_steps(self._respond, 200, self._more + RESPONSE_HEADERS, steps, loop=self._loop)
         else:
             self._respond.send(
                 200, self._more + RESPONSE_HEADERS, write_message(self._route.response, body)
@@ -312,21 +312,21 @@ class JsonCall(UnaryGatewayCall):
         self.fail(code, message)
 
 
-def send_slices(
+def send_steps(
     respond: Responder,
     status: int,
     headers: list[Header],
-    slices: Slices,
+    steps: JsonSteps,
     *,
     loop: AbstractEventLoop,
 ) -> None:
-    """Build a large response by running one step of `slices` per event-loop iteration, and send the
+    """Build a large response by running one step of `steps` per event-loop iteration, and send the
     response when it is complete."""
     if respond.closed:
         return
     try:
-        next(slices)
+        next(steps)
     except StopIteration as end:
         respond.send(status, headers, b"".join(end.value))
     else:
-        loop.call_later(0.0, partial(send_slices, respond, status, headers, slices, loop=loop))
+        loop.call_later(0.0, partial(send_steps, respond, status, headers, steps, loop=loop))

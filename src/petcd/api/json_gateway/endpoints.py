@@ -12,18 +12,12 @@ from __future__ import annotations
 
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from petcd.api.json_gateway.call_limit import CallLimit
 from petcd.api.json_gateway.calls import JsonCall
 from petcd.api.json_gateway.responses import JSON, error_body, send_status
-from petcd.api.json_gateway.routes import (
-    BLOCKING_PATHS,
-    OLD_PREFIX,
-    PREFIX,
-    Route,
-    never,
-    routes_to,
-)
+from petcd.api.json_gateway.routes import OLD_PREFIX, PREFIX, Route, never, routes_to
 from petcd.api.json_gateway.sockets import open_socket, wants_web_socket
 from petcd.api.json_gateway.stream_calls import StreamCall
 from petcd.api.json_gateway.streams import HttpLines, JsonStream
@@ -32,6 +26,9 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.limits import UNLIMITED_STREAMS
 from petcd.transport.router import UNARY, Router
+from petcd.wire.rpcs import BLOCKS, json_routes
+
+_BLOCKING_PATHS: Final = {path for path, rpc in json_routes(PREFIX).items() if rpc.timing is BLOCKS}
 
 
 class JsonGateway:
@@ -97,7 +94,7 @@ class JsonGateway:
         elif request.method != "POST":
             self._switch(request, respond, route, headers)
         elif route.method.kind == UNARY:
-            if path in BLOCKING_PATHS and isinstance(respond, Http1Responder):
+            if path in _BLOCKING_PATHS and isinstance(respond, Http1Responder):
                 respond.is_endless = True  # cancel a Lock or Campaign if the client disconnects
             call = JsonCall(request, respond, route, more=headers, loop=self.loop)
             call.serve(request.body, self._message_bytes_max)

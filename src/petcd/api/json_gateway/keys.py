@@ -17,7 +17,7 @@ from collections.abc import Generator, Iterator
 from typing import Final
 
 from petcd.api.json_gateway.basic_auth import log_in
-from petcd.api.json_gateway.calls import Slices
+from petcd.api.json_gateway.calls import JsonSteps
 from petcd.api.json_gateway.key_errors import (
     INDETERMINATE,
     SAFE,
@@ -38,7 +38,12 @@ from petcd.api.json_gateway.plain_text import write_plain
 from petcd.api.json_gateway.responses import JSON
 from petcd.api.json_gateway.shapes import Shape, shape_of
 from petcd.api.json_gateway.streamed_json import json_portions
-from petcd.api.json_gateway.writing import AT_ONCE_BYTES, STEP_BYTES, write_message, write_slices
+from petcd.api.json_gateway.writing import (
+    AT_ONCE_BYTES,
+    CONVERTED_BYTES,
+    write_message,
+    write_steps,
+)
 from petcd.transport.http import Header
 from petcd.transport.streamed_body import StreamedBody
 from petcd.wire.codec import Message
@@ -131,15 +136,15 @@ def _one_pair(request: KeyRequest, pair: Pair) -> HttpResponse:
     return HttpResponse(200, [_type_of(value), *headers], value)
 
 
-def _pair_json(pair: bytes) -> bytes | Slices:
+def _pair_json(pair: bytes) -> bytes | JsonSteps:
     shape = shape_of(KeyValue, True)
-    if len(pair) > STEP_BYTES:
-        return _with_newline(write_slices(shape, pair, 0, len(pair)))
+    if len(pair) > CONVERTED_BYTES:
+        return _with_newline(write_steps(shape, pair, 0, len(pair)))
     return write_message(shape, pair) + b"\n"
 
 
-def _with_newline(slices: Slices) -> Slices:
-    return [*(yield from slices), b"\n"]
+def _with_newline(steps: JsonSteps) -> JsonSteps:
+    return [*(yield from steps), b"\n"]
 
 
 def _type_of(value: bytes) -> Header:
@@ -195,11 +200,11 @@ def _without_header() -> Shape:
 _page: Final = _without_header()
 
 
-def page(response: bytes) -> bytes | Slices:
+def page(response: bytes) -> bytes | JsonSteps:
     """Convert a RangeResponse to JSON, with a `revision` field in place of the header."""
     start = _page_start(response)
     if len(response) > AT_ONCE_BYTES:
-        return _long_page(start, write_slices(_page, response, 0, len(response)))
+        return _long_page(start, write_steps(_page, response, 0, len(response)))
     return start + write_message(_page, response)[1:] + b"\n"
 
 
@@ -217,8 +222,8 @@ def _streamed_page(response: StreamedBody) -> Iterator[bytes]:
     yield b"\n"
 
 
-def _long_page(start: bytes, slices: Slices) -> Slices:
-    _, comma_less, *parts = yield from slices
+def _long_page(start: bytes, steps: JsonSteps) -> JsonSteps:
+    _, comma_less, *parts = yield from steps
     return [start, comma_less, *parts, b"\n"]
 
 

@@ -16,7 +16,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable, Generator, Iterator
 from typing import Any, NamedTuple
 
-from petcd.api.json_gateway.calls import Slices, UnaryGatewayCall
+from petcd.api.json_gateway.calls import JsonSteps, UnaryGatewayCall
 from petcd.base.tracebacks import without_frames
 from petcd.transport.grpc_status import OK, UNIMPLEMENTED
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -39,7 +39,7 @@ class HttpResponse(NamedTuple):
 
     status: int
     headers: list[Header]
-    body: bytes | Slices | Portions
+    body: bytes | JsonSteps | Portions
 
 
 class Watch(NamedTuple):

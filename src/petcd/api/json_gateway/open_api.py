@@ -12,10 +12,11 @@ import json
 from typing import Any, Final
 
 from petcd.api.json_gateway.open_api_keys import KEY_PATHS, PLAIN, SCHEMAS
-from petcd.api.json_gateway.routes import PREFIX, TABLE, Entry, routes_to
+from petcd.api.json_gateway.routes import PREFIX, routes_to
 from petcd.api.json_gateway.shapes import Row, Shape, shape_of
-from petcd.transport.router import UNARY, Router
+from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.kv import KeyValue
+from petcd.wire.rpcs import RPCS
 from petcd.wire.walking import BOOL, BYTES, ENUM, INT64, MESSAGE, UINT64
 
 PATH: Final = "/openapi.json"
@@ -37,17 +38,12 @@ _TOKEN: Final[Part] = {
 
 def describe_api(router: Router) -> bytes:
     """Return the OpenAPI document, as JSON, for the methods of a router."""
-    served = routes_to(router, False)
     schemas, paths = dict(SCHEMAS), dict(KEY_PATHS)
     _add_schema(schemas, shape_of(KeyValue))
-    for service, entries in TABLE.items():
-        for path, entry in entries.items():
-            route = served.get(PREFIX + path)
-            if route is not None:
-                _add_schema(schemas, route.request)
-                _add_schema(schemas, route.response)
-                operation = _operation(path, service, entry, route.method.kind != UNARY)
-                paths[PREFIX + path] = {"post": operation}
+    for path, route in routes_to(router, False).items():
+        _add_schema(schemas, route.request)
+        _add_schema(schemas, route.response)
+        paths[path] = {"post": _operation(path.removeprefix(PREFIX), route.method)}
     document = {
         "openapi": "3.0.3",
         "info": {"title": "petcd", "version": API_VERSION, "description": _ABOUT},
@@ -58,15 +54,16 @@ def describe_api(router: Router) -> bytes:
     return json.dumps(document, separators=(",", ":")).encode() + b"\n"
 
 
-def _operation(path: str, service: str, entry: Entry, is_stream: bool) -> Part:
-    name, request, response = entry
+def _operation(path: str, method: Method) -> Part:
+    rpc = RPCS[method.path]
+    name, request, response = rpc.name, rpc.request, rpc.response
     schema, description = _reference(response.__name__), "The response."
-    if is_stream:
+    if method.kind != UNARY:
         schema = {"type": "object", "properties": {"result": schema, "error": {"type": "object"}}}
         description = "One JSON line per response. On failure, the last line holds the error."
     return {
         "operationId": path.replace("/", "_").replace("-", "_"),
-        "tags": [service.rpartition(".")[2]],
+        "tags": [method.service.rpartition(".")[2]],
         "summary": name,
         "description": (request.__doc__ or name).partition("\n")[0].replace("``", "`"),
         "parameters": [PLAIN],

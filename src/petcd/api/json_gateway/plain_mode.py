@@ -17,7 +17,7 @@ from functools import partial
 from typing import Final
 from urllib.parse import parse_qs
 
-from petcd.api.json_gateway.calls import send_slices
+from petcd.api.json_gateway.calls import send_steps
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.event_streams import EventStream, send_retry
 from petcd.api.json_gateway.key_errors import error_response
@@ -125,7 +125,7 @@ class PlainMode:
                 respond.send(response.status, [*response.headers, *more], response.body)
         else:
             headers = [*response.headers, *more]
-            send_slices(respond, response.status, headers, response.body, loop=self._gateway.loop)
+            send_steps(respond, response.status, headers, response.body, loop=self._gateway.loop)
 
     def _watch(
         self, request: HttpRequest, respond: HttpResponder, more: list[Header], watch: Watch

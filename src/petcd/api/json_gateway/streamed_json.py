@@ -11,7 +11,8 @@ from collections.abc import Generator, Iterator
 from typing import Final
 
 from petcd.api.json_gateway.shapes import Row, Shape
-from petcd.api.json_gateway.writing import SLICE_FIELDS, write_slices
+from petcd.api.json_gateway.writing import write_steps
+from petcd.base.steps import STEP_ROWS
 from petcd.transport.streamed_body import PORTION_BYTES, StreamedBody
 from petcd.wire.codec import Message
 from petcd.wire.varint import read_varint
@@ -82,7 +83,7 @@ class _Converter:
         data, start = self._data, self._pos
         end = min(len(data), start + self._left_bytes() - end_left_bytes)
         pos = start
-        for _ in range(SLICE_FIELDS - 1):
+        for _ in range(STEP_ROWS - 1):
             next_tag, after_tag = read_varint(data, pos)
             if next_tag != tag:
                 break
@@ -94,7 +95,7 @@ class _Converter:
         self._pos = pos
         only_row = Shape(Message, shape.is_plain)
         only_row.by_tag = {tag: row}
-        steps = write_slices(only_row, data, start, pos)
+        steps = write_steps(only_row, data, start, pos)
         while True:
             try:
                 next(steps)

@@ -30,13 +30,13 @@ from petcd.api.json_gateway.stepwise_reading import read_steps
 from petcd.api.json_gateway.stream_calls import StreamCall
 from petcd.api.json_gateway.writing import write_message
 from petcd.base.scheduler import CallerGone, run_for
+from petcd.base.steps import StepBudget
 from petcd.transport.grpc_status import INTERNAL, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import SERVER_STREAM
-from petcd.wire.stepwise import Pace
 
-# The cost of delivering one request, apart from its length, in the units of `Pace`.
+# The cost of delivering one request, apart from its length, in `StepBudget` items.
 _REQUEST_ITEMS: Final = 32
 _EVENTS: Final = b'"events":['
 
@@ -197,7 +197,7 @@ class JsonStream(StreamCall):
         After the last request of the input, tell the handler that the client has finished sending
         (a gRPC half-close).
         """
-        pace = Pace()
+        budget = StepBudget()
         while not (self.read_paused or self.has_ended or self._has_all):
             if not self._input:
                 if self._is_last:
@@ -215,7 +215,7 @@ class JsonStream(StreamCall):
                 self._take(message)
             else:
                 self._input.popleft()
-            if pace.is_due(items):
+            if budget.spend(items):
                 yield
 
     def _fed(self, _: None, outcome: object) -> None:

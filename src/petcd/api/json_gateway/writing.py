@@ -21,6 +21,7 @@ from typing import Final
 from petcd.api.json_gateway.plain_text import write_plain
 from petcd.api.json_gateway.shapes import Row, Shape, shape_of
 from petcd.base.go_text.json_strings import end_of_chunk, quote_json
+from petcd.base.steps import STEP_BYTES, STEP_ROWS
 from petcd.wire.fast.hot import decode_kv, header_prefix
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import KeyValue
@@ -40,9 +41,8 @@ from petcd.wire.walking import (
 _TWO_64: Final = 1 << 64
 # `write_message` may convert a message of this length: it has at most about 2,000 fields.
 AT_ONCE_BYTES: Final = 4 << 10
-# A step of `write_slices` converts this many key-value pairs or other fields, or this many bytes.
-SLICE_FIELDS: Final = 200
-STEP_BYTES: Final = 128 << 10
+# A step converts at most this many bytes, because converting costs more than copying.
+CONVERTED_BYTES: Final = STEP_BYTES // 4
 # Wire tags of ResponseHeader fields.
 REVISION_TAG: Final = 0x18
 TERM_TAG: Final = 0x20
@@ -132,7 +132,7 @@ class _Field:
         self.joined = len(self.parts)
 
 
-def write_slices(
+def write_steps(
     shape: Shape, data: bytes, pos: int, end: int
 ) -> Generator[None, None, list[bytes]]:
     """Convert a large message like `write_message`, but yield periodically so that other requests
@@ -141,7 +141,7 @@ def write_slices(
     Return the JSON as a list of parts. Used for ranges and transactions over many keys.
     """
     fields: dict[int, _Field] = {}
-    count, full_at = 0, pos + STEP_BYTES
+    count, full_at = 0, pos + CONVERTED_BYTES
     while pos < end:
         tag, pos = read_varint(data, pos)
         row = shape.by_tag.get(tag)
@@ -159,18 +159,18 @@ def write_slices(
         else:
             start, pos = pos, pos + number
             inner = row.shape
-            if inner is not None and number > (STEP_BYTES if inner.is_pair else AT_ONCE_BYTES):
+            if inner is not None and number > (CONVERTED_BYTES if inner.is_pair else AT_ONCE_BYTES):
                 field.join()
-                field.parts += yield from write_slices(inner, data, start, pos)
-                field.joined, count = len(field.parts), SLICE_FIELDS
-            elif number > STEP_BYTES and row.kind >= BYTES:
+                field.parts += yield from write_steps(inner, data, start, pos)
+                field.joined, count = len(field.parts), STEP_ROWS
+            elif number > CONVERTED_BYTES and row.kind >= BYTES:
                 field.parts += yield from _long_text(row, data, start, pos)
             else:
                 field.parts.append(_text(row, data, start, pos))
                 count += 0 if inner is None or inner.is_pair else number // 8
         count += 1
-        if count >= SLICE_FIELDS or pos >= full_at:
-            count, full_at = 0, pos + STEP_BYTES
+        if count >= STEP_ROWS or pos >= full_at:
+            count, full_at = 0, pos + CONVERTED_BYTES
             field.join()
             yield
     written: list[bytes] = []
@@ -200,10 +200,10 @@ def _chunks(
     parts = [b'"']
     while pos < end:
         if as_base64:
-            stop = min(pos + STEP_BYTES // 3 * 3, end)
+            stop = min(pos + CONVERTED_BYTES // 3 * 3, end)
             parts.append(b2a_base64(data[pos:stop], newline=False))
         else:
-            stop = end_of_chunk(data, pos + STEP_BYTES, end)
+            stop = end_of_chunk(data, pos + CONVERTED_BYTES, end)
             parts.append(_text(row, data, pos, stop)[1:-1])
         pos = stop
         yield
@@ -212,7 +212,7 @@ def _chunks(
 
 def _is_utf8(data: bytes, pos: int, end: int) -> Generator[None, None, bool]:
     while pos < end:
-        stop = end_of_chunk(data, pos + STEP_BYTES, end)
+        stop = end_of_chunk(data, pos + CONVERTED_BYTES, end)
         try:
             data[pos:stop].decode()
         except UnicodeDecodeError:

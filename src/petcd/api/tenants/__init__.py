@@ -2,7 +2,8 @@
 
 A member enforces the limits before it proposes a request, so they never affect the Raft log.
 
-    limits    decides whether a request is admitted, and paces rejections
-    usage     measures what is stored under a prefix
-    gate      applies the limits to the gRPC methods, and so to the JSON gateway
+    limits      counts requests, filters proposals, and paces rejections
+    admission   decides whether one write fits the storage limits
+    usage       measures what is stored and reserved under a prefix
+    gate        applies the rates to the gRPC methods, and so to the JSON gateway
 """

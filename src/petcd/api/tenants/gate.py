@@ -1,71 +1,27 @@
-"""Applies the tenant limits to the gRPC methods, by wrapping their handlers.
+"""Applies the request rates to the gRPC methods, by wrapping their handlers.
 
-Without configured limits nothing is wrapped, so the limits cost nothing. DeleteRange, LeaseRevoke,
-LeaseKeepAlive, Unlock and Resign are never wrapped. A transaction that can delete keys but cannot
-put keys is exempt too. Watch is not limited, because etcd's clients do not reopen a rejected watch
-stream.
-
-A malformed request is passed on, so that its handler reports the error.
+Without configured limits nothing is wrapped, so the limits cost nothing. `wire.rpcs` says which
+methods are exempt. A transaction that only deletes keys is exempt too. It may also read the single
+keys that it deletes, as a compare-and-delete does.
 """
 
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
+from petcd.api.tenants.admission import operations
 from petcd.api.tenants.limits import LimitExceeded, TenantLimits
-from petcd.api.tenants.usage import PrefixUsage, Totals
+from petcd.base.steps import StepBudget
 from petcd.core.auth import AuthError
-from petcd.transport.router import Router
-from petcd.wire.codec import DecodeError
-from petcd.wire.election import CampaignRequest, ProclaimRequest
-from petcd.wire.fast.hot import parse_put
+from petcd.transport.router import UNARY, Method
 from petcd.wire.kv import TxnRequest
-from petcd.wire.lock import LockRequest
-from petcd.wire.stepwise import Pace, decode_steps, release_steps
+from petcd.wire.rpcs import EXEMPT, RPCS
+from petcd.wire.stepwise import decode_steps, release_steps
 
 Handler = Callable[..., Any]
-# Returns the key that a request puts, and the length of the value.
-PutOf = Callable[[bytes], tuple[bytes, int]]
-
-_RATE_LIMITED: Final = frozenset(
-    (
-        *("Range", "Put", "LeaseGrant", "LeaseTimeToLive", "LeaseLeases", "MemberList", "Status"),
-        *("Lock", "Campaign", "Proclaim", "Leader", "UserGet", "RoleGet"),
-    )
-)
-# The cost of looking up the current size of one key, in the units of `Pace`.
-_PUT_ITEMS: Final = 8
-
-
-def _put(body: bytes) -> tuple[bytes, int]:
-    key, value, *_ = parse_put(body)
-    return key, len(value)
-
-
-def _lock(body: bytes) -> tuple[bytes, int]:
-    request = LockRequest.decode(body)
-    return b"%b/%x" % (request.name, request.lease), 0
-
-
-def _campaign(body: bytes) -> tuple[bytes, int]:
-    request = CampaignRequest.decode(body)
-    return b"%b/%x" % (request.name, request.lease), len(request.value)
-
-
-def _proclaim(body: bytes) -> tuple[bytes, int]:
-    request = ProclaimRequest.decode(body)
-    return b"" if request.leader is None else request.leader.key, len(request.value)
-
-
-_PUTS: Final[dict[str, PutOf]] = {
-    "Put": _put,
-    "Lock": _lock,
-    "Campaign": _campaign,
-    "Proclaim": _proclaim,
-}
 
 
 class TenantGate:
@@ -75,99 +31,62 @@ class TenantGate:
         self._host = host
         self._limits = limits
 
-    def guard(self, router: Router) -> None:
-        """Wrap the handlers of the router's limited methods."""
-        for method in router.methods():
-            if method.name == "Txn":
-                method.handler = partial(self._txn, method.handler)
-            elif method.name == "RangeStream":
-                method.handler = partial(self._stream, method.handler)
-            elif method.name in _RATE_LIMITED:
-                put_of = _PUTS.get(method.name) if self._limits.usage.prefixes else None
-                method.handler = partial(self._unary, method.handler, put_of)
+    def intercept(self, method: Method) -> Method:
+        """Return a method that checks the limits before it calls `method`."""
+        if RPCS[method.path].rate_limit is EXEMPT or not self._limits.settings.rates:
+            return method
+        if method.kind != UNARY:
+            return method.with_handler(partial(self._stream, method.handler))
+        if method.name == "Txn":
+            return method.with_handler(partial(self._txn, method.handler))
+        return method.with_handler(partial(self._unary, method.handler))
 
-    def _user_of(self, call: Any) -> str:
-        """Return the caller's name, or "" if the caller is unknown. The handler authenticates."""
-        callers = self._host.callers
-        if callers.are_checked:
+    def _count(self, call: Any) -> LimitExceeded | None:
+        """Count a call towards its user's rate. The handler rejects an unknown caller."""
+        if self._host.callers.are_checked:
             with suppress(AuthError):
-                return callers.who(call).user
-        return ""
+                return self._limits.count_request(self._host.callers.who(call).user)
+        return None
 
-    def _reject(self, call: Any, rejection: LimitExceeded) -> None:
-        self._limits.reject(rejection, lambda error: call.fail(*status_of(error)))
+    def _reject(self, end: Callable[[int, str], None], rejection: LimitExceeded) -> None:
+        self._limits.reject(rejection, lambda error: end(*status_of(error)))
 
-    def _unary(self, handler: Handler, put_of: PutOf | None, call: Any, body: bytes) -> None:
-        limits, user = self._limits, self._user_of(call)
-        if not limits.is_exempt(user):
-            rejection = limits.count_request(user)
-            if rejection is None and put_of is not None:
-                with suppress(DecodeError):
-                    rejection = self._admit_put(call, *put_of(body))
-            if rejection is not None:
-                self._reject(call, rejection)
-                return
-        handler(call, body)
-
-    def _admit_put(self, call: Any, key: bytes, value_bytes: int) -> LimitExceeded | None:
-        return self._limits.admit_put(key, value_bytes) if self._may_put(call, key) else None
-
-    def _may_put(self, call: Any, key: bytes) -> bool:
-        """Whether the caller may write `key`. A denied write must not use up another's limit."""
-        callers, rules = self._host.callers, self._host.member.applier.access
-        return not callers.are_checked or not callers.denial(call, rules.check_put, key, 0, False)
+    def _unary(self, handler: Handler, call: Any, body: bytes) -> None:
+        if rejection := self._count(call):
+            self._reject(call.fail, rejection)
+        else:
+            handler(call, body)
 
     def _stream(self, handler: Handler, call: Any) -> None:
-        user = self._user_of(call)
-        rejection = None if self._limits.is_exempt(user) else self._limits.count_request(user)
-        if rejection is None:
-            handler(call)
+        if rejection := self._count(call):
+            self._reject(call.finish, rejection)
         else:
-            self._limits.reject(rejection, lambda error: call.finish(*status_of(error)))
+            handler(call)
 
     def _txn(self, handler: Handler, call: Any, body: bytes) -> None:
-        limits, user = self._limits, self._user_of(call)
-        if limits.is_exempt(user):
-            handler(call, body)
-            return
-        over_rate = limits.count_request(user)
-        if over_rate is None and not limits.usage.prefixes:
-            handler(call, body)
-            return
-        steps, context = self._check_txn(call, body, over_rate), (handler, call, body)
-        self._host.scheduler.run(steps, self._txn_checked, context, name="Txn limits", caller=call)
+        def checked(rejection: LimitExceeded, only_deletes: bool | Exception) -> None:
+            if only_deletes is True:
+                handler(call, body)
+            else:
+                self._reject(call.fail, rejection)
 
-    def _txn_checked(self, context: tuple[Handler, Any, bytes], outcome: object) -> None:
-        handler, call, body = context
-        if isinstance(outcome, LimitExceeded):
-            self._reject(call, outcome)
-        elif isinstance(outcome, Exception) and not isinstance(outcome, DecodeError):
-            call.fail(*status_of(outcome))
+        if rejection := self._count(call):
+            steps = self._only_deletes(body)
+            self._host.scheduler.run(steps, checked, rejection, name="Txn limits", caller=call)
         else:
             handler(call, body)
 
-    def _check_txn(
-        self, call: Any, body: bytes, over_rate: LimitExceeded | None
-    ) -> Generator[None, None, LimitExceeded | None]:
-        """Return the rejection of a transaction, if any. The puts of all branches count."""
+    def _only_deletes(self, body: bytes) -> Generator[None, None, bool]:
         request = yield from decode_steps(TxnRequest, body, self._host.max_txn_ops)
-        growth: dict[PrefixUsage, Totals] = {}
-        put_keys: set[bytes] = set()
-        pace, pending, deletes = Pace(), [request], False
-        while pending:
-            txn = pending.pop()
-            for op in (*txn.success, *txn.failure):
-                put = op.request_put
-                deletes = deletes or op.request_delete_range is not None
-                if op.request_txn is not None:
-                    pending.append(op.request_txn)
-                elif put is not None and put.key not in put_keys:
-                    put_keys.add(put.key)
-                    if over_rate is None and self._may_put(call, put.key):
-                        self._limits.add_growth(growth, put.key, len(put.value))
-                if pace.is_due(_PUT_ITEMS):
-                    yield
+        budget, deleted, read, does_more = StepBudget(), set(), set(), False
+        for op in operations(request):
+            if op.request_delete_range is not None:
+                deleted.add(op.request_delete_range.key)
+            elif op.request_range is not None and not op.request_range.range_end:
+                read.add(op.request_range.key)
+            elif op.request_txn is None:
+                does_more = True
+            if budget.spend():
+                yield
         yield from release_steps(request)
-        if deletes and not put_keys:
-            return None
-        return over_rate or self._limits.admit_growth(growth)
+        return bool(deleted) and read <= deleted and not does_more

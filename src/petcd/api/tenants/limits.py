@@ -8,22 +8,26 @@ others are delayed, which slows such a client down.
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from petcd.api.large_responses import Clock
-from petcd.api.service_host import Host
-from petcd.api.tenants.usage import PrefixUsage, Totals, Usage, stored_bytes
+from petcd.api.service_host import Applied, Host, Propose
+from petcd.api.tenants.admission import Admission
+from petcd.api.tenants.usage import BYTES, KEYS, Usage
 from petcd.base.errors import Overloaded
+from petcd.core.member.apply import PUT, TXN, V2, Outcome
+from petcd.core.member.errors import Stopped, TimedOut
+from petcd.wire.fast.hot import parse_put, parse_signed
 
 ANY_USER: Final = "*"
 USAGE_INTERVAL_S: Final = 0.1
-# About what a key's revisions, version and framing add to the size of its key and value.
-METADATA_BYTES: Final = 20
+READ_RETRY_S: Final = 1.0
 PROMPT_REJECTIONS_PER_S: Final = 20
 REJECTION_DELAY_S: Final = 0.5
 # Each delayed rejection holds a call. Further rejections are sent immediately.
 DELAYED_MAX: Final = 20_000
-RATE, BYTES, KEYS = "rate", "bytes", "keys"
+RATE: Final = "rate"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +74,9 @@ class TenantLimits:
         self.settings = settings
         self.usage = Usage(host.member.store, {*settings.bytes_max, *settings.keys_max})
         self.rejected_total: Counter[tuple[str, str]] = Counter()
-        self._store = host.member.store
+        self._host = host
+        self._storage = {BYTES: settings.bytes_max, KEYS: settings.keys_max}
+        self._claimed: set[bytes] = set()
         self._users = host.member.applier.users
         self._loop = loop
         self._requests: dict[str, _Bucket] = {}
@@ -90,6 +96,8 @@ class TenantLimits:
 
     def count_request(self, user: str) -> LimitExceeded | None:
         """Count one request of `user`. Return the error if the request exceeds the user's rate."""
+        if self.is_exempt(user):
+            return None
         bucket, now_s = self._requests.get(user), self._loop.time()
         if bucket is None:
             rates = self.settings.rates
@@ -102,54 +110,56 @@ class TenantLimits:
         text = f'petcd: user "{user}" exceeded the limit of {bucket.per_s} requests per second'
         return LimitExceeded(f"{text}; retry later", tenant=user, limit=RATE)
 
-    def add_growth(self, growth: dict[PrefixUsage, Totals], key: bytes, value_bytes: int) -> None:
-        """Add to `growth` how much a put would add to each limited prefix of its key."""
-        usages = self.usage.containing(key)
-        if not usages:
+    def propose(
+        self,
+        propose: Propose,
+        request_id: int,
+        data: bytes,
+        finish: Applied[Any],
+        context: Any,
+        caller: object,
+    ) -> None:
+        """Pass a client's proposal on to `propose`, unless it would exceed a storage limit."""
+        _, kind, body, user, _ = parse_signed(data)
+        may_grow = self.usage.containing(parse_put(body)[0]) if kind == PUT else kind in (TXN, V2)
+        if not may_grow or self.is_exempt(user):
+            propose(request_id, data, finish, context, caller)
             return
-        old = self._store.get(key)
-        size_bytes = len(key) + value_bytes + METADATA_BYTES - stored_bytes(old)
-        if old is not None and size_bytes <= METADATA_BYTES:
-            return  # within the error of the estimate, so a full prefix can still update its keys
-        for usage in usages:
-            growth.setdefault(usage, Totals()).add(old is None, size_bytes)
+        host = self._host
+        admission = Admission(host.member.applier.v2, self.usage, self._claimed)
 
-    def admit_growth(self, growth: dict[PrefixUsage, Totals]) -> LimitExceeded | None:
-        """Count a write's `growth`, or return the error if the write would exceed a limit."""
-        rejection = self._excess(growth)
-        if rejection is not None and self.usage.is_behind:
-            self.usage.step()  # the client may have just deleted keys
-            rejection = self._excess(growth)
-        if rejection is None:
-            for usage, added in growth.items():
-                usage.admitted.add(added.keys, added.size_bytes)
-        return rejection
+        def ended(context: Any, outcome: Outcome) -> None:
+            self._release(admission, outcome if isinstance(outcome, TimedOut) else None)
+            finish(context, outcome)
 
-    def admit_put(self, key: bytes, value_bytes: int) -> LimitExceeded | None:
-        """Count a put, or return the error if the put would exceed a prefix's limit."""
-        growth: dict[PrefixUsage, Totals] = {}
-        self.add_growth(growth, key, value_bytes)
-        return self.admit_growth(growth) if growth else None
+        def checked(context: Any, outcome: tuple[str, bytes] | Exception | None) -> None:
+            if outcome is None:
+                propose(request_id, data, ended, context, caller)
+            elif isinstance(outcome, Exception):
+                ended(context, outcome)
+            else:
+                self._release(admission, None)
+                self.reject(self._exceeded(*outcome), partial(finish, context))
 
-    def _excess(self, growth: dict[PrefixUsage, Totals]) -> LimitExceeded | None:
-        for usage, added in growth.items():
-            stored, admitted = usage.stored, usage.admitted
-            for limit, limits, used, more in (
-                (KEYS, self.settings.keys_max, stored.keys + admitted.keys, added.keys),
-                (
-                    BYTES,
-                    self.settings.bytes_max,
-                    stored.size_bytes + admitted.size_bytes,
-                    added.size_bytes,
-                ),
-            ):
-                most = limits.get(usage.prefix)
-                if most is not None and more and used + more > most:
-                    prefix = usage.prefix.decode("utf-8", "replace")
-                    text = f'petcd: prefix "{prefix}" would exceed its limit of {most} {limit}'
-                    text += "; delete keys or raise the limit"
-                    return LimitExceeded(text, tenant=prefix, limit=limit)
-        return None
+        steps = admission.check(kind, body, self._storage, host.max_txn_ops)
+        host.scheduler.run(steps, checked, context, name="tenant limits", caller=caller)
+
+    def _release(self, admission: Admission, failure: Exception | None) -> None:
+        """Release a write's reservations.
+
+        A write that timed out may still be applied, so it waits until a linearizable read succeeds.
+        """
+        if failure is None:
+            steps = admission.release()
+            if next(steps, True) is None:  # the first step must precede the client's next write
+                self._host.scheduler.run(steps, lambda *_: None, None, name="tenant limits")
+        elif not isinstance(failure, Stopped):
+            self._loop.call_later(READ_RETRY_S, partial(self._host.read, self._release, admission))
+
+    def _exceeded(self, limit: str, prefix: bytes) -> LimitExceeded:
+        name, most = prefix.decode("utf-8", "replace"), self._storage[limit][prefix]
+        text = f'petcd: prefix "{name}" would exceed its limit of {most} {limit}'
+        return LimitExceeded(f"{text}; delete keys or raise the limit", tenant=name, limit=limit)
 
     def reject(self, rejection: LimitExceeded, send: Callable[[Exception], None]) -> None:
         """Count a rejection, and call `send(rejection)` immediately or after a delay."""

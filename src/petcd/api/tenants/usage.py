@@ -1,132 +1,147 @@
-"""Measures the keys and bytes that are stored under prefixes, in the background.
+"""Measures the keys and bytes that are stored under prefixes, or reserved by writes in flight.
 
 A prefix is scanned once. Afterwards, its totals follow the store's history, so applying a write
-does no extra work. If a compaction removes history that was not read yet, the prefix is scanned
-again. Only current values count, each with the size that it has in a range response.
+does no extra work. Compaction waits for that, but a snapshot from the leader can skip history, and
+the prefix is then scanned again. Only current values count, including v2 directories. A size of 0
+means that a key does not exist.
 """
 
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import Final
 
-from petcd.base.slices import SLICE_BYTES
-from petcd.core.mvcc.revision import PUT, Change
+from petcd.base.steps import ROW_BYTES, STEP_ROWS, StepBudget
+from petcd.core.mvcc.revision import PUT
 from petcd.core.mvcc.store import Store
-from petcd.wire.kv import RangeRequest
-from petcd.wire.ranges import FROM_KEY, prefix_end
-from petcd.wire.varint import uvarint
+from petcd.wire.fast.hot import kv_value
 
-STEP_CHANGES: Final = 200
-_NO_LIMIT: Final = 1 << 62
-
-
-class Totals:
-    """A number of keys, and their size in bytes."""
-
-    __slots__ = ("keys", "size_bytes")
-
-    def __init__(self) -> None:
-        self.keys = 0
-        self.size_bytes = 0
-
-    def add(self, keys: int, size_bytes: int) -> None:
-        """Change the totals by the given amounts, which may be negative."""
-        self.keys += keys
-        self.size_bytes += size_bytes
+BYTES, KEYS = "bytes", "keys"
+# Each key counts for this much in addition to its name and value.
+METADATA_BYTES: Final = 20
 
 
+def size_of(key: bytes, kv: bytes | None) -> int:
+    """Return the size that an encoded KeyValue counts for, which is independent of its encoding."""
+    return 0 if kv is None else len(key) + len(kv_value(kv)) + METADATA_BYTES
+
+
+def amount(limit: str, size: int) -> int:
+    """Return how much a key of this size counts towards the limit BYTES or KEYS."""
+    return size if limit == BYTES else min(size, 1)
+
+
+def resize(totals: Counter[str], old: int, new: int) -> None:
+    """Add a change of one key's size to `totals`."""
+    totals[BYTES] += new - old
+    totals[KEYS] += bool(new) - bool(old)
+
+
+@dataclass(slots=True, eq=False)
 class PrefixUsage:
-    """What is stored under one prefix.
+    """The totals of one prefix. `reserved` is the most that the writes in flight can add."""
 
-    `stored` is the measured usage. `admitted` is the growth from writes that this member admitted
-    since the last measurement. During a scan, `scanned` covers the keys up to `last_key`.
-    """
-
-    __slots__ = ("admitted", "last_key", "needs_scan", "prefix", "scanned", "stored")
-
-    def __init__(self, prefix: bytes) -> None:
-        self.prefix = prefix
-        self.stored = Totals()
-        self.admitted = Totals()
-        self.scanned: Totals | None = None
-        self.last_key = b""
-        self.needs_scan = True
-
-
-def stored_bytes(kv: bytes | None) -> int:
-    """Return the size that an encoded KeyValue counts for."""
-    return 0 if kv is None else 1 + len(uvarint(len(kv))) + len(kv)
+    prefix: bytes
+    unscanned: bytes | None  # `stored` omits the keys from this one on
+    stored: Counter[str] = field(default_factory=Counter)
+    reserved: Counter[str] = field(default_factory=Counter)
 
 
 class Usage:
     """The usage of several prefixes, which may overlap."""
 
     def __init__(self, store: Store, prefixes: Iterable[bytes]) -> None:
-        self.prefixes = {prefix: PrefixUsage(prefix) for prefix in prefixes}
+        self.prefixes = {prefix: PrefixUsage(prefix, prefix) for prefix in prefixes}
+        # For each key that is being put: the number of writes in flight, by the size that they put.
+        self.in_flight: dict[bytes, Counter[int]] = {}
+        self._reserved: dict[bytes, tuple[int, int]] = {}  # the stored and the largest size
         self._lengths = sorted({len(prefix) for prefix in self.prefixes})
         self._store = store
-        self._revision = store.revision  # the totals include all changes up to this revision
-        self._until = store.revision  # the last revision that `_changes` yields
-        self._changes: Iterator[Change] | None = None
+        self._revision, self._sub = store.revision + 1, 0  # the next change to count
+        self._just_put: dict[bytes, int] = {}  # a revision can put a key and then delete it
+        if self.prefixes:
+            store.retain_for(lambda: self._revision - 1)
 
     def containing(self, key: bytes) -> list[PrefixUsage]:
         """Return the usage of each prefix of `key`."""
         found = (self.prefixes.get(key[:size]) for size in self._lengths if size <= len(key))
         return [usage for usage in found if usage is not None]
 
-    @property
-    def is_behind(self) -> bool:
-        """Whether the store has changes that the totals do not include."""
-        return self._revision != self._store.revision
+    def is_current(self, usage: PrefixUsage) -> bool:
+        """Whether the totals of a prefix describe the store's current revision."""
+        return self._revision > self._store.revision and usage.unscanned is None
+
+    def reserve(self, key: bytes, size: int, stored: int) -> None:
+        """Reserve space for a put of `key`, whose current size is `stored`."""
+        self.in_flight.setdefault(key, Counter())[size] += 1
+        self._update_reserved(key, stored)
+
+    def release(self, key: bytes, size: int) -> None:
+        """Undo one call of `reserve`."""
+        sizes = self.in_flight[key]
+        sizes[size] -= 1
+        if not sizes[size]:
+            del sizes[size]
+        self._update_reserved(key, self._reserved[key][0])
+        if not sizes:
+            del self.in_flight[key], self._reserved[key]
+
+    def _update_reserved(self, key: bytes, stored: int) -> None:
+        if key in self.in_flight:
+            old_stored, old_largest = self._reserved.get(key, (0, 0))
+            self._reserved[key] = stored, max([stored, *self.in_flight[key]])
+            for usage in self.containing(key):
+                resize(usage.reserved, old_largest, old_stored)
+                resize(usage.reserved, *self._reserved[key])
 
     def step(self) -> bool:
         """Work for about a millisecond. Return whether work remains."""
         store = self._store
-        if self._revision < store.compact_revision:
-            self._revision, self._changes = store.revision, None
+        if self._revision <= store.retained_revision():
+            self._revision, self._sub = store.revision + 1, 0
             for usage in self.prefixes.values():
-                usage.needs_scan = True
-        if self._changes is None and self.is_behind:
-            self._until = store.revision
-            self._changes = store.history(self._revision + 1, self._until + 1)
-        if self._changes is not None and not self._follow(self._changes):
+                usage.stored, usage.unscanned = Counter(), usage.prefix
+            for key in self.in_flight:
+                self._update_reserved(key, 0)
+        if self._revision <= store.revision and not self._follow():
             return True
-        if not self.is_behind:
-            for usage in self.prefixes.values():
-                usage.admitted = Totals()
         for usage in self.prefixes.values():
-            if usage.needs_scan or usage.scanned is not None:
-                self._scan(usage)
+            if usage.unscanned is not None:
+                usage.unscanned = self._scan(usage, usage.unscanned)
                 return True
-        return self.is_behind
+        return False
 
-    def _follow(self, changes: Iterator[Change]) -> bool:
-        """Count some changes. Return whether all changes up to `_until` are counted."""
-        store, left_bytes = self._store, SLICE_BYTES
-        for count, change in enumerate(changes, 1):
-            usages = self.containing(change.key)
-            left_bytes -= len(change.kv)
-            if usages:
-                old = store.prev_kv(change)
-                new = change.kv if change.kind == PUT and store.shown([change]) else None
-                keys = (new is not None) - (old is not None)
-                size_bytes = stored_bytes(new) - stored_bytes(old)
-                left_bytes -= stored_bytes(old)
+    def _follow(self) -> bool:
+        """Count some changes. Return whether all changes are counted."""
+        store, budget = self._store, StepBudget(STEP_ROWS)
+        for change in store.history(self._revision, store.revision + 1, True, self._sub):
+            key, row, old = change.key, change.prev_revision, 0
+            if not change.sub:
+                self._just_put.clear()
+            if usages := self.containing(key):
+                old = self._just_put.pop(key, 0) or size_of(key, store.kv_at(*row) if row else None)
+                new = 0
+                if change.kind == PUT:
+                    new = self._just_put[key] = size_of(key, change.kv)
+                self._update_reserved(key, new)
                 for usage in usages:
-                    usage.stored.add(keys, size_bytes)
-                    if usage.scanned is not None and change.key <= usage.last_key:
-                        usage.scanned.add(keys, size_bytes)
-            if count == STEP_CHANGES or left_bytes <= 0:
+                    if usage.unscanned is None or key < usage.unscanned:
+                        resize(usage.stored, old, new)
+            if budget.spend(1 + (old + len(change.kv)) // ROW_BYTES):
+                self._revision, self._sub = change.revision, change.sub + 1
                 return False
-        self._revision, self._changes = self._until, None
+        self._revision, self._sub = store.revision + 1, 0
         return True
 
-    def _scan(self, usage: PrefixUsage) -> None:
-        """Scan one more chunk of a prefix, at the revision that the totals have reached."""
-        if usage.scanned is None:
-            usage.scanned, usage.last_key, usage.needs_scan = Totals(), b"", False
-        request = RangeRequest(key=usage.prefix or FROM_KEY, range_end=prefix_end(usage.prefix))
-        chunk = self._store.range_chunk(request, self._revision, usage.last_key, _NO_LIMIT)
-        usage.scanned.add(chunk.count, len(chunk.kvs))
-        usage.last_key = chunk.last_key
-        if not chunk.last_key:
-            usage.stored, usage.scanned = usage.scanned, None
+    def _scan(self, usage: PrefixUsage, start: bytes) -> bytes | None:
+        """Count some keys from `start` on. Return where to continue, or None after the last key."""
+        budget = StepBudget(STEP_ROWS)
+        for key in self._store.keys_from(start, b"", STEP_ROWS):
+            if not key.startswith(usage.prefix):
+                break
+            size = size_of(key, self._store.get(key))
+            resize(usage.stored, 0, size)
+            self._update_reserved(key, size)
+            if budget.spend(1 + size // ROW_BYTES):
+                return key + b"\0"
+        return None

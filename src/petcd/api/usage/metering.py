@@ -11,24 +11,29 @@ from petcd.transport.call_meter import HEAD_BYTES, CallMeter, Describe, MeteredR
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.http2.exchange import Http2Exchange
-from petcd.transport.router import Router
+from petcd.transport.router import Method
+from petcd.wire.rpcs import BLOCKS, RPCS, WRITE
 
+# How to find the key of a request.
 _DESCRIBE: Final[dict[str, Describe]] = {
     **dict.fromkeys(("Range", "RangeStream", "Leader", "Observe"), request_keys.read),
     **dict.fromkeys(("Put", "DeleteRange", "Lock", "Unlock", "Campaign"), request_keys.write),
     **dict.fromkeys(("Proclaim", "Resign"), request_keys.leader_write),
-    **dict.fromkeys(("LeaseGrant", "LeaseRevoke", "Compact"), request_keys.keyless_write),
+    "LeaseKeepAlive": request_keys.keyless_read,  # a renewal adds nothing to the Raft log
     "Txn": request_keys.txn,
 }
-_MAY_WAIT: Final = ("Lock", "Campaign")
 
 
-def meter_methods(router: Router, sampler: Sampler) -> None:
-    """Report the calls of the router's methods, except for those of petcd's own diagnostics."""
-    for method in router.methods():
-        if not method.service.startswith("petcd."):
-            describe = _DESCRIBE.get(method.name, request_keys.keyless_read)
-            method.meter = CallMeter(sampler, method.name, describe, method.name in _MAY_WAIT)
+def sampled(sampler: Sampler, method: Method) -> Method:
+    """Report the calls of `method`, unless it is one of petcd's own diagnostics."""
+    if not method.service.startswith("petcd."):
+        rpc = RPCS[method.path]
+        keyless: Describe = request_keys.keyless_read
+        if rpc.effect is WRITE:
+            keyless = request_keys.keyless_write
+        describe = _DESCRIBE.get(rpc.name, keyless)
+        method.meter = CallMeter(sampler, rpc.name, describe, rpc.timing is BLOCKS)
+    return method
 
 
 class MeteredHandler:

@@ -18,6 +18,7 @@ from typing import Final
 
 from petcd.api.usage.tally import Tally
 from petcd.base.buckets import Buckets, Row
+from petcd.base.steps import STEP_ROWS
 from petcd.core.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound, unpack_row
 from petcd.core.mvcc.store import Store
 from petcd.wire.fast.hot import decode_kv_key_meta
@@ -26,7 +27,6 @@ from petcd.wire.usage import Stored, UsageRequest, UsageResponse
 # More segments give a better estimate, but each costs a database seek. A store has about one
 # segment per `SEGMENT_KEYS` keys, and between 2**9 and 2**14 segments.
 SEGMENT_KEYS: Final = 256
-STEP_ROWS: Final = 250
 
 
 def _read(

@@ -20,8 +20,7 @@ from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
 from petcd.api.v3.header import header_message
 from petcd.base.buckets import Buckets
 from petcd.core.auth import Identity
-from petcd.transport.router import UNARY, Method, Router
-from petcd.wire.usage import USAGE, UsageRequest, UsageResponse
+from petcd.wire.usage import UsageRequest, UsageResponse
 
 RESPONSE_S: Final = 0.5
 # A scan that took longer than `RESPONSE_S` is reused for this multiple of its duration.
@@ -50,14 +49,10 @@ class StorageUsage:
         self._host = host
         self._store = host.member.store
         self._backend = backend
-        self._handler = Handler(host, UsageRequest, self._steps)
+        self.handler = Handler(host, UsageRequest, self._steps)
         self._slow: dict[Question, _Measurement] = {}  # oldest first
         self._background = host.scheduler.job("usage", self._continue)
         self._revisions: deque[tuple[float, int]] = deque(maxlen=RATE_WINDOW_S)
-
-    def register(self, router: Router) -> None:
-        """Add the method to the router."""
-        router.add(Method(USAGE, UNARY, self._handler))
 
     def tick(self) -> None:
         """Record the current revision, and drop a scan that is too old to reuse."""

@@ -20,12 +20,11 @@ from petcd.api.usage.watchers import lagging_steps
 from petcd.api.v3.header import header_message
 from petcd.base.scheduler import Wakeup
 from petcd.core.auth import Identity
-from petcd.core.mvcc.watch_hub import WatchHub
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.hub import WatchHub
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.transport.call_meter import Sampler
-from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
-from petcd.wire.usage import TOP, MemberTraffic, TopRequest, TopResponse
+from petcd.wire.usage import MemberTraffic, TopRequest, TopResponse
 
 TOP_PATH: Final = "/petcd/top"
 # A member's request also contains a user name.
@@ -54,11 +53,7 @@ class Top:
         self._hub = hub
         self._streams = streams
         self._ask = ask
-        self._handler = Handler(host, TopRequest, self._steps)
-
-    def register(self, router: Router) -> None:
-        """Add the method to the router."""
-        router.add(Method(TOP, UNARY, self._handler))
+        self.handler = Handler(host, TopRequest, self._steps)
 
     def serve_peer(self, body: bytes, respond: Respond) -> None:
         """Respond to another member with this member's report."""

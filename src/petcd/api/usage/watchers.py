@@ -10,13 +10,13 @@ from collections.abc import Generator
 from typing import Any, Final
 
 from petcd.api.usage.tally import LIMIT_MAX, NAME_BYTES_MAX
-from petcd.core.mvcc.watch_hub import WatchHub
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.base.steps import STEP_KEYS
+from petcd.core.mvcc.watch.hub import WatchHub
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.wire.usage import LaggingWatcher
 
 # A client that keeps up has fewer unsent bytes than this most of the time.
 UNSENT_BYTES_MIN: Final = 256 * 1024
-STEP_WATCHES: Final = 500
 
 
 def lagging_steps(
@@ -39,7 +39,7 @@ def lagging_steps(
                 if lag > behind:
                     behind, key = lag, watcher.key[:NAME_BYTES_MAX]
             count += 1
-            if count % STEP_WATCHES == 0:
+            if count % STEP_KEYS == 0:
                 yield
         if call is not None and is_shown and (behind > 0 or call.queued_bytes >= UNSENT_BYTES_MIN):
             row = LaggingWatcher(client=call.peer, user=user, key=key)

@@ -27,23 +27,23 @@ from petcd.api.v2.patterns import (
     changes,
 )
 from petcd.base.go_text.json_strings import quote_json
+from petcd.base.steps import ITEM_BYTES, StepBudget, sort_steps
 from petcd.core.auth.listings import names_steps, role_steps
 from petcd.core.auth.store import GUEST, ROLES, ROOT, AuthStore
 from petcd.core.member import user_requests as log_fields
 from petcd.wire import auth as a
-from petcd.wire.stepwise import ITEM_BYTES, Pace, sort_steps
 from petcd.wire.walking import text_bytes
 
 # The patterns shown for the root role, regardless of what was granted to it.
 _EVERYTHING = ["/*"]
-# The cost of reading and encoding a role, apart from its permissions, in the units of `Pace`.
+# The cost of reading and encoding a role, apart from its permissions, in `StepBudget` items.
 _ROLE_ITEMS = 32
 _NO_ACCESS = RoleAccess({})
 
 
-def shown_steps(users: AuthStore, name: str, pace: Pace) -> Generator[None, None, bytes]:
+def shown_steps(users: AuthStore, name: str, budget: StepBudget) -> Generator[None, None, bytes]:
     """Return a role as JSON, or b"" if it does not exist."""
-    if pace.is_due(_ROLE_ITEMS):
+    if budget.spend(_ROLE_ITEMS):
         yield
     if name == ROOT:
         return role_json(name, _EVERYTHING, _EVERYTHING)
@@ -57,12 +57,12 @@ def shown_steps(users: AuthStore, name: str, pace: Pace) -> Generator[None, None
         patterns: set[str] = set()
         for permission in role.keyPermission:
             patterns.update(access_of([permission]).patterns(kind))
-            if pace.is_due(8 + len(permission.key) // ITEM_BYTES):
+            if budget.spend(8 + len(permission.key) // ITEM_BYTES):
                 yield
         texts = bytearray()
         for pattern in (yield from sort_steps(list(patterns))):
             texts += b"," + quote_json(text_bytes(pattern))
-            if pace.is_due(2 + len(pattern) // ITEM_BYTES):
+            if budget.spend(2 + len(pattern) // ITEM_BYTES):
                 yield
         lists.append(b"[%b]" % bytes(texts[1:]))
     return role_lists_json(name, *lists)
@@ -72,11 +72,15 @@ def list_all(exchange: Exchange) -> None:
     """GET /v2/auth/roles"""
 
     def build() -> Generator[None, None, bytes]:
-        names, roles, pace = (yield from names_steps(exchange.users, ROLES)), bytearray(), Pace()
+        names, roles, budget = (
+            (yield from names_steps(exchange.users, ROLES)),
+            bytearray(),
+            StepBudget(),
+        )
         if ROOT not in names:
             names.append(ROOT)
         for name in (yield from sort_steps(names)):
-            role = yield from shown_steps(exchange.users, name, pace)
+            role = yield from shown_steps(exchange.users, name, budget)
             roles += role and b"," + role
         return b'{"roles":[%b]}' % bytes(roles[1:])
 
@@ -87,7 +91,7 @@ def get(exchange: Exchange, name: str) -> None:
     """GET /v2/auth/roles/NAME"""
 
     def build() -> Generator[None, None, bytes]:
-        found = yield from shown_steps(exchange.users, name, Pace())
+        found = yield from shown_steps(exchange.users, name, StepBudget())
         if not found:
             raise missing(name)
         return found

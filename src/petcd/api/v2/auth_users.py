@@ -8,15 +8,15 @@ from petcd.api.v2 import auth_roles
 from petcd.api.v2.auth_exchange import Exchange, Failure, text_of, texts_json, texts_of
 from petcd.api.v2.patterns import Change
 from petcd.base.go_text.json_strings import quote_json
+from petcd.base.steps import StepBudget
 from petcd.core.auth.errors import PasswordTooLong
 from petcd.core.auth.listings import names_steps, user_steps
 from petcd.core.auth.store import ROOT, USERS, AuthStore, has_password
 from petcd.core.member import user_requests as log_fields
 from petcd.wire import auth as a
-from petcd.wire.stepwise import Pace
 from petcd.wire.walking import text_bytes
 
-# The cost of reading and encoding a user, apart from the user's roles, in the units of `Pace`.
+# The cost of reading and encoding a user, apart from the user's roles, in `StepBudget` items.
 _USER_ITEMS = 32
 
 
@@ -34,9 +34,9 @@ def list_all(exchange: Exchange) -> None:
     """GET /v2/auth/users"""
 
     def build() -> Generator[None, None, bytes]:
-        shown, pace = bytearray(), Pace()
+        shown, budget = bytearray(), StepBudget()
         for name in (yield from names_steps(exchange.users, USERS)):
-            user = yield from _shown_steps(exchange.users, name, pace)
+            user = yield from _shown_steps(exchange.users, name, budget)
             shown += user and b"," + user
         return b'{"users":%b}' % (b"[%b]" % bytes(shown[1:]) if shown else b"null")
 
@@ -47,7 +47,7 @@ def get(exchange: Exchange, name: str) -> None:
     """GET /v2/auth/users/NAME"""
 
     def build() -> Generator[None, None, bytes]:
-        found = yield from _shown_steps(exchange.users, name, Pace())
+        found = yield from _shown_steps(exchange.users, name, StepBudget())
         if not found:
             raise _missing(name)
         return found
@@ -55,16 +55,16 @@ def get(exchange: Exchange, name: str) -> None:
     exchange.reply_in_steps(build)
 
 
-def _shown_steps(users: AuthStore, name: str, pace: Pace) -> Generator[None, None, bytes]:
+def _shown_steps(users: AuthStore, name: str, budget: StepBudget) -> Generator[None, None, bytes]:
     """Return a user as JSON with the full definition of each role, or b"" for an unknown user."""
-    if pace.is_due(_USER_ITEMS):
+    if budget.spend(_USER_ITEMS):
         yield
     user = yield from user_steps(users, name)
     if user is None:
         return b""
     roles = bytearray()
     for role_name in user.roles:
-        role = yield from auth_roles.shown_steps(users, role_name, pace)
+        role = yield from auth_roles.shown_steps(users, role_name, budget)
         roles += role and b"," + role
     shown = b',"roles":[%b]' % bytes(roles[1:]) if roles else b""
     return b'{"user":%b%b}' % (quote_json(text_bytes(name)), shown)

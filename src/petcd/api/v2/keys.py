@@ -143,8 +143,8 @@ class KeysHandler:
         match = _plain_target(request.target)
         if match is None or len(match[1]) > PLAIN_PATH_BYTES_MAX:
             return False
-        if self._tenants is not None and (self._users.enabled or request.method != "GET"):
-            return False  # only the general path checks the tenant limits
+        if self._tenants is not None and self._users.enabled:
+            return False  # only the general path checks the user's request rate
         path = match[1].encode()
         if self._users.enabled:
             return request.method == "GET" and self._get_for_user(path, request, respond, more)
@@ -305,31 +305,20 @@ class KeysHandler:
         who: Identity | None,
     ) -> None:
         """Propose a write unless it exceeds a limit. `who` is None without authentication."""
-        if self._tenants is not None and request.method != "DELETE" and not parsed.refresh:
-            # A POST creates a new key in the directory.
-            key = paths.below(parsed.path) + b"-" if request.method == "POST" else parsed.path
-            user = NOBODY if who is None else who
-            if self._exceeds_limits(user, respond, more, (key, len(parsed.value))):
-                return
         signed: Signed | None = None
         if who is not None:
+            is_exempt = request.method == "DELETE" or parsed.refresh
+            if not is_exempt and self._exceeds_rate(who, respond, more):
+                return
             signed = Signed(who, partial(self._write, parsed, request, respond, more))
         self._propose(request_id, body, (respond, more, parsed.no_value, signed))
 
-    def _exceeds_limits(
-        self,
-        who: Identity,
-        respond: HttpResponder,
-        more: Sequence[Header],
-        put: tuple[bytes, int] | None,
-    ) -> bool:
-        """Reject a request that exceeds a tenant limit. `put` is a write's key and value length."""
+    def _exceeds_rate(self, who: Identity, respond: HttpResponder, more: Sequence[Header]) -> bool:
+        """Count a request, and reject it if it exceeds its user's rate."""
         limits = self._tenants
-        if limits is None or limits.is_exempt(who.user):
+        if limits is None:
             return False
         rejection = limits.count_request(who.user)
-        if rejection is None and put is not None:
-            rejection = limits.admit_put(*put)
         if rejection is not None:
             limits.reject(rejection, partial(self._fail, respond, more=more))
         return rejection is not None
@@ -454,7 +443,7 @@ class KeysHandler:
             self._show(reading)
 
     def _show_user(self, reading: Reading) -> None:
-        if not self._exceeds_limits(reading.who, reading.respond, reading.more, None):
+        if not self._exceeds_rate(reading.who, reading.respond, reading.more):
             self._show(reading)
 
     def _show_in_turn(self, reading: Reading) -> Steps:

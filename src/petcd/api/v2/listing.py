@@ -1,13 +1,13 @@
 """The cached listing of one v2 directory, updated incrementally from the store.
 
-`Listing.step` does three kinds of work, in time slices of a millisecond or two:
+`Listing.step` does three kinds of work, in steps of a millisecond or two:
 
     walk       reads the current value of every key under the directory, once, in key order
     changes    reads each "due" key again; a key becomes due when it is written or deleted
     join       rebuilds the JSON of each chunk of the listing whose contents changed
 
 When no work remains, the listing matches the store's current revision, even if keys were written
-during the work. Because the work is sliced, it never blocks the event loop for long, even for a
+during the work. Because the work runs in steps, it never blocks the event loop for long, even for a
 huge directory or after many changes. Updating a listing after a few changes is cheap.
 
 The listing omits names that start with an underscore and keys that are not valid paths. It also
@@ -29,14 +29,12 @@ from typing import Any, Final
 
 from petcd.api.v2.go_json import closing_of, leaf_of, opening_of, text_at
 from petcd.api.v2.listing_chunks import CLOSE, LEAF, OPEN, Fragments, close_order, order_of
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES, STEP_ROWS
 from petcd.core.member.v2 import paths
 from petcd.core.member.v2.nodes import Node
 from petcd.core.member.v2.view import V2View
 
-# The number of keys that one call of `Listing.step` processes. Each key takes 4 to 8 microseconds.
-SLICE_KEYS: Final = 200
-# In addition to SLICE_KEYS keys, each call of `Listing.step` processes one extra key for each key
+# In addition to STEP_ROWS keys, each call of `Listing.step` processes one extra key for each key
 # that has changed since the previous call, so that the backlog of changed keys cannot grow. This
 # constant is the maximum number of extra keys per call. The value equals the maximum number of puts
 # that the server handles in one event-loop iteration.
@@ -135,15 +133,15 @@ class Listing:
 
     def step(self) -> bool:
         """Update the listing for a millisecond or two. Returns False once it is up to date."""
-        budget = SLICE_KEYS + min(self._arrived, ARRIVED_KEYS_MAX)
+        budget = STEP_ROWS + min(self._arrived, ARRIVED_KEYS_MAX)
         self._arrived = 0
-        self._full_at_bytes = self._fragments.memory_bytes + SLICE_BYTES
+        self._full_at_bytes = self._fragments.memory_bytes + STEP_BYTES
         due = self._due
         while due and budget > 0:
             key = heappop(due)
             self._due_keys.discard(key)
             self._update(key)
-            budget = 0 if self._is_slice_full() else budget - 1
+            budget = 0 if self._is_step_full() else budget - 1
         if budget <= 0:
             return True
         if self._cursor is not None:
@@ -162,8 +160,8 @@ class Listing:
 
     # -- internals----------------------------------------------------------------------------
 
-    def _is_slice_full(self) -> bool:
-        """Return whether the listing has grown by SLICE_BYTES during the current call of `step`."""
+    def _is_step_full(self) -> bool:
+        """Return whether the listing has grown by STEP_BYTES during the current call of `step`."""
         return self._fragments.memory_bytes >= self._full_at_bytes
 
     def _make_due(self, key: bytes) -> None:
@@ -203,7 +201,7 @@ class LevelListing(Listing):
         for key in keys:
             child = self._child_of(key)
             self._update(child)
-            if self._is_slice_full() or (len(keys) == count and key == keys[-1]):
+            if self._is_step_full() or (len(keys) == count and key == keys[-1]):
                 return child + (b"\0" if child == key else b"0")
         return None
 
@@ -242,7 +240,7 @@ class TreeListing(Listing):
         keys = self._view.store.keys_from(cursor, self._end, count)
         for key in keys:
             self._update(key)
-            if self._is_slice_full() or (len(keys) == count and key == keys[-1]):
+            if self._is_step_full() or (len(keys) == count and key == keys[-1]):
                 return key + b"\0"
         return None
 

@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 from petcd.core.member import user_requests as log_fields
 from petcd.core.mvcc.range import open_end
-from petcd.core.mvcc.watch_ranges import prefix_of
+from petcd.core.mvcc.watch.ranges import prefix_of
 from petcd.wire.auth import (
     AuthRoleGrantPermissionRequest,
     AuthRoleRevokePermissionRequest,

@@ -23,6 +23,7 @@ from petcd.api.v2.errors import keys_error
 from petcd.api.v2.go_json import event_json
 from petcd.api.v2.keys_request import KeysRequest
 from petcd.api.v2.responses import Responses
+from petcd.base.steps import STEP_ROWS
 from petcd.core.auth import Identity
 from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.errors import HistoryCleared
@@ -36,9 +37,6 @@ QUEUED_BYTES_MAX = 1024 * 1024
 # of them that connection has received. This is the maximum number of such records. The oldest is
 # dropped first, which rarely matters because most clients poll again promptly.
 LEFT_MAX = 1_000
-# After users or roles change, the open watches are rechecked. The check yields to the event loop
-# after this many watches.
-WATCHES_PER_SLICE = 250
 
 
 class Watching:
@@ -102,7 +100,7 @@ class Watching:
         for count, watch in enumerate(self._watchers.open(), 1):
             if not self._access.may_watch_now(watch.who, watch.path, watch.recursive):
                 self._watchers.end(watch)
-            if count % WATCHES_PER_SLICE == 0:
+            if count % STEP_ROWS == 0:
                 yield
 
     def _begin(self, parsed: KeysRequest) -> tuple[int, int]:

@@ -20,35 +20,22 @@ from petcd.core.auth.password_hashes import hash_from_client
 from petcd.core.auth.store import NAME_BYTES_MAX, ROLES, ROOT, USERS
 from petcd.core.member import user_requests as log_fields
 from petcd.transport.http2.call import Call
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import Router
 from petcd.wire import auth as a
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.walking import text_bytes
 
-_SERVICE = b"/etcdserverpb.Auth/"
-
-# RPC name -> (field number in the Raft entry, request type, response type)
-_CHANGES: dict[bytes, tuple[int, type[Message], type[Message]]] = {
-    b"AuthDisable": (log_fields.AUTH_DISABLE, a.AuthDisableRequest, a.AuthDisableResponse),
-    b"UserDelete": (log_fields.USER_DELETE, a.AuthUserDeleteRequest, a.AuthUserDeleteResponse),
-    b"UserGrantRole": (
-        *(log_fields.USER_GRANT_ROLE, a.AuthUserGrantRoleRequest),
-        a.AuthUserGrantRoleResponse,
-    ),
-    b"UserRevokeRole": (
-        *(log_fields.USER_REVOKE_ROLE, a.AuthUserRevokeRoleRequest),
-        a.AuthUserRevokeRoleResponse,
-    ),
-    b"RoleAdd": (log_fields.ROLE_ADD, a.AuthRoleAddRequest, a.AuthRoleAddResponse),
-    b"RoleDelete": (log_fields.ROLE_DELETE, a.AuthRoleDeleteRequest, a.AuthRoleDeleteResponse),
-    b"RoleGrantPermission": (
-        *(log_fields.ROLE_GRANT_PERMISSION, a.AuthRoleGrantPermissionRequest),
-        a.AuthRoleGrantPermissionResponse,
-    ),
-    b"RoleRevokePermission": (
-        *(log_fields.ROLE_REVOKE_PERMISSION, a.AuthRoleRevokePermissionRequest),
-        a.AuthRoleRevokePermissionResponse,
-    ),
+# The field of the Raft entry, for each request that is proposed unchanged.
+_CHANGES = {
+    "AuthDisable": log_fields.AUTH_DISABLE,
+    "UserDelete": log_fields.USER_DELETE,
+    "UserGrantRole": log_fields.USER_GRANT_ROLE,
+    "UserRevokeRole": log_fields.USER_REVOKE_ROLE,
+    "RoleAdd": log_fields.ROLE_ADD,
+    "RoleDelete": log_fields.ROLE_DELETE,
+    "RoleGrantPermission": log_fields.ROLE_GRANT_PERMISSION,
+    "RoleRevokePermission": log_fields.ROLE_REVOKE_PERMISSION,
 }
 
 
@@ -61,21 +48,20 @@ class AuthService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        handlers: dict[bytes, Callable[[Call, bytes], None]] = {
-            b"AuthEnable": self.enable,
-            b"AuthStatus": self._reader(
+        router.serve(
+            rpcs.AUTH,
+            AuthEnable=self.enable,
+            AuthStatus=self._reader(
                 a.AuthStatusRequest, self._status, self._is_root, public_since=(3, 7)
             ),
-            b"UserGet": self._reader(a.AuthUserGetRequest, self._user, self._is_user),
-            b"UserList": self._reader(a.AuthUserListRequest, self._all_users, self._is_root),
-            b"RoleGet": self._reader(a.AuthRoleGetRequest, self._role, self._has_role),
-            b"RoleList": self._reader(a.AuthRoleListRequest, self._all_roles, self._is_root),
-            b"UserAdd": self.add_user,
-            b"UserChangePassword": self.change_password,
-            **{name: partial(self._change, *row) for name, row in _CHANGES.items()},
-        }
-        for name, handler in handlers.items():
-            router.add(Method(_SERVICE + name, UNARY, handler))
+            UserGet=self._reader(a.AuthUserGetRequest, self._user, self._is_user),
+            UserList=self._reader(a.AuthUserListRequest, self._all_users, self._is_root),
+            RoleGet=self._reader(a.AuthRoleGetRequest, self._role, self._has_role),
+            RoleList=self._reader(a.AuthRoleListRequest, self._all_roles, self._is_root),
+            UserAdd=self.add_user,
+            UserChangePassword=self.change_password,
+            **{name: partial(self._change, name, field) for name, field in _CHANGES.items()},
+        )
 
     # -- reading ------------------------------------------------------------------------------
 
@@ -169,26 +155,19 @@ class AuthService:
             if isinstance(rejection, Exception):
                 call.fail(*status_of(rejection))
             else:
-                row = log_fields.AUTH_ENABLE, a.AuthEnableRequest, a.AuthEnableResponse
-                self._change(*row, call, body)
+                self._change("AuthEnable", log_fields.AUTH_ENABLE, call, body)
 
         self._host.old_members.find(checked, None)
 
-    def _change(
-        self,
-        field: int,
-        kind: type[Message],
-        response: type[Message],
-        call: Call,
-        body: bytes,
-    ) -> None:
+    def _change(self, name: str, field: int, call: Call, body: bytes) -> None:
+        rpc = rpcs.AUTH[name]
         try:
-            request = kind.decode(body)
+            request = rpc.request.decode(body)
             _check_names(request)
         except (DecodeError, AuthError) as error:
             call.fail(*status_of(error))
         else:
-            self._propose(call, field, request, response)
+            self._propose(call, field, request, rpc.response)
 
     def add_user(self, call: Call, body: bytes) -> None:
         """Handle UserAdd. The Raft entry contains only the hash of the password."""

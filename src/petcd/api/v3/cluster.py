@@ -6,7 +6,8 @@ from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.core.cluster import MemberInfo
 from petcd.transport.http2.call import Call
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.cluster import (
     Member,
     MemberAddResponse,
@@ -25,7 +26,6 @@ from petcd.wire.joining import JoinRequest
 _ResponseType = type[
     MemberListResponse | MemberPromoteResponse | MemberRemoveResponse | MemberUpdateResponse
 ]
-_SERVICE = b"/etcdserverpb.Cluster/"
 _BAD_URLS = "etcdserver: given member URLs are invalid"
 
 
@@ -48,14 +48,14 @@ class ClusterService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        for name, handler in (
-            (b"MemberList", self.member_list),
-            (b"MemberAdd", self.member_add),
-            (b"MemberRemove", self.member_remove),
-            (b"MemberUpdate", self.member_update),
-            (b"MemberPromote", self.member_promote),
-        ):
-            router.add(Method(_SERVICE + name, UNARY, handler))
+        router.serve(
+            rpcs.CLUSTER,
+            MemberList=self.member_list,
+            MemberAdd=self.member_add,
+            MemberRemove=self.member_remove,
+            MemberUpdate=self.member_update,
+            MemberPromote=self.member_promote,
+        )
 
     def member_list(self, call: Call, body: bytes) -> None:
         """Handle MemberList. The read is linearizable only if the request sets `linearizable`."""

@@ -11,12 +11,12 @@ from petcd.api.v3.inner_calls import CallError, Waits, handler_of, inner_call
 from petcd.api.v3.lock_queue import Queues, Waiter
 from petcd.api.v3.observation import Observations
 from petcd.transport.http2.call import CancellableCall
-from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
+from petcd.transport.router import Router
 from petcd.wire import election as e
+from petcd.wire import rpcs
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeResponse, RequestOp, TxnRequest
 from petcd.wire.lock_queue import created_at, first_waiter
 
-_SERVICE: Final = b"/v3electionpb.Election/"
 _NOT_LEADER: Final = "election: not leader"
 _NO_LEADER: Final = "election: no leader"
 _MISSING_LEADER: Final = '"leader" field must be provided'
@@ -31,15 +31,14 @@ class ElectionService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        handlers = {
-            b"Campaign": handler_of(e.CampaignRequest, self._campaign),
-            b"Proclaim": handler_of(e.ProclaimRequest, self._proclaim),
-            b"Leader": handler_of(e.LeaderRequest, self._leader),
-            b"Resign": handler_of(e.ResignRequest, self._resign),
-        }
-        for name, handler in handlers.items():
-            router.add(Method(_SERVICE + name, UNARY, handler))
-        router.add(Method(_SERVICE + b"Observe", SERVER_STREAM, self._observations.begin))
+        router.serve(
+            rpcs.ELECTION,
+            Campaign=handler_of(e.CampaignRequest, self._campaign),
+            Proclaim=handler_of(e.ProclaimRequest, self._proclaim),
+            Leader=handler_of(e.LeaderRequest, self._leader),
+            Resign=handler_of(e.ResignRequest, self._resign),
+            Observe=self._observations.begin,
+        )
 
     def _campaign(self, call: CancellableCall, request: e.CampaignRequest) -> Waits:
         """Handle Campaign. Responds once the caller has won the election."""

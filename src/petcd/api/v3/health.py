@@ -3,11 +3,10 @@
 from petcd.api.errors import NOT_FOUND, status_of
 from petcd.api.service_host import Host
 from petcd.transport.http2.call import Call
-from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.health import HealthCheckRequest, HealthCheckResponse, ServingStatus
-
-_SERVICE = b"/grpc.health.v1.Health/"
 
 
 class HealthService:
@@ -22,8 +21,7 @@ class HealthService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        router.add(Method(_SERVICE + b"Check", UNARY, self.check))
-        router.add(Method(_SERVICE + b"Watch", SERVER_STREAM, self.watch))
+        router.serve(rpcs.HEALTH, Check=self.check, Watch=self.watch)
 
     def check(self, call: Call, body: bytes) -> None:
         """Handle Check. Returns SERVING for the name "", and NOT_FOUND for any other service."""

@@ -151,7 +151,8 @@ def handler_of(
 def error_status(error: Exception) -> tuple[int, str]:
     """Return the gRPC code and message that a Lock or Election call reports for an error.
 
-    As in etcd, the code is Unknown, except that the codes in _CODES_KEPT are passed on.
+    As in etcd, the code is Unknown, except that the codes in _CODES_KEPT are passed on. An exceeded
+    prefix limit, which etcd does not have, also keeps its code.
     """
     code, text = (error.code, error.text) if isinstance(error, CallError) else status_of(error)
-    return code if code in _CODES_KEPT else UNKNOWN, text
+    return code if code in _CODES_KEPT or text.startswith("petcd: prefix ") else UNKNOWN, text

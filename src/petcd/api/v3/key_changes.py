@@ -12,7 +12,7 @@ from typing import Final
 
 from petcd.api.service_host import Host
 from petcd.base.scheduler import CLIENT
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.wire.watch import WatchCreateRequest, WatchResponse
 
 # When this many watch responses are queued for the `changed` callback, the store's `WatchHub`

@@ -42,7 +42,8 @@ from petcd.core.mvcc.validation import (
     is_serializable,
 )
 from petcd.transport.http2.call import UnaryCall
-from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import (
     header_bytes,
@@ -64,7 +65,6 @@ from petcd.wire.kv import (
 )
 from petcd.wire.stepwise import is_light
 
-_SERVICE: Final = b"/etcdserverpb.KV/"
 # The byte "/". The v2 API marks each directory with a key that ends in "/". No other keys are
 # hidden from v3 clients, so a read calls `store.hides` only for keys that end in this byte.
 SLASH: Final = 0x2F
@@ -102,15 +102,15 @@ class KvService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        for name, handler in (
-            (b"Range", self.range),
-            (b"Put", self.put),
-            (b"DeleteRange", self.delete_range),
-            (b"Txn", self.txn),
-            (b"Compact", self.compact),
-        ):
-            router.add(Method(_SERVICE + name, UNARY, handler))
-        router.add(Method(_SERVICE + b"RangeStream", SERVER_STREAM, self.range_stream))
+        router.serve(
+            rpcs.KV,
+            Range=self.range,
+            Put=self.put,
+            DeleteRange=self.delete_range,
+            Txn=self.txn,
+            Compact=self.compact,
+            RangeStream=self.range_stream,
+        )
 
     def _header(self, revision: int) -> bytes:
         return header_bytes(self._header_prefix, revision, self._member.node.raft.term)

@@ -10,12 +10,14 @@ from petcd.api.v3.header import header_message
 from petcd.api.v3.keep_alive import Renewals
 from petcd.api.v3.long_responses import Building, reply_in_steps
 from petcd.api.v3.proposing import propose_body
+from petcd.base.steps import StepBudget
 from petcd.core.lease import LeaseNotFound
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE
 from petcd.core.member.errors import NoSpace
 from petcd.core.member.quota import LEASE_OVERHEAD_BYTES
 from petcd.transport.http2.call import Call
-from petcd.transport.router import BIDI, UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import (
     LeaseGrantRequest,
@@ -28,11 +30,9 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
-from petcd.wire.stepwise import Pace
 
-_SERVICE = b"/etcdserverpb.Lease/"
 _POSITIVE_IDS = (1 << 63) - 1
-# The cost of checking the permissions for one key or lease, in the units of `Pace`.
+# The cost of checking the permissions for one key or lease, in `StepBudget` items.
 _CHECK_ITEMS = 6
 
 
@@ -47,14 +47,14 @@ class LeaseService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        for name, handler in (
-            (b"LeaseGrant", self.grant),
-            (b"LeaseRevoke", self.revoke),
-            (b"LeaseTimeToLive", self.time_to_live),
-            (b"LeaseLeases", self.leases),
-        ):
-            router.add(Method(_SERVICE + name, UNARY, handler))
-        router.add(Method(_SERVICE + b"LeaseKeepAlive", BIDI, self.keep_alive))
+        router.serve(
+            rpcs.LEASE,
+            LeaseGrant=self.grant,
+            LeaseRevoke=self.revoke,
+            LeaseTimeToLive=self.time_to_live,
+            LeaseLeases=self.leases,
+            LeaseKeepAlive=self.keep_alive,
+        )
 
     def grant(self, call: Call, body: bytes) -> None:
         """Handle LeaseGrant. If the ID is 0, the server chooses a positive ID."""
@@ -162,12 +162,12 @@ class LeaseService:
 
     def _check_keys_steps(self, call: Call, response: LeaseTimeToLiveResponse) -> Building:
         """Return `response`. Raises AuthError unless the caller may read all of its keys."""
-        pace = Pace()
+        budget = StepBudget()
         for key in response.keys:
             if not self._must_check(call):
                 break
             self._rules.check_range(self._host.callers.who(call), key)
-            if pace.is_due(_CHECK_ITEMS):
+            if budget.spend(_CHECK_ITEMS):
                 yield
         return response
 
@@ -187,12 +187,12 @@ class LeaseService:
 
     def _list_steps(self, call: Call) -> Building:
         """List all leases. Raises AuthError unless the caller may read every leased key."""
-        response, pace = LeaseLeasesResponse(), Pace()
+        response, budget = LeaseLeasesResponse(), StepBudget()
         for lease_id in (yield from self._lessor.leases_steps()):
             if self._must_check(call):
                 self._rules.check_lease(self._host.callers.who(call), lease_id, read=True)
             response.leases.append(LeaseStatus(ID=lease_id))
-            if pace.is_due(_CHECK_ITEMS):
+            if budget.spend(_CHECK_ITEMS):
                 yield
         response.header = header_message(self._host, self._host.member.store.revision)
         return response

@@ -8,11 +8,11 @@ from typing import Final
 from petcd.api.v3.inner_calls import Waits, handler_of, inner_call
 from petcd.api.v3.lock_queue import Queues, Waiter
 from petcd.transport.http2.call import CancellableCall
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest, UnlockResponse
 
-_SERVICE: Final = b"/v3lockpb.Lock/"
 _SESSION_EXPIRED: Final = "mutex: session is expired"
 
 
@@ -24,8 +24,8 @@ class LockService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        router.add(Method(_SERVICE + b"Lock", UNARY, handler_of(LockRequest, self._lock)))
-        router.add(Method(_SERVICE + b"Unlock", UNARY, handler_of(UnlockRequest, self._unlock)))
+        router.serve(rpcs.LOCK, Lock=handler_of(LockRequest, self._lock))
+        router.serve(rpcs.LOCK, Unlock=handler_of(UnlockRequest, self._unlock))
 
     def _lock(self, call: CancellableCall, request: LockRequest) -> Waits:
         """Handle Lock. Responds once the caller holds the lock."""

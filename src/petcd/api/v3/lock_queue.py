@@ -38,7 +38,7 @@ from petcd.base.scheduler import created_later
 from petcd.core.member.errors import Stopped
 from petcd.core.mvcc.errors import StoreReplaced
 from petcd.core.mvcc.range import RangeResult
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.transport.http2.call import CancellableCall
 from petcd.wire.fast.hot import decode_kv_key_meta, decode_kv_meta
 from petcd.wire.header import ResponseHeader

@@ -20,13 +20,13 @@ from petcd.core.auth.errors import AuthError, NotEnabled
 from petcd.core.auth.store import Login
 from petcd.core.member.user_requests import AUTHENTICATE
 from petcd.transport.http2.call import Call
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import header_bytes, uvarint
 from petcd.wire.internal import InternalAuthenticateRequest
 
-_PATH: Final = b"/etcdserverpb.Auth/Authenticate"
 _HEADER_TAG: Final = b"\x0a"  # tag of the header field of an AuthenticateResponse
 
 
@@ -38,7 +38,7 @@ class LoginService:
 
     def register(self, router: Router) -> None:
         """Add the method to the router."""
-        router.add(Method(_PATH, UNARY, self.authenticate))
+        router.serve(rpcs.AUTH, Authenticate=self.authenticate)
 
     def authenticate(self, call: Call, body: bytes) -> None:
         """Handle Authenticate."""

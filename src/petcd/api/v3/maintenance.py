@@ -13,7 +13,8 @@ from petcd.base.scheduler import created_later
 from petcd.core.member.apply import ALARM
 from petcd.core.member.errors import NoLeader
 from petcd.transport.http2.call import Call
-from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import (
     AlarmAction,
@@ -34,7 +35,6 @@ from petcd.wire.maintenance import (
     StatusResponse,
 )
 
-_SERVICE = b"/etcdserverpb.Maintenance/"
 _ALARM_ACTIONS = (AlarmAction.GET, AlarmAction.ACTIVATE, AlarmAction.DEACTIVATE)
 _ALARMS = (AlarmType.NONE, AlarmType.NOSPACE, AlarmType.CORRUPT)
 
@@ -80,17 +80,17 @@ class MaintenanceService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        for name, handler in (
-            (b"Status", self.status),
-            (b"Alarm", self.alarm),
-            (b"Hash", self.hash),
-            (b"HashKV", self.hash_kv),
-            (b"Defragment", self.defragment),
-            (b"MoveLeader", self.move_leader),
-            (b"Downgrade", DowngradeHandler(self._host).handle),
-        ):
-            router.add(Method(_SERVICE + name, UNARY, handler))
-        router.add(Method(_SERVICE + b"Snapshot", SERVER_STREAM, self.snapshot))
+        router.serve(
+            rpcs.MAINTENANCE,
+            Status=self.status,
+            Alarm=self.alarm,
+            Hash=self.hash,
+            HashKV=self.hash_kv,
+            Defragment=self.defragment,
+            MoveLeader=self.move_leader,
+            Downgrade=DowngradeHandler(self._host).handle,
+            Snapshot=self.snapshot,
+        )
 
     def status(self, call: Call, body: bytes) -> None:
         """Handle Status. Reports on this member only, and works without a leader."""

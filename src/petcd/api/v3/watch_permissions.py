@@ -14,15 +14,11 @@ from collections.abc import Generator
 from petcd.api.errors import status_of
 from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
+from petcd.base.steps import STEP_ROWS
 from petcd.core.auth import AuthError, Identity
-from petcd.core.mvcc.watch_stream import WatchStream
+from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
-
-# After users or roles change, the permissions of all watches are rechecked in batches of this many
-# watches. Other requests run between the batches. A batch of this size takes a few tenths of a
-# millisecond.
-WATCHES_PER_SLICE = 250
 
 
 def range_to_watch(request: WatchCreateRequest) -> tuple[bytes, bytes]:
@@ -50,7 +46,7 @@ class WatchPermissions:
                 if reason:
                     stream.cancel(watch_id, reason)
                 checked += 1
-                if checked % WATCHES_PER_SLICE == 0:
+                if checked % STEP_ROWS == 0:
                     yield
 
     def _cancel_reason(self, call: Call, key: bytes, end: bytes) -> str:

@@ -23,6 +23,7 @@ _UNITS = {
     "m": 60 * SECOND,
     "h": 3600 * SECOND,
 }
+_LONG_UNITS = {**_UNITS, "d": 86_400 * SECOND, "w": 604_800 * SECOND}
 _DURATION_MAX = (1 << 63) - 1
 # The most digits that matter on each side of a duration's decimal point. A longer integer part
 # overflows 64 bits, and further digits of the fraction do not change the result.
@@ -37,8 +38,12 @@ class DurationFault(ValueError):
     """The error text that Go's flag package prints for an invalid duration."""
 
 
-def parse_duration(text: str) -> int:
-    """Parse a Go duration such as `1m30s` to nanoseconds. Raises DurationFault."""
+def parse_duration(text: str, *, days: bool = False) -> int:
+    """Parse a Go duration such as `1m30s` to nanoseconds. Raises DurationFault.
+
+    With `days`, the units `d` and `w`, which Go lacks, are also accepted.
+    """
+    units = _LONG_UNITS if days else _UNITS
     sign = -1 if text[:1] == "-" else 1
     rest = text[1:] if text[:1] in ("+", "-") else text
     if rest == "0":
@@ -53,9 +58,9 @@ def parse_duration(text: str) -> int:
             raise DurationFault(f"time: invalid duration {quote(text)}")
         if not unit:
             raise DurationFault(f"time: missing unit in duration {quote(text)}")
-        if unit not in _UNITS:
+        if unit not in units:
             raise DurationFault(f"time: unknown unit {quote(unit)} in duration {quote(text)}")
-        size = _UNITS[unit]
+        size = units[unit]
         fraction = fraction[:_DIGITS_MAX]
         total += int(whole or "0") * size + int(fraction or "0") * size // 10 ** len(fraction)
         if total > _DURATION_MAX:

@@ -6,12 +6,14 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import UsageError
-from petcd.cli.framework.flags import STRING, Flag
+from petcd.cli.framework.flags import STRING, Flag, FlagSet
+from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
-from petcd.storage.backup.errors import BackupError
+from petcd.storage.backup.errors import Ambiguous, BackupError
 
 KEY_FILE = Flag("key-file", STRING, "", "encryption key file, from `petcd backup keygen`")
 SCRATCH_DIR = Flag("scratch-dir", STRING, "", "directory for temporary files (default: $TMPDIR)")
@@ -36,6 +38,27 @@ def scratch_of(session: Session) -> str | None:
     if path and not os.path.isdir(path):
         raise UsageError(f"--scratch-dir {path} is not a directory")
     return path or None
+
+
+def period_s(flags: FlagSet, name: str) -> float:
+    """Return a duration flag that may also be in days or weeks. Raises UsageError."""
+    try:
+        seconds = parse_duration(flags.string(name), days=True) / SECOND
+    except DurationFault as error:
+        raise UsageError(f"invalid --{name}: {error}; use a form such as 12h or 7d") from None
+    if seconds < 0:
+        raise UsageError(f"--{name} must not be negative")
+    return seconds
+
+
+@contextmanager
+def explained_choices(session: Session) -> Iterator[None]:
+    """Convert Ambiguous to a CommandError that lists the candidates."""
+    try:
+        yield
+    except Ambiguous as error:
+        text = explain(error, directory_of(session), keys_of(session), scratch_of(session))
+        raise CommandError(ERROR, text) from None
 
 
 @contextmanager

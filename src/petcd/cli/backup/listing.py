@@ -6,12 +6,15 @@ import json
 import os
 from contextlib import suppress
 
-from petcd.cli.backup.arguments import directory_of, reported_errors
+from petcd.cli.backup.arguments import KEY_FILE, directory_of, keys_of, reported_errors
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework import text_table
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import STRING, Flag
+from petcd.storage.backup.ancestry import origin_of, read_branches
 from petcd.storage.backup.catalog import Timeline, require_catalog
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.errors import KeyRejected
 from petcd.storage.backup.names import format_time
 from petcd.storage.backup.records import Mark
 
@@ -23,26 +26,39 @@ def run(session: Session) -> None:
     if output not in ("table", "simple", "json"):
         raise UsageError(f"--write-out must be table or json, not {output!r}")
     with reported_errors():
-        timelines = require_catalog(directory)
+        timelines = _branches(directory, keys_of(session))
         if output == "json":
             session.console.line(json.dumps({"timelines": [_described(one) for one in timelines]}))
         else:
             rows = [row for timeline in timelines for row in _table_rows(timeline)]
             session.console.write(text_table.render(_HEADER, rows).encode())
     for timeline in timelines:
+        if output != "json" and (origin := origin_of(timeline)):
+            parent = f"{origin.timeline} at revision {origin.revision}"
+            session.console.line(f"Timeline {timeline.label} branches from {parent}")
         ranges, end = timeline.ranges(), timeline.end
         if end is not None and (not ranges or ranges[-1].last.index < end.index):
             session.console.error_line(
-                f"Warning: timeline {timeline.name} has changes up to revision {end.revision} that "
-                "are not restorable, because an earlier file is missing or still being written; "
-                "run `petcd backup verify`"
+                f"Warning: timeline {timeline.label} has changes up to revision {end.revision} "
+                "that are not restorable, because an earlier file is missing or still being "
+                "written; run `petcd backup verify`"
             )
+
+
+def _branches(directory: str, keys: Keys | None) -> list[Timeline]:
+    """Return the branches, or whole timelines if the key for their ancestry is missing."""
+    try:
+        return read_branches(directory, keys)
+    except KeyRejected:
+        if keys is not None:
+            raise
+        return require_catalog(directory)
 
 
 def _table_rows(timeline: Timeline) -> list[tuple[str, ...]]:
     return [
         (
-            *(timeline.name, str(first.revision), str(last.revision)),
+            *(timeline.label, str(first.revision), str(last.revision)),
             *(format_time(first.time_ms), format_time(last.time_ms)),
         )
         for first, last in timeline.ranges()
@@ -54,8 +70,10 @@ def _described(timeline: Timeline) -> dict[str, object]:
     for file in timeline.files:
         with suppress(FileNotFoundError):  # Retention may be running.
             size += os.path.getsize(timeline.path(file))
+    origin = origin_of(timeline)
     return {
-        "name": timeline.name,
+        "name": timeline.label,
+        "parent": origin and {"name": origin.timeline, "revision": origin.revision},
         "ranges": [
             {"first": _point(first), "last": _point(last)} for first, last in timeline.ranges()
         ],
@@ -74,11 +92,11 @@ LIST = Command(
     "list <directory>",
     run,
     """
-Shows the ranges of revisions and times that can be restored, oldest timeline first. This command
-reads only file names, so it needs no key. `petcd backup verify` checks the contents.""",
+Shows the ranges of revisions and times that can be restored, oldest timeline first. An encrypted
+backup needs --key-file only to show parents and forks. `petcd backup verify` checks the files.""",
     (
         ("% backup list /var/backups/etcd", "show what can be restored"),
         ("% backup list /var/backups/etcd -w json", "also show file counts and sizes, as JSON"),
     ),
-    (Flag("write-out", STRING, "table", "output format: table, json", "w"),),
+    (Flag("write-out", STRING, "table", "output format: table, json", "w"), KEY_FILE),
 )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.progress import BYTES
+from petcd.cli.ctl.output.progress import BYTES
 from petcd.cli.keys.bar import Bar
 
 

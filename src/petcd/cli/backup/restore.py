@@ -13,6 +13,7 @@ from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
     directory_of,
+    explained_choices,
     keys_of,
     reported_errors,
     scratch_of,
@@ -43,7 +44,12 @@ def run(session: Session) -> None:
     directory, flags, console = directory_of(session), session.flags, session.console
     target = _target_of(flags)
     _check_flags(flags)
-    with reported_errors(), _rejections(), closing(ReadProgress(console)) as progress:
+    with (
+        reported_errors(),
+        explained_choices(session),
+        _rejections(),
+        closing(ReadProgress(console)) as progress,
+    ):
         _check_destination(session)
         keys, scratch = keys_of(session), scratch_of(session)
         with open_state(directory, target, keys, scratch, progress.show) as state:
@@ -58,22 +64,27 @@ def run(session: Session) -> None:
             if "prefix" in flags.given:
                 undo.run_undo(session, state, lambda: _finish_reading(session, state, progress))
                 return
+            _check_users(flags, state)
             bumped = _bumped_revision(flags, state)
+            state.record_origin()
             _write(flags, state, bumped)
             _finish_reading(session, state, progress)
             _print_result(session, target, state, bumped)
 
 
 def _target_of(flags: FlagSet) -> Target:
-    if "to-revision" in flags.given and "to-time" in flags.given:
-        raise UsageError("pass either --to-revision or --to-time, not both")
+    if len(given := sorted(flags.given & {"to-revision", "to-time", "to-index"})) > 1:
+        raise UsageError(f"pass either --{given[0]} or --{given[1]}, not both")
     if "to-revision" in flags.given and not flags.integer("to-revision"):
         raise UsageError("--to-revision must be at least 1; omit it to restore the latest state")
     time_ms = None
     if "to-time" in flags.given:
         time_ms = parse_time(flags.string("to-time"), time.time_ns() // 1_000_000)
     revision = flags.integer("to-revision")
-    return Target(revision=revision, time_ms=time_ms, timeline=flags.string("timeline"))
+    index = flags.integer("to-index") if "to-index" in flags.given else None
+    return Target(
+        revision=revision, time_ms=time_ms, index=index, timeline=flags.string("timeline")
+    )
 
 
 def _check_flags(flags: FlagSet) -> None:
@@ -110,6 +121,16 @@ def _check_destination(session: Session) -> None:
             raise CommandError(ERROR, f"the directory of --snapshot {path} does not exist")
 
 
+def _check_users(flags: FlagSet, state: State) -> None:
+    if not state.has_exact_users and not flags.boolean("allow-stale-users"):
+        raise CommandError(
+            ERROR,
+            f"the users and roles of revision {state.revision} are unknown, because they changed "
+            f"while the backup was interrupted; restore the next exact state with --to-index "
+            f"{state.index}, or accept the earlier users and roles with --allow-stale-users",
+        )
+
+
 def _bumped_revision(flags: FlagSet, state: State) -> int:
     """Return the revision at which the restored store continues, or 0 without a bump."""
     bumped = (state.highest_revision // BUMP_STEP + 2) * BUMP_STEP
@@ -134,7 +155,7 @@ def _write(flags: FlagSet, state: State, bumped: int) -> None:
         return
     existed = os.path.exists(data_dir)
     try:
-        restore_buckets(state.buckets(bumped=bumped), restored_config(flags))
+        restore_buckets(state.buckets(bumped=bumped), restored_config(flags), binds_state=True)
     except BaseException:
         if not existed:
             with suppress(OSError):
@@ -161,8 +182,7 @@ def _print_result(session: Session, target: Target, state: State, bumped: int) -
     else:
         line(f"Restored to {where} at revision {state.revision}")
     if len({one.partition("=")[0] for one in flags.string("initial-cluster").split(",")}) > 1:
-        time_ms = state.time_ms if target.time_ms is None else target.time_ms
-        point = f"revision {state.revision}" if target.revision else f"time {format_time(time_ms)}"
+        point = f"revision {state.revision}" if target.revision else f"index {state.index}"
         line(
             "Restore the other members from the same backup with: "
             f"--timeline {state.timeline} --to-{point} "
@@ -182,7 +202,8 @@ RESTORE = Command(
     "restore <directory>",
     run,
     """
-Restores keys, leases, users and v2 data as of a revision or time, by default the latest state.
+Restores keys, leases, users and v2 data as of a revision or time, by default the latest state. If
+the timeline or the moment is doubtful, the command lists the candidates and changes nothing.
 
 --data-dir creates the data directory for one member of a new cluster, with the cluster flags of
 `etcdutl snapshot restore`. --snapshot writes a snapshot file that both petcd and etcd can restore.
@@ -212,6 +233,8 @@ that change in the meantime, and keys whose lease has expired.""",
     (
         Flag("to-revision", UINT, 0, "revision to restore (default: the latest)"),
         Flag("to-time", STRING, "", 'time to restore: RFC 3339, local time, or like "10m ago"'),
+        Flag("to-index", UINT, 0, "exact state to restore, as printed by this command"),
+        Flag("allow-stale-users", BOOL, False, "restore a revision whose users are not known"),
         Flag("timeline", STRING, "", "timeline to restore, if several qualify"),
         Flag("snapshot", STRING, "", "snapshot file to create instead of a data directory"),
         Flag("bump-revision", UINT, 0, "amount to add to the revision, 0 for none (default: auto)"),

@@ -19,6 +19,7 @@ from petcd.cli.backup.arguments import (
     SCRATCH_DIR,
     directory_of,
     keys_of,
+    period_s,
     reported_errors,
     scratch_of,
 )
@@ -37,7 +38,6 @@ LOCK_FILE: Final = ".run.lock"
 HOOK_DRAIN_S: Final = 30.0
 """After a request to stop, the command waits this long for the hook to handle the last files."""
 _MINUTE: Final = 60 * SECOND
-_HOUR: Final = 60 * _MINUTE
 
 
 def run(session: Session) -> None:
@@ -55,19 +55,19 @@ def run(session: Session) -> None:
         stop = stack.enter_context(_stop_on_signal())
         finished = stack.enter_context(_hook(hook_command, flags.seconds("hook-timeout"), log))
         housekeeper = Housekeeper(
-            directory,
-            retention_s=flags.seconds("retention"),
+            retention_s=period_s(flags, "retention"),
             retention_count=flags.integer("retention-count"),
             finished=finished,
             report=lambda message: log("error", message),
         )
+        housekeeper.start()
         stack.callback(housekeeper.close)
         settings = Settings(
             directory=directory,
             # The disk of an encrypted backup must not receive the unencrypted download.
             scratch=scratch_of(session) or (None if keys else directory),
             keys=keys,
-            snapshot_interval_s=flags.seconds("snapshot-interval"),
+            snapshot_interval_s=period_s(flags, "snapshot-interval"),
             hash_interval_s=flags.seconds("hash-interval"),
             finished=finished,
         )
@@ -81,11 +81,12 @@ def run(session: Session) -> None:
 
 def _check_flags(flags: FlagSet) -> tuple[str, ...]:
     """Validate the flags, and return the words of `--hook`. Raises UsageError."""
-    for name in ("snapshot-interval", "hash-interval", "hook-timeout", "retention-count"):
+    for name in ("hash-interval", "hook-timeout", "retention-count"):
         if flags.integer(name) <= 0:
             raise UsageError(f"--{name} must be greater than 0")
-    if flags.integer("retention") < 0:
-        raise UsageError("--retention must not be negative")
+    if not period_s(flags, "snapshot-interval"):
+        raise UsageError("--snapshot-interval must be greater than 0")
+    period_s(flags, "retention")
     try:
         return parse_command(flags.string("hook")) if flags.string("hook") else ()
     except ValueError as error:
@@ -161,12 +162,12 @@ them, the command logs the gap and takes a snapshot. A petcd member with --backu
 these limits.""",
     (
         ("% backup run --endpoints 10.0.0.1:2379,10.0.0.2:2379 /backup", "back up a cluster"),
-        ("% backup run --key-file backup.key --retention 168h /backup", "encrypt; keep a week"),
+        ("% backup run --key-file backup.key --retention 7d /backup", "encrypt; keep a week"),
     ),
     (
-        Flag("snapshot-interval", DURATION, 12 * _HOUR, "time between full snapshots"),
+        Flag("snapshot-interval", STRING, "12h", "time between full snapshots"),
         Flag("hash-interval", DURATION, 10 * _MINUTE, "time between hashes for `backup verify`"),
-        Flag("retention", DURATION, 72 * _HOUR, "keep every state of this period restorable"),
+        Flag("retention", STRING, "72h", "keep every state of this period restorable"),
         Flag("retention-count", UINT, 2, "keep at least this many snapshots, however old"),
         Flag("hook", STRING, "", "command to run with the path of each finished file"),
         Flag("hook-timeout", DURATION, 5 * _MINUTE, "time limit for one run of --hook"),

@@ -28,6 +28,11 @@ _FORMS: Final = '"2030-01-31T14:05:00Z", "2030-01-31 15:05" or "15:05" (local ti
 def parse_time(text: str, now_ms: int) -> int:
     """Return the time in milliseconds since the Unix epoch. Raises UsageError."""
     words = " ".join(text.split())
+    if re.search(r"\d ?M(?![A-Za-z])", words):
+        raise UsageError(
+            f"--to-time {text!r} is ambiguous, because M can mean minutes or months; use m for "
+            "minutes, or d for days"
+        )
     try:
         time_ms = _relative(words.lower(), now_ms) or _absolute(words.upper(), now_ms)
     except (ValueError, KeyError, OverflowError, OSError):

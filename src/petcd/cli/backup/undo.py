@@ -18,16 +18,17 @@ from petcd.cli.ctl.exits import ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.cluster import Cluster
+from petcd.cli.keys.connection import open_cluster
 from petcd.client.errors import ClientError
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.core.mvcc.revision import row_key
 from petcd.storage.backup.replay import State
+from petcd.tools.keys.cluster import Cluster
 from petcd.tools.keys.history import StoredKey, current_keys
 from petcd.tools.keys.lines import Pair
 from petcd.tools.keys.names import shown, shown_value
 from petcd.tools.keys.undo_plan import Action, Plan, Step, compare
 from petcd.wire.fast.hot import decode_kv_key_meta
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 CACHED_LEASES: Final = 100_000
 """The maximum number of lease lookups that the preview caches."""
@@ -55,8 +56,11 @@ def run_undo(session: Session, state: State, backup_read: Callable[[], None]) ->
     """
     prefix = os.fsencode(session.flags.string("prefix"))
     try:
-        cluster = Cluster(session)
+        cluster = open_cluster(session)
         warning = _other_cluster_warning(cluster, state, prefix)
+        if warning and not (session.flags.string("timeline") or session.flags.boolean("dry-run")):
+            advice = f"to use it anyway, pass --timeline {state.timeline}"
+            raise CommandError(ERROR, f"{warning}. Nothing was changed; {advice}")
         backup = _backup_keys(state, prefix)
         backup_read()
         with tempfile.TemporaryFile() as file:

@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
 from typing import Final
 
-from petcd.cli.keys.cluster import Cluster
 from petcd.client.errors import LEASE_NOT_FOUND, ClientError
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Delete, Key, Put, Txn
+from petcd.tools.keys.cluster import Cluster
 from petcd.tools.keys.undo_plan import Action, Step
 
 BATCH_BYTES: Final = 1 << 20

@@ -8,6 +8,7 @@ from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
     directory_of,
+    explained_choices,
     keys_of,
     reported_errors,
     scratch_of,
@@ -17,6 +18,7 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRING, Flag
+from petcd.storage.backup.ancestry import choose_lineage
 from petcd.storage.backup.verification import Check, verify
 
 
@@ -33,6 +35,8 @@ def run(session: Session) -> None:
         advice = "Copy these files from another copy of the backup, or restore an earlier point."
         lines = ["the backup failed verification:", *report.problems]
         raise CommandError(ERROR, "\n  ".join(lines) + f"\n{advice}")
+    with reported_errors(), explained_choices(session):
+        choose_lineage(directory, keys_of(session), timeline)
     console.line(f"Backup verified: all {report.files} files are intact, and none is missing.")
 
 
@@ -50,7 +54,8 @@ Checks the checksums of all files, and that no file is missing. Then restores ea
 into a temporary directory, and compares its HashKV with the hash recorded at backup time. The
 temporary directory needs space for one database.
 
-Exits with code 1 and names the files if any are corrupt or missing.""",
+Exits with code 1 and names the files if any are corrupt or missing. Also exits with code 1 if a
+restore could not choose between several histories.""",
     (
         ("% backup verify /var/backups/etcd", "verify a backup"),
         ("% backup verify /var/backups/etcd --key-file backup.key", "verify an encrypted backup"),

@@ -4,7 +4,7 @@
 table         the command table and the global flags
 session       the state of one invocation: flags, streams, channel and printer
 environment   reads the ETCDCTL_* variables
-printers      the interface of an output format; each print_* module implements one format
+output        the output formats
 get, put, ... one command or command group per module
 ```
 

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 
+from petcd.api.doctor.pages import Metrics, fetch
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_FEATURE, ERROR, INVALID_INPUT, CommandError, Ended
-from petcd.cli.ctl.load import Load, LoadDriver, Outcome
-from petcd.cli.ctl.progress import Progress, terminal_columns
+from petcd.cli.ctl.output.progress import Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.dialing import DialError
 from petcd.client.errors import ClientError
-from petcd.client.ranges import prefix_end
+from petcd.tools.load_driver import Load, LoadDriver, Outcome
 from petcd.wire.kv import (
     CompactionRequest,
     CompactionResponse,
@@ -26,6 +27,7 @@ from petcd.wire.kv import (
     RangeResponse,
 )
 from petcd.wire.maintenance import DefragmentRequest
+from petcd.wire.ranges import prefix_end
 
 PERF_S = 60
 PERF_KEY_BYTES, PERF_VALUE_BYTES = 256, 1024
@@ -267,17 +269,16 @@ def run_datascale(session: Session) -> None:
 
 
 def _memory_or_fail(session: Session, when: str) -> float:
-    from petcd.cli.ctl.server_metrics import MetricFault, resident_memory
-
-    try:
-        endpoint = session.parsed(session.endpoint_texts[0])
-        return resident_memory(endpoint, session.tls_for([endpoint], "http/1.1"))
-    except MetricFault as error:
-        session.console.line(str(error))
+    endpoint, name = session.parsed(session.endpoint_texts[0]), "process_resident_memory_bytes"
+    tls = session.tls_for([endpoint], "http/1.1")
+    page = asyncio.run(fetch(endpoint, tls, "/metrics", timeout_s=10.0))
+    if (memory := Metrics(page.text).value(name)) is None:
         session.console.line(
-            f"FAIL: Could not read process_resident_memory_bytes {when} the put operations."
+            f"fetch error: {page.error}" if page.error else f"could not find: {name}"
         )
-        raise Ended(ERROR) from None
+        session.console.line(f"FAIL: Could not read {name} {when} the put operations.")
+        raise Ended(ERROR)
+    return memory
 
 
 PERF = Command(

@@ -1,16 +1,18 @@
-"""`etcdctl completion`. `etcdutl completion` shares this implementation."""
+"""The `completion` command of etcdctl, etcdutl and petcd."""
 
 from __future__ import annotations
 
+from functools import partial
+from importlib import import_module
+
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.framework.commands import Command, Group
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.completion import SHELLS
 
 
-def show(session: Session, root: Group) -> None:
-    """Print the completion script of `root` for the shell named by the argument."""
-    from petcd.cli.framework.completion import SHELLS
-
+def _run(table: str, session: Session) -> None:
+    root = import_module(table).ROOT
     if len(session.args) != 1 or session.args[0] not in SHELLS:
         names = ", ".join(SHELLS)
         raise CommandError(
@@ -19,24 +21,18 @@ def show(session: Session, root: Group) -> None:
     session.console.line(SHELLS[session.args[0]](root.name, root))
 
 
-def run(session: Session) -> None:
-    from petcd.cli.ctl.table import ROOT
-
-    show(session, ROOT)
-
-
-DESCRIPTION = """
+def _command(program: str, table: str) -> Command:
+    example = f"% completion bash > /etc/bash_completion.d/{program}"
+    return Command(
+        "completion <bash|zsh|fish|powershell>",
+        partial(_run, table),
+        """
 Prints a completion script for bash, zsh, fish or powershell. The first line of the script says
-where to install it."""
+where to install it.""",
+        ((example, "install bash completion for all users"),),
+    )
 
-COMPLETION = Command(
-    "completion <bash|zsh|fish|powershell>",
-    run,
-    DESCRIPTION,
-    (
-        (
-            "% completion bash > /etc/bash_completion.d/etcdctl",
-            "install bash completion for all users",
-        ),
-    ),
-)
+
+ETCDCTL = _command("etcdctl", "petcd.cli.ctl.table")
+ETCDUTL = _command("etcdutl", "petcd.cli.utl.table")
+PETCD = _command("petcd", "petcd.cli.petcd_commands")

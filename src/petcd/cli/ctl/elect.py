@@ -6,11 +6,11 @@ import os
 import signal
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, SUCCESS, CommandError
-from petcd.cli.ctl.lock_queue import WatchLost, observe
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import SIGNALS, acquired
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, Flag
+from petcd.tools.lock_queue import WatchLost, observe
 
 TTL_S = 60
 _EXPIRED = "elect: session expired"

@@ -8,7 +8,7 @@ from petcd.base.go_text.units import format_duration
 from petcd.cli.ctl.alarm import alarm_list
 from petcd.cli.ctl.exits import ERROR, CommandError, Ended
 from petcd.cli.ctl.member import member_list
-from petcd.cli.ctl.printers import Health
+from petcd.cli.ctl.output.printers import Health
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import INT, Flag

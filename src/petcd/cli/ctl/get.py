@@ -8,12 +8,11 @@ from collections.abc import Iterator
 
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_FEATURE, CommandError
-from petcd.cli.ctl.print_simple import SimplePrinter
+from petcd.cli.ctl.output.simple_format import SimplePrinter
 from petcd.cli.ctl.session import Session, decode
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, Flag, FlagSet
 from petcd.client import methods
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.kv import (
     KeyValue,
     RangeRequest,
@@ -22,6 +21,7 @@ from petcd.wire.kv import (
     SortOrder,
     SortTarget,
 )
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 FLAGS = (
     Flag(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
-from petcd.cli.ctl.print_simple import lease_text
+from petcd.cli.ctl.output.simple_format import lease_text
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, Flag

@@ -15,6 +15,8 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import closing
+from typing import TypeVar
 
 from petcd.cli.ctl.endpoint import probe_all
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
@@ -24,10 +26,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.errors import ClientError
-from petcd.storage.datadir import DataDir
-from petcd.storage.errors import DataDirError, WalNotFound
-from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import read_metadata
+from petcd.tools.replaced_data import plan_moves
 from petcd.wire.cluster import (
     Member,
     MemberAddRequest,
@@ -35,17 +34,10 @@ from petcd.wire.cluster import (
     MemberRemoveRequest,
     MemberRemoveResponse,
 )
-from petcd.wire.codec import DecodeError
-from petcd.wire.internal import Metadata
+from petcd.wire.codec import Message
 from petcd.wire.maintenance import StatusRequest, StatusResponse
 
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import TypeVar
-
-    from petcd.wire.codec import Message
-
-    _Response = TypeVar("_Response", bound=Message)
+_Response = TypeVar("_Response", bound=Message)
 
 # How long to retry a membership change. A cluster rejects membership changes as "unhealthy cluster"
 # until its members have been connected to each other for a few seconds.
@@ -65,7 +57,7 @@ def run_replace(session: Session) -> None:
     old = next((member for member in members if member_id == member.ID), None)
     if old is None:
         raise CommandError(ERROR, f"there is no member {member_id:x} in the cluster")
-    moves = _moves(data_dir, session.flags.string("wal-dir"), member_id)
+    moves = plan_moves(data_dir, session.flags.string("wal-dir"), member_id)
     _check_others(session, [member for member in members if member is not old], old)
     _check_stopped(session, old)
     write_line = session.console.line
@@ -125,13 +117,10 @@ def _check_stopped(session: Session, old: Member) -> None:
     """
     for url in old.clientURLs:
         try:
-            channel = session.open_channel([url], logger="")
-            try:
+            with closing(session.open_channel([url], logger="")) as channel:
                 response = session.call(
                     methods.STATUS, StatusRequest(), StatusResponse, channel=channel
                 )
-            finally:
-                channel.close()
         except ClientError:
             continue
         if response.header is not None and response.header.member_id == old.ID:
@@ -144,51 +133,6 @@ def _is_responsive(error: str) -> bool:
     Alarms do not block membership changes, and an alarm may be the reason for the replacement.
     """
     return not error or error.startswith("Active Alarm(s): ")
-
-
-def _moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]:
-    """Return the (source, target) renames that move the old data out of the new member's way.
-
-    This function renames nothing. Raises CommandError if the data cannot be moved, is in use, or
-    belongs to another member.
-    """
-    moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    member = os.path.join(data_dir, "member")
-    if not os.path.isdir(member):
-        raise CommandError(ERROR, f"{data_dir} is not a member's data directory")
-    if wal_dir and not Wal.exists(wal_dir):
-        raise CommandError(ERROR, f"there is no WAL in {wal_dir}")
-    for moved in filter(None, (member, wal_dir)):
-        if os.path.ismount(moved):
-            text = f"{moved} cannot be moved aside: it is a mount point"
-            advice = "Run `member remove`, empty the directory, then run `member add`"
-            raise CommandError(ERROR, f"{text}. {advice}")
-        parent = os.path.dirname(os.path.abspath(moved))
-        if not os.access(parent, os.W_OK | os.X_OK):
-            text = f"{moved} cannot be moved aside: {parent} is not writable"
-            raise CommandError(ERROR, f"{text}. Run this command as a user with write access")
-    try:
-        DataDir(path=data_dir, wal_dir=wal_dir).close()
-    except DataDirError as error:
-        raise CommandError(ERROR, f"{error}; is the member stopped?") from None
-    _check_owner(wal_dir or os.path.join(member, "wal"), member_id)
-    moves = [(member, os.path.join(data_dir, f".member.replaced-{moment}"))]
-    if wal_dir:
-        moves.append((wal_dir, f"{wal_dir.rstrip('/')}.replaced-{moment}"))
-    return moves
-
-
-def _check_owner(wal_path: str, member_id: int) -> None:
-    """Raise CommandError if the WAL belongs to another member.
-
-    A missing or unreadable WAL passes the check, because its owner cannot be determined.
-    """
-    try:
-        owner = Metadata.decode(read_metadata(wal_path)).NodeID
-    except (WalNotFound, OSError, DecodeError):
-        return
-    if owner != member_id:
-        raise CommandError(ERROR, f"the data belongs to member {owner:x}, not {member_id:x}")
 
 
 def _change(

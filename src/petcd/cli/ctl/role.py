@@ -8,12 +8,11 @@ from __future__ import annotations
 import os
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
-from petcd.cli.ctl.print_simple import range_text
+from petcd.cli.ctl.output.simple_format import range_text
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, Flag, FlagSet
 from petcd.client import methods
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.wire.auth import (
     AuthRoleAddRequest,
     AuthRoleAddResponse,
@@ -30,6 +29,7 @@ from petcd.wire.auth import (
     Permission,
     PermissionType,
 )
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 FIRST_KEY = b"\0"
 """The smallest valid key. It is sent when the user gives an empty key, because a permission's range

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from petcd.cli.ctl import environment
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
-from petcd.cli.ctl.printers import Printer, load_printer
+from petcd.cli.ctl.output.printers import Printer, load_printer
 from petcd.cli.ctl.table import NEWER_FLAGS
 from petcd.cli.framework.flags import Flag, FlagSet
 from petcd.client.blocking.channel import Channel

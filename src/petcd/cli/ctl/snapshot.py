@@ -2,33 +2,29 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import time
-from contextlib import suppress
-from typing import BinaryIO
 
 from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, CommandError
-from petcd.cli.ctl.printers import SnapshotStatus, load_printer
-from petcd.cli.ctl.progress import BYTES, Progress, terminal_columns
+from petcd.cli.ctl.output.printers import SnapshotStatus, load_printer
+from petcd.cli.ctl.output.progress import BYTES, Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.client import methods
 from petcd.client.blocking.connection import Stream
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
+from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.start.restore import RestoreRejected, restore
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.errors import StorageError
-from petcd.storage.files import sync_directory
 from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.snapshots.database_copy import read_database_copy
 from petcd.storage.snapshots.file import (
-    DIGEST_BYTES,
     DigestMissing,
     Status,
     check_digest,
@@ -43,10 +39,6 @@ from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 CALLER = "ctl/snapshot.py"
 DEFAULT_NAME = "default"
 DEFAULT_URL = "http://localhost:2380"
-
-
-class SaveFailed(Exception):
-    """The snapshot could not be saved. The message gives the reason."""
 
 
 # -- save ------------------------------------------------------------------------------------------
@@ -64,7 +56,7 @@ def run_save(session: Session) -> None:
         raise CommandError(INTERRUPTED, text)
     try:
         _save(session, path)
-    except (ClientError, SaveFailed) as error:
+    except (ClientError, SnapshotCorrupt) as error:
         raise CommandError(INTERRUPTED, str(error)) from None
     except OSError as error:
         raise CommandError(INTERRUPTED, _failed_on_disk(path, error)) from None
@@ -76,8 +68,6 @@ def run_save(session: Session) -> None:
 
 
 def _save(session: Session, path: str) -> None:
-    straight = is_stream(path)
-    part = path if straight else path + ".part"
     until = None
     if "command-timeout" in session.flags.given:
         until = time.monotonic() + session.timeout_s
@@ -86,25 +76,12 @@ def _save(session: Session, path: str) -> None:
     def log_info(message: str, **fields: str | int) -> None:
         log("info", CALLER, message, fields)
 
-    try:
-        with open(part, "wb", opener=_private) as file:
-            log_info("created temporary db file", path=part)
-            stream = channel.stream(methods.SNAPSHOT, until=until)
-            stream.send(SnapshotRequest().encode(), last=True)
-            log_info("fetching snapshot", endpoint=session.endpoint_texts[0])
-            size = fetch(stream, file, until, session.console)
-            file.flush()
-            if not straight:
-                os.fsync(file.fileno())
-        log_info("fetched snapshot", size=format_size(size))
-        if not straight:
-            os.replace(part, path)
-            sync_directory(os.path.dirname(path))
-    finally:
-        channel.close()
-        if not straight:
-            with suppress(FileNotFoundError):
-                os.unlink(part)
+    with SnapshotFile(path, direct=is_stream(path)) as file:
+        log_info("created temporary db file", path=file.part)
+        stream = channel.stream(methods.SNAPSHOT, until=until)
+        stream.send(SnapshotRequest().encode(), last=True)
+        log_info("fetching snapshot", endpoint=session.endpoint_texts[0])
+        log_info("fetched snapshot", size=format_size(fetch(stream, file, until, session.console)))
     log_info("saved", path=path)
 
 
@@ -116,35 +93,23 @@ def _failed_on_disk(path: str, error: OSError) -> str:
     return f"could not {what} {part} ({what} {part}: {reason})"
 
 
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)
-
-
-def fetch(stream: Stream, file: BinaryIO, until: float | None, console: Console) -> int:
-    """Write the snapshot stream to `file`, verify its checksum, and return its size in bytes."""
+def fetch(stream: Stream, file: SnapshotFile, until: float | None, console: Console) -> int:
+    """Write the snapshot stream to `file`, finish the file, and return its size in bytes."""
     started, columns = time.monotonic(), terminal_columns(1)
     progress: Progress | None = None
-    digest, last, size = hashlib.sha256(), b"", 0
     while (message := _receive(stream, until)) is not None:
         response = decode(SnapshotResponse, message)
-        digest.update(last)
-        last = response.blob
-        size += len(last)
-        file.write(last)
+        file.write(response.blob)
         if progress is None and columns:
-            progress = Progress(
-                console=console, total=size + response.remaining_bytes, columns=columns, unit=BYTES
-            )
+            total = file.size + response.remaining_bytes
+            progress = Progress(console=console, total=total, columns=columns, unit=BYTES)
         if progress is not None:
-            progress.show(size, time.monotonic() - started)
+            progress.show(file.size, time.monotonic() - started)
     if progress is not None:
         progress.finish()
-    if not has_digest(size) or len(last) < DIGEST_BYTES:
-        raise SaveFailed(f"sha256 checksum not found [bytes: {size}]")
-    digest.update(last[:-DIGEST_BYTES])
-    if digest.digest() != last[-DIGEST_BYTES:]:
-        raise SaveFailed("sha256 checksum does not match what was received")
-    return size
+    if not has_digest(file.size):
+        raise SnapshotCorrupt(f"sha256 checksum not found [bytes: {file.size}]")
+    return file.finish()
 
 
 def _receive(stream: Stream, until: float | None) -> bytes | None:

@@ -123,7 +123,7 @@ ROOT = Group(
             (_CLUSTER,),
         ),
         Entry("watch", "Watch keys for changes", _HERE + "watch:WATCH"),
-        Entry("version", "Show the version", _HERE + "version:VERSION"),
+        Entry("version", "Show the version", _HERE + "version:ETCDCTL"),
         Group(
             "lease",
             "Manage leases, which delete their keys when they expire.",
@@ -256,7 +256,7 @@ ROOT = Group(
         Entry(
             "completion",
             "Print a shell completion script",
-            _HERE + "completion:COMPLETION",
+            _HERE + "completion:ETCDCTL",
         ),
         Entry("options", "Show the global flags", _HERE + "version:OPTIONS"),
         Entry("help", "Show the help of a command", _HERE + "version:HELP"),

@@ -1,4 +1,4 @@
-"""`etcdctl version` and `options`, and the declaration of `help`, which `cli.etcdctl` runs."""
+"""`version` and `options`, and the declaration of `help`, which `cli.etcdctl` runs."""
 
 from __future__ import annotations
 
@@ -10,10 +10,14 @@ from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 API_VERSION = CLUSTER_VERSION.rpartition(".")[0]
 
 
-def run(session: Session) -> None:
-    session.console.line(f"etcdctl version: {ETCD_VERSION}")
-    session.console.line(f"API version: {API_VERSION}")
-    session.console.line(f"petcd version: {PETCD_VERSION}")
+def _version(program: str) -> Command:
+    def run(session: Session) -> None:
+        session.console.line(f"{program} version: {ETCD_VERSION}")
+        session.console.line(f"API version: {API_VERSION}")
+        session.console.line(f"petcd version: {PETCD_VERSION}")
+
+    text = f"the {program} version that this command is compatible with, and the petcd version"
+    return Command("version", run, f"\nPrints {text}.")
 
 
 def run_options(session: Session) -> None:
@@ -26,11 +30,7 @@ def _never(session: Session) -> None:
     raise AssertionError("help is shown by the program")
 
 
-VERSION = Command(
-    "version",
-    run,
-    "\nPrints the etcdctl version that this command is compatible with, and the petcd version.",
-)
+ETCDCTL, ETCDUTL = _version("etcdctl"), _version("etcdutl")
 OPTIONS = Command(
     "options",
     run_options,

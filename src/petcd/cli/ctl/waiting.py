@@ -19,12 +19,12 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 
 from petcd.cli.ctl.exits import ERROR, CommandError
-from petcd.cli.ctl.lock_queue import Waiter, WaiterKeyLost, keep_lease, watch_key
 from petcd.cli.ctl.session import Session
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import ClientError
 from petcd.client.log import silent
+from petcd.tools.lock_queue import Waiter, WaiterKeyLost, keep_lease, watch_key
 from petcd.wire.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)

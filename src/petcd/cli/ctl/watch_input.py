@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.framework.flags import BOOL, INT, Flag, FlagSet
-from petcd.client.ranges import prefix_end
+from petcd.wire.ranges import prefix_end
 from petcd.wire.watch import WatchCreateRequest
 
 KEY_VARIABLE = "ETCDCTL_WATCH_KEY"

@@ -12,51 +12,29 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from petcd.base.go_text.flags import FlagFault, invalid_value, take_flags
 from petcd.base.go_text.numbers import NumberFault
-from petcd.base.go_text.quoting import quote
 from petcd.base.go_text.units import DurationFault
-from petcd.cli.framework.flags import BOOL, Flag, FlagError, FlagSet
+from petcd.cli.framework.flags import BOOL, FlagError, FlagSet
 
 
 def read(flags: FlagSet, words: Sequence[str]) -> None:
     """Store flag values in `flags` and the remaining words in `flags.args`. Raises FlagError."""
     names = {**flags.flags, **flags.shorts}
     used: dict[str, str] = {}
-    pos = 0
-    while pos < len(words):
-        word = words[pos]
-        if len(word) < 2 or word[0] != "-":
-            break
-        pos += 1
-        if word == "--":
-            break
-        name, equals, text = word[2 if word[1] == "-" else 1 :].partition("=")
-        if not name or name[0] == "-":
-            raise FlagError(f"bad flag syntax: {word}")
-        flag = names.get(name)
-        if flag is None:
-            raise FlagError(f"flag provided but not defined: -{name}")
-        if not equals and flag.kind == BOOL:
-            text = "true"
-        elif not equals:
-            if pos == len(words):
-                raise FlagError(f"flag needs an argument: -{name}")
-            text = words[pos]
-            pos += 1
-        _assign(flags, flag, name, text)
-        if used.setdefault(flag.name, name) != name:
-            raise FlagError(f"Cannot use two forms of the same flag: {flag.short} {flag.name}")
-    flags.args = list(words[pos:])
-
-
-def _assign(flags: FlagSet, flag: Flag, name: str, text: str) -> None:
+    booleans = {name: flag.kind == BOOL for name, flag in names.items()}
+    rest = list(words)
     try:
-        flags.set(flag, text)
+        for name, text in take_flags(rest, booleans.get):
+            flag = names[name]
+            flags.set(flag, text)
+            if used.setdefault(flag.name, name) != name:
+                raise FlagError(f"Cannot use two forms of the same flag: {flag.short} {flag.name}")
+    except FlagFault as error:
+        raise FlagError(str(error)) from None
     except (NumberFault, DurationFault) as error:
-        what = "boolean value" if flag.kind == BOOL else "value"
-        where = f"-{name}" if flag.kind == BOOL else f"flag -{name}"
-        reason = error.flag_reason
-        raise FlagError(f"invalid {what} {quote(text)} for {where}: {reason}") from None
+        raise FlagError(invalid_value(name, text, error.flag_reason, booleans[name])) from None
+    flags.args = rest
 
 
 def flags_first(flags: FlagSet, words: Sequence[str]) -> list[str]:

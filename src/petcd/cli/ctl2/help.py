@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from petcd.base.go_text.quoting import quote
 from petcd.cli.framework.commands import Command, Entry, Group
 from petcd.cli.framework.flags import BOOL, DURATION, INT, Flag
+from petcd.cli.framework.help_text import two_columns
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 INDENT = "   "
@@ -25,7 +26,7 @@ def of_program(root: Group) -> str:
             ("USAGE", [f"{root.name} [global options] command [command options] [arguments...]"]),
             ("VERSION", [f"{ETCD_VERSION} (petcd {PETCD_VERSION})"]),
             ("DESCRIPTION", API_SELECTION_HELP.split("\n")),
-            ("COMMANDS", _columns([*commands, ("help, h", "show the help of a command")])),
+            ("COMMANDS", two_columns([*commands, ("help, h", "show the help of a command")])),
             ("GLOBAL OPTIONS", flag_lines(root.flags)),
         ]
     )
@@ -36,7 +37,7 @@ def of_group(root: Group, group: Group, help_flag: Flag) -> str:
         [
             ("NAME", [f"{root.name} {group.name} - {group.summary}"]),
             ("USAGE", [f"{root.name} {group.name} command [command options] [arguments...]"]),
-            ("COMMANDS", _columns([(entry.name, entry.summary) for entry in group.entries])),
+            ("COMMANDS", two_columns([(entry.name, entry.summary) for entry in group.entries])),
             ("OPTIONS", flag_lines([help_flag])),
         ]
     )
@@ -70,11 +71,6 @@ def _sections(sections: Sequence[tuple[str, Sequence[str]]]) -> str:
     )
 
 
-def _columns(rows: Sequence[tuple[str, str]]) -> list[str]:
-    width = max(len(left) for left, _ in rows)
-    return [f"{left.ljust(width)}  {right}" for left, right in rows]
-
-
 def flag_lines(flags: Sequence[Flag]) -> list[str]:
     """Return one line per flag, in declaration order: `--recursive, -r  description`."""
     rows = []
@@ -83,7 +79,7 @@ def flag_lines(flags: Sequence[Flag]) -> list[str]:
         names = [name for name in (flag.name, flag.short) if name]
         shown = ", ".join([f"{'--' if len(name) > 1 else '-'}{name}{value}" for name in names])
         rows.append((shown, flag.usage + _default(flag)))
-    return _columns(rows)
+    return two_columns(rows)
 
 
 def _default(flag: Flag) -> str:

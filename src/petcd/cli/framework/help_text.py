@@ -43,7 +43,7 @@ def help_of(found: Found, command: Command | None, versions: Versions) -> str:
         sections.append(("VERSION", [versions.program]))
     if isinstance(target, Group):
         sections.append(("API VERSION", [versions.api]))
-        sections.append(("COMMANDS", _columns(_commands(target))))
+        sections.append(("COMMANDS", two_columns(_commands(target))))
         if target.description:
             sections.append(("DESCRIPTION", target.description.strip("\n").split("\n")))
     if command is not None:
@@ -74,7 +74,8 @@ def _commands(group: Group, above: str = "") -> list[tuple[str, str]]:
     return rows
 
 
-def _columns(rows: Sequence[tuple[str, str]]) -> list[str]:
+def two_columns(rows: Sequence[tuple[str, str]]) -> list[str]:
+    """Return one line per row, with the second column aligned."""
     width = max(len(left) for left, _ in rows)
     return [f"{left.ljust(width)}  {right}" for left, right in rows]
 
@@ -96,4 +97,4 @@ def flag_lines(flags: Sequence[Flag]) -> list[str]:
             default = quote(default)
         shown = f"[={default}]" if flag.kind == BOOL else f"={default}"
         rows.append((f"{start}--{flag.name}{shown}", flag.usage))
-    return _columns(rows)
+    return two_columns(rows)

@@ -6,7 +6,7 @@ import time
 from typing import Final
 
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.progress import KEYS, Progress, terminal_columns
+from petcd.cli.ctl.output.progress import KEYS, Progress, terminal_columns
 
 STDOUT: Final = 1
 STDERR: Final = 2

@@ -11,11 +11,12 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.sources import Difference, Side, differences, open_side, v2_value
+from petcd.cli.keys.connection import open_cluster
 from petcd.client.errors import ClientError
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.tools.keys.file import InvalidDump
 from petcd.tools.keys.names import shown, shown_value
+from petcd.tools.keys.sources import Difference, Side, differences, open_file, v2_value
 from petcd.wire.codec import DecodeError
 
 DIFFERENT: Final = 1
@@ -28,7 +29,7 @@ def run(session: Session) -> None:
     try:
         with ExitStack() as files:
             prefix = os.fsencode(session.flags.string("prefix"))
-            left, right = [open_side(session, text, prefix, files) for text in session.args]
+            left, right = [_open_side(session, text, prefix, files) for text in session.args]
             if left.api != right.api:
                 names = [f"{side.name} (v{side.api} API)" for side in (left, right)]
                 raise InvalidDump(f"cannot compare {names[0]} with {names[1]}")
@@ -72,6 +73,23 @@ def _show(session: Session, found: Difference, values: bool, api: int) -> None:
                 stored = v2_value(value) if api == 2 else value
                 text = "(directory)" if stored is None else shown_value(stored)
                 session.console.line(f"    {side} {text}")
+
+
+def _open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> Side:
+    """Open `text` as a file if that file exists, and as a list of endpoints otherwise.
+
+    Opened files and connections are registered with `files`, which closes them. Raises InvalidDump,
+    ClientError, CommandError or OSError.
+    """
+    if os.path.exists(text):
+        return open_file(text, prefix, files, session.warn)
+    if ":" not in text:
+        raise InvalidDump(f"{text}: no such file; to compare a cluster, pass HOST:PORT or a URL")
+    channel = session.open_channel(text.split(","))
+    files.callback(channel.close)
+    cluster = open_cluster(session, channel)
+    revision = cluster.count(prefix).revision
+    return Side(text, revision, 3, cluster.pairs(prefix, revision))
 
 
 DIFF = Command(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
@@ -11,11 +12,16 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.cluster import Cluster
+from petcd.cli.keys.connection import open_cluster, open_keys
 from petcd.client.errors import Compacted, OutOfRange
 from petcd.client.results import Page
+from petcd.client.v2.errors import V2Failure
+from petcd.tools.keys.cluster import Cluster
 from petcd.tools.keys.file import NewFile
 from petcd.tools.keys.lines import End, Head, Line, Node, Pair, written
+from petcd.tools.keys.v2_tree import (
+    nodes_below,
+)
 from petcd.tools.special_files import is_stdout
 
 API = Flag("api", UINT, 3, "API version of the keys to export: 3 or 2")
@@ -56,9 +62,7 @@ def _lines(session: Session) -> Iterator[Line]:
         text = "--rev cannot be used with --api 2, because the v2 API cannot read past revisions"
         raise CommandError(BAD_ARGUMENTS, text)
     if api == 2:
-        from petcd.cli.keys.nodes import dumped_nodes
-
-        return dumped_nodes(session, os.fsdecode(prefix), now())
+        return _dumped_nodes(session, os.fsdecode(prefix), now())
     if api != 3:
         raise CommandError(BAD_ARGUMENTS, f"invalid --api {api}: expected 2 or 3")
     return dumped_pairs(session, prefix, revision)
@@ -74,7 +78,7 @@ def dumped_pairs(session: Session, prefix: bytes, revision: int = 0) -> Iterator
 
     Each lease precedes the first key that is attached to it.
     """
-    cluster = Cluster(session)
+    cluster = open_cluster(session)
     counted = _count(cluster, prefix, revision)
     revision = revision or counted.revision
     bar = Bar(session.console, counted.count)
@@ -105,6 +109,19 @@ def _count(cluster: Cluster, prefix: bytes, revision: int) -> Page[bytes]:
     except OutOfRange:
         text = f"the cluster is at revision {cluster.count(prefix).revision}"
     raise CommandError(ERROR, f"cannot read revision {revision}: {text}")
+
+
+def _dumped_nodes(session: Session, directory: str, time_now: str) -> Iterator[Line]:
+    """Yield the lines of a v2 dump of `directory`. Raises CommandError."""
+    until = time.monotonic() + session.timeout_s
+    try:
+        with open_keys(session) as keys:
+            event = keys.get(directory or "/", until, True, True, True)
+    except V2Failure as error:
+        raise CommandError(ERROR, str(error)) from None
+    yield Head(2, event.index, time_now)
+    yield from nodes_below(event.node)
+    yield End()
 
 
 DUMP = Command(

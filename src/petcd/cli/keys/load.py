@@ -1,222 +1,37 @@
-"""`petcd load`: writes the keys of a dump or a snapshot to a cluster.
-
-The whole dump is validated first. The keys are then written in batches, one transaction each:
-
-1. Put the batch, on condition that the cluster has no keys in the range that the batch spans.
-
-2. If the cluster has keys in that range, read them, and let `--existing` decide which to overwrite.
-   Put the missing and the chosen keys on condition that none of them has changed since the read.
-   If one has changed, repeat this step.
-
-A key that already matches the dump counts as loaded. The command is therefore idempotent, and can
-be run again after any interruption.
-"""
+"""`petcd load`: writes the keys of a dump or a snapshot to a cluster."""
 
 from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from typing import BinaryIO, Final
 
 from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, IO_ERROR, CommandError
-from petcd.cli.ctl.progress import BYTES
+from petcd.cli.ctl.output.progress import BYTES
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.cluster import Cluster
-from petcd.client.errors import ClientError, PermissionDenied
-from petcd.client.results import KeyValue
-from petcd.client.transactions import Comparison, Key, Put, Txn
+from petcd.cli.keys.connection import open_cluster, open_keys
+from petcd.client.errors import ClientError
+from petcd.client.v2.errors import V2Failure
+from petcd.client.v2.keys import Keys
 from petcd.tools.keys.etcdctl_json import LeasedKeys, Opened, open_dump
 from petcd.tools.keys.file import Dump, InvalidDump, seekable
-from petcd.tools.keys.lines import Pair
-from petcd.tools.keys.names import shown
+from petcd.tools.keys.lines import Node
+from petcd.tools.keys.loader import Batches, Conflict, Loader, may_conflict
 from petcd.tools.keys.snapshots import is_snapshot, snapshot_as_dump
+from petcd.tools.keys.v2_tree import (
+    check_conflicts,
+    outcome_of,
+    read_tree,
+    restore_ttls,
+    write_node,
+)
 
 EXISTING: Final = ("keep", "replace", "fail")
-BATCH_BYTES: Final = 1 << 20
-"""Size limit of one transaction. By default, servers accept requests of up to 1.5 MiB."""
-RENEWALS: Final = 3
-"""Number of times per TTL that leases are renewed during a load."""
-
-
-class Conflict(Exception):
-    """A key exists with a different value or lease, and `--existing` is "fail"."""
-
-
-class Counts:
-    """Counts what `petcd load` did with the keys of a dump, with one counter for each outcome."""
-
-    def __init__(self) -> None:
-        self.new = self.replaced = self.same = self.kept = self.expired = self.leases = 0
-
-    def summary(self, dry_run: bool) -> str:
-        """Return a one-line summary of the counts."""
-        facts = [
-            *(f"{self.new} new", f"{self.replaced} replaced", f"{self.same} unchanged"),
-            f"{self.kept} kept",
-        ]
-        if self.expired:
-            facts.append(f"{self.expired} skipped because their lease had expired")
-        facts.append(f"{self.leases} leases")
-        return ("would load: " if dry_run else "loaded: ") + ", ".join(facts)
-
-
-class Loader:
-    """Writes batches of key-value pairs to the cluster. With `dry_run`, it writes nothing: it only
-    reads the existing keys and counts what a real run would do."""
-
-    def __init__(self, cluster: Cluster, dump: Dump, existing: str, *, dry_run: bool) -> None:
-        self.counts = Counts()
-        self.lost_leases = 0
-        """Number of leases that expired during the load. Each expiry deleted the keys that had
-        already been loaded with that lease."""
-        self._cluster = cluster
-        self._dump = dump
-        self._existing = existing
-        self.dry_run = dry_run
-        self._leases: dict[int, int] = {}
-        self._renew_at = 0.0
-        self._expects_new_keys = True
-        """True if all keys of the previous batch were new to the cluster. The loader then expects
-        the next batch to be new too, and tries to write it in one conditional transaction without
-        reading its keys first."""
-
-    def put(self, batch: dict[bytes, Pair]) -> None:
-        """Write the keys in `batch` that the cluster lacks. With `--existing=replace`, also
-        overwrite keys whose value or lease differs. Raises Conflict or ClientError."""
-        wanted = list(batch.values())
-        if self._expects_new_keys and not self.dry_run and self._put_if_range_empty(wanted):
-            return
-        while wanted:
-            current = self._cluster.existing([pair.key for pair in wanted])
-            found = [current.get(pair.key) for pair in wanted]
-            chosen = self._choose(wanted, found)
-            self._expects_new_keys = not any(found)
-            if self.dry_run or not chosen:
-                return
-            wanted = [batch[key] for key in chosen]
-            when = [Key(key).revision == revision for key, revision in chosen.items()]
-            if self._put(wanted, when):
-                replaced = sum(revision > 0 for revision in chosen.values())
-                self.counts.replaced += replaced
-                self.counts.new += len(chosen) - replaced
-                return
-
-    def _put_if_range_empty(self, wanted: list[Pair]) -> bool:
-        """Put the keys in one transaction, on condition that the cluster has no key in the range
-        from the smallest to the largest of them. Return whether the keys were written."""
-        first, last = min(wanted).key, max(wanted).key
-        when = [Key(start=first, end=last + b"\0").create_revision == 0]
-        try:
-            self._expects_new_keys = self._put(wanted, when)
-        # The condition needs permission for the whole key range. The user lacks that permission,
-        # but may still be allowed to write the individual keys.
-        except PermissionDenied:
-            self._expects_new_keys = False
-        self.counts.new += len(wanted) * self._expects_new_keys
-        return self._expects_new_keys
-
-    def _put(self, wanted: list[Pair], when: list[Comparison]) -> bool:
-        """Put the keys if the comparisons in `when` hold. Return whether they held."""
-        self._grant(wanted)
-        puts = [Put(pair.key, pair.value, lease=pair.lease or None) for pair in wanted]
-        return self._cluster.transact(Txn(when, puts)).succeeded
-
-    def _choose(self, wanted: list[Pair], found: list[KeyValue[bytes] | None]) -> dict[bytes, int]:
-        """Decide which keys to write, and add the skipped keys to `counts`. Raises Conflict.
-
-        `found` has the cluster's current key-value pair, or None, for each item of `wanted`. The
-        result maps each key to write to its current modification revision, which is 0 for a new
-        key.
-        """
-        chosen: dict[bytes, int] = {}
-        counts = self.counts
-        for pair, current in zip(wanted, found, strict=True):
-            if current is not None and (current.raw_value, current.lease) == (
-                pair.value,
-                pair.lease,
-            ):
-                counts.same += 1
-            elif current is not None and self._existing == "keep":
-                counts.kept += 1
-            elif current is not None and self._existing == "fail":
-                raise Conflict(f"{shown(pair.key)} already exists with a different value or lease")
-            else:
-                chosen[pair.key] = current.revision if current is not None else 0
-                if self.dry_run:
-                    counts.new += current is None
-                    counts.replaced += current is not None
-                    self._leases.setdefault(pair.lease, 0)
-        counts.leases = len(self._leases.keys() - {0})
-        return chosen
-
-    def _grant(self, wanted: list[Pair]) -> None:
-        """Grant the leases of the keys in `wanted`.
-
-        Granting many leases can take longer than a TTL. Between grants, this method therefore
-        renews the leases that were granted earlier if their renewal is due.
-        """
-        for pair in wanted:
-            if self._leases and time.monotonic() >= self._renew_at:
-                self.renew()
-            if pair.lease and pair.lease not in self._leases:
-                lease = self._dump.leases[pair.lease]
-                self._cluster.grant(lease)
-                self._leases[lease.id] = max(lease.granted, 1)
-                self._renew_at = min(self._renew_at or 1e99, self._next_renewal())
-        self.counts.leases = len(self._leases)
-
-    def renew(self) -> None:
-        """Renew all leases of this load to their full TTL."""
-        if self._leases and not self.dry_run:
-            for lease_id in self._cluster.renew(self._leases):
-                self._leases.pop(lease_id, None)
-                self.lost_leases += 1
-            self._renew_at = self._next_renewal() if self._leases else 0.0
-
-    def _next_renewal(self) -> float:
-        return time.monotonic() + min(self._leases.values()) / RENEWALS
-
-
-class Batches:
-    """Splits a dump's keys with `prefix` into batches. `next_line` is the number of the first line
-    of the dump that has not been loaded yet."""
-
-    def __init__(self, dump: Dump, *, ops_max: int, first_line: int, prefix: bytes = b"") -> None:
-        self._dump = dump
-        self._prefix = prefix
-        self._ops_max = max(ops_max, 1)
-        self.next_line = first_line
-        self.expired = 0
-        """Number of keys skipped because their lease had expired when the dump was taken."""
-
-    def __iter__(self) -> Iterator[dict[bytes, Pair]]:
-        batch: dict[bytes, Pair] = {}
-        size, leases = 0, self._dump.leases
-        for number, pair in self._dump.entries():
-            assert isinstance(pair, Pair), pair
-            if number < self.next_line or not pair.key.startswith(self._prefix):
-                continue
-            if pair.lease and leases[pair.lease].remaining < 0:
-                self.expired += 1
-                continue
-            # Count the key's length three times, because the key is sent in a comparison, in a put
-            # and possibly in a read.
-            more = 3 * len(pair.key) + len(pair.value)
-            full = len(batch) == self._ops_max or size + more > BATCH_BYTES
-            if batch and (full or pair.key in batch):
-                yield batch
-                self.next_line = number
-                batch, size = {}, 0
-            batch[pair.key] = pair
-            size += more
-        if batch:
-            yield batch
 
 
 def run(session: Session) -> None:
@@ -242,11 +57,10 @@ def run(session: Session) -> None:
         for warning in warnings:
             session.warn(warning)
         if dump.head.api == 2:
-            from petcd.cli.keys.nodes import load_nodes
-
             if session.flags.string("prefix"):
                 raise CommandError(BAD_ARGUMENTS, "--prefix cannot be used with a v2 dump")
-            load_nodes(session, dump, existing)
+            with open_keys(session) as keys:
+                _load_nodes(session, keys, dump, existing)
             return
         _load(session, dump, existing)
 
@@ -272,8 +86,8 @@ def _leased_keys(text: str) -> LeasedKeys:
 
 
 def _load(session: Session, dump: Dump, existing: str) -> None:
-    cluster, dry_run = Cluster(session), session.flags.boolean("dry-run")
-    if existing == "fail" and not dry_run and _may_conflict(cluster, dump):
+    cluster, dry_run = open_cluster(session), session.flags.boolean("dry-run")
+    if existing == "fail" and not dry_run and may_conflict(cluster, dump):
         try:
             _put_all(session, dump, Loader(cluster, dump, existing, dry_run=True))
         except Conflict as error:
@@ -292,15 +106,6 @@ def _load(session: Session, dump: Dump, existing: str) -> None:
             f"run the command again to load those keys\n{loader.counts.summary(dry_run)}",
         )
     session.console.line(loader.counts.summary(dry_run))
-
-
-def _may_conflict(cluster: Cluster, dump: Dump) -> bool:
-    """Return whether the cluster may already have keys between the dump's smallest and largest key.
-    The result is also True if the user lacks permission to read that range."""
-    try:
-        return dump.keys > 0 and cluster.has_between(dump.first, dump.last)
-    except PermissionDenied:
-        return True
 
 
 def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
@@ -330,6 +135,45 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
             text += f"; add --from-line {batches.next_line} to skip the keys already loaded"
         raise CommandError(INTERRUPTED, f"{text}.") from None
     bar.finish()
+
+
+def _load_nodes(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
+    """Write the nodes of `dump` that the cluster lacks. Raises CommandError.
+
+    `existing` is the value of `--existing`, which selects how conflicts are handled.
+    """
+    flags = session.flags
+    counts = dict.fromkeys(("new", "replaced", "unchanged", "kept"), 0)
+    bar = Bar(session.console, dump.size, BYTES)
+    number = 0
+    expiring: list[tuple[Node, float]] = []
+    try:
+        current = read_tree(keys, "/", session.timeout_s)
+        check_conflicts(dump, current, existing)
+        for number, node in dump.entries():
+            assert isinstance(node, Node), node
+            if number < flags.integer("from-line"):
+                continue
+            what = outcome_of(node, current, existing)
+            if what in ("new", "replaced") and not flags.boolean("dry-run"):
+                if node.value is None and node.ttl:
+                    expiring.append((node, time.monotonic() + node.ttl))
+                what = write_node(keys, node, current, existing, session.timeout_s)
+                if what == "kept" and existing != "keep":
+                    bar.finish()
+                    text = f"line {number}: {node.key} was modified concurrently"
+                    raise CommandError(ERROR, f"{text}; run the command again to resume")
+            counts[what] += 1
+            bar.show(dump.position)
+        restore_ttls(keys, expiring, session.timeout_s)
+    except (V2Failure, KeyboardInterrupt) as error:
+        bar.finish()
+        text = f"{str(error) or 'interrupted'}\nRun the command again to resume; "
+        text += f"add --from-line {number} to skip the keys already loaded."
+        raise CommandError(ERROR, text) from None
+    bar.finish()
+    summary = ", ".join(f"{count} {what}" for what, count in counts.items())
+    session.console.line(f"{'would load' if flags.boolean('dry-run') else 'loaded'}: {summary}")
 
 
 LOAD = Command(

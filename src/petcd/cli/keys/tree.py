@@ -16,7 +16,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.cluster import Cluster
+from petcd.cli.keys.connection import open_cluster
 from petcd.client.requests.listing import folder_of
 from petcd.tools.keys.lines import Pair
 from petcd.tools.keys.names import shown
@@ -80,7 +80,7 @@ def run(session: Session) -> None:
     separator, limit = os.fsencode(flags.string("separator")), flags.integer("max")
     if not separator:
         raise CommandError(BAD_ARGUMENTS, "--separator cannot be empty")
-    cluster, depth_max = Cluster(session), flags.integer("depth")
+    cluster, depth_max = open_cluster(session), flags.integer("depth")
     counted = cluster.count(prefix)
     root = Branch(prefix, counted.count, True)
 

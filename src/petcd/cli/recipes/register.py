@@ -17,9 +17,9 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import Wakeup
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import DURATION, STRING, Flag
-from petcd.cli.recipes.checks import CHECKS, Check
 from petcd.cli.recipes.cluster import open_client, seconds
 from petcd.cli.recipes.service_file import read_services
+from petcd.tools.health_checks import CHECKS, Check
 
 FIELDS = {"name", "address", "metadata", *CHECKS}
 

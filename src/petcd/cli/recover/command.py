@@ -18,6 +18,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import DataDirLocked, StorageError
+from petcd.tools.recover.backup import check_backup
 from petcd.tools.recover.checks import RecoveryRejected, check, with_reports
 from petcd.tools.recover.directory import SurvivorDirectory
 from petcd.tools.recover.peers import Peer, State, name_of, query_peers
@@ -30,6 +31,8 @@ MEMBER_FLAGS = (
     Flag("config-file", STRING, "", "the member's configuration file, instead of its flags"),
     Flag("data-dir", STRING, "", "data directory of the stopped survivor"),
     Flag("wal-dir", STRING, "", "WAL directory, if it is outside the data directory"),
+    Flag("backup-dir", STRING, "", "the cluster's continuous backup, to compare with the survivor"),
+    Flag("backup-key-file", STRING, "", "encryption key file of --backup-dir"),
     Flag("peer-cert-file", STRING, "", "certificate for connections to the other members"),
     Flag("peer-key-file", STRING, "", "private key of --peer-cert-file"),
     Flag("peer-trusted-ca-file", STRING, "", "CAs that signed the other members' certificates"),
@@ -62,7 +65,7 @@ def run(session: Session) -> None:
                 peers = with_reports(
                     _query(config, survivor), stopped, session.flags.strings("lost")
                 )
-                _recover(session, directory, survivor, peers)
+                _recover(session, config, directory, survivor, peers)
     except DataDirLocked as error:
         raise CommandError(ERROR, f"{error}; stop this member first") from None
     except (RecoveryRejected, TlsError) as error:
@@ -128,13 +131,24 @@ def _resume(session: Session, directory: SurvivorDirectory) -> None:
 
 
 def _recover(
-    session: Session, directory: SurvivorDirectory, survivor: Survivor, peers: Sequence[Peer]
+    session: Session,
+    config: ServerConfig,
+    directory: SurvivorDirectory,
+    survivor: Survivor,
+    peers: Sequence[Peer],
 ) -> None:
     line = session.console.line
     _print_members(session, survivor, peers)
     check(survivor, peers)
+    backup = None if session.flags.boolean("ignore-backup") else config.backup
+    if backup is not None:
+        check_backup(survivor, backup, session.flags.string("timeline"))
     directory.check_space(survivor)
     _print_plan(session, survivor, peers)
+    if backup is None:
+        line("Backup:   not compared (see --backup-dir)")
+    else:
+        line(f"Backup:   {backup.directory} has nothing more recent")
     if session.flags.boolean("dry-run"):
         line("\nDry run: nothing was changed.")
         return
@@ -198,8 +212,8 @@ cluster has the survivor's whole Raft log, a new cluster ID and a bumped revisio
 stays in the data directory. If the command is interrupted, run it again.
 
 The command queries the other members on their peer ports, so leave other survivors running. It
-fails without changing anything if the survivors are a quorum, or if another survivor has a more
-recent log. The member's settings come from the flags below or from its ETCD_* variables.""",
+fails without changing anything if the survivors are a quorum, or if another survivor or the backup
+is more recent. The member's settings come from the flags below or from its ETCD_* variables.""",
     (
         ("% recover --data-dir /var/lib/etcd --dry-run", "compare the survivors; change nothing"),
         ("% recover --config-file /etc/etcd/etcd.yaml", "recover the member of this file"),
@@ -208,6 +222,8 @@ recent log. The member's settings come from the flags below or from its ETCD_* v
     (
         *MEMBER_FLAGS,
         Flag("dry-run", BOOL, False, "run all checks, print the plan and change nothing"),
+        Flag("ignore-backup", BOOL, False, "recover even if the backup is newer or unreadable"),
+        Flag("timeline", STRING, "", "timeline of the backup to compare with, if several qualify"),
         Flag("survivor", STRINGS, [], "NAME=TERM/INDEX of a stopped survivor, from its --dry-run"),
         Flag("lost", STRINGS, [], "name of a lost member whose peer URL another process now uses"),
     ),

@@ -9,7 +9,7 @@ from typing import Final
 
 from petcd.api.usage.traffic import DEPTH_DEFAULT
 from petcd.base.go_text.units import SECOND, format_size
-from petcd.cli.ctl.progress import terminal_columns
+from petcd.cli.ctl.output.progress import terminal_columns
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import DURATION, UINT, Flag

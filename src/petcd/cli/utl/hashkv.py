@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from petcd.cli.ctl.exits import ERROR, CommandError
-from petcd.cli.ctl.printers import load_printer
+from petcd.cli.ctl.output.printers import load_printer
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import INT, Flag

@@ -22,13 +22,18 @@ ROOT = Group(
                 ),
             ),
         ),
-        Entry("completion", "Print a shell completion script", _HERE + "completion:COMPLETION"),
+        Entry("completion", "Print a shell completion script", "petcd.cli.ctl.completion:ETCDUTL"),
         Entry("defrag", "Defragment a stopped member's database", _HERE + "defrag:DEFRAG"),
         Entry("hashkv", "Show a hash of a snapshot file's key history", _HERE + "hashkv:HASHKV"),
         Entry(
             "migrate",
             "Check the storage version for a target etcd version",
             _HERE + "migrate:MIGRATE",
+        ),
+        Entry(
+            "remove-checksums",
+            "Convert a data directory back for petcd 0.2.0",
+            _HERE + "checksums:REMOVE",
         ),
         Group(
             "snapshot",
@@ -38,6 +43,11 @@ ROOT = Group(
                     "restore",
                     "Create a member's data directory from a snapshot file",
                     _HERE + "snapshot:RESTORE",
+                ),
+                Entry(
+                    "salvage",
+                    "Save the intact rows of a corrupt database to a snapshot file",
+                    _HERE + "checksums:SALVAGE",
                 ),
                 Entry(
                     "save",
@@ -61,7 +71,7 @@ ROOT = Group(
             "Check a stopped member's database and WAL for corruption",
             _HERE + "verify:VERIFY",
         ),
-        Entry("version", "Show the version", _HERE + "version:VERSION"),
+        Entry("version", "Show the version", "petcd.cli.ctl.version:ETCDUTL"),
         Entry("help", "Show the help of a command", "petcd.cli.ctl.version:HELP"),
     ),
     (

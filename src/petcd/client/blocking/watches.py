@@ -32,6 +32,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
+from warnings import warn
 
 from petcd.client import errors as e
 from petcd.client import methods
@@ -408,6 +409,11 @@ class Watch(Generic[T]):
         if self._events or self._end is not None or self._is_cancelled:
             return True
         return self._is_entering and self._state is not None and self._state.id is not None
+
+    def has_news(self) -> bool:
+        """Deprecated. Return whether the watch has buffered events or has ended."""
+        warn("has_news() is deprecated; iterate over the watch", DeprecationWarning, stacklevel=2)
+        return bool(self._events) or self._end is not None or self._is_cancelled
 
     def take(self, update: WatchUpdate) -> None:
         """Buffer an update from the server, and pause the watch if the buffer is full."""

@@ -27,12 +27,12 @@ from typing import Generic, TypeVar
 
 from petcd.client.codecs import to_bytes, to_text
 from petcd.client.errors import invalid
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.client.requests.call import Call
 from petcd.client.requests.kv import page as kv_page
 from petcd.client.requests.view import Text, View
 from petcd.client.results import Child, Children, KeyValue, Page
 from petcd.client.transactions import Get
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 V = TypeVar("V")
 

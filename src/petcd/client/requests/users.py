@@ -5,12 +5,12 @@ from __future__ import annotations
 from petcd.client import methods
 from petcd.client.codecs import BYTES, to_text
 from petcd.client.errors import invalid
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.client.reports import Access, Permission
 from petcd.client.requests.call import Call, done
 from petcd.client.requests.view import FIRST_KEY, Text, View
 from petcd.wire import auth as wire
 from petcd.wire.codec import Message
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 _ACCESS: tuple[Access, ...] = ("read", "write", "readwrite")  # Indexed by wire.PermissionType.
 _ALL_KEYS = View(BYTES)

@@ -17,9 +17,9 @@ from typing import Generic, TypeVar
 
 from petcd.client.codecs import Codec, to_bytes
 from petcd.client.errors import invalid
-from petcd.client.ranges import FROM_KEY, prefix_end
 from petcd.client.results import KeyValue, PutResult
 from petcd.wire.fast.hot_client import Pair, read_put, read_range
+from petcd.wire.ranges import FROM_KEY, prefix_end
 
 V = TypeVar("V")
 Text = str | bytes

@@ -9,7 +9,6 @@ from typing import Any, BinaryIO, Self
 from petcd.client import methods
 from petcd.client.blocking.renewer import renew_once
 from petcd.client.errors import NotFound
-from petcd.client.ranges import prefix_end
 from petcd.client.settings import Tls
 from petcd.client.transactions import HasId
 from petcd.compat.etcd3.connecting import Transport, translating
@@ -34,6 +33,7 @@ from petcd.compat.etcd3.watch import Callback, Watcher, WatchTimeout
 from petcd.wire import cluster, kv, maintenance
 from petcd.wire import lease as leases
 from petcd.wire.header import ResponseHeader
+from petcd.wire.ranges import prefix_end
 
 _ORDERS = {None: 0, "ascend": kv.SortOrder.ASCEND, "descend": kv.SortOrder.DESCEND}
 _TARGETS = {

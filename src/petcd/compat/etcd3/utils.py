@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from petcd.client.ranges import prefix_end
 from petcd.client.requests.kv import lease_id as lease_to_id
 from petcd.compat.etcd3.events import Event, WatchResponse
 from petcd.compat.etcd3.transactions import to_bytes
+from petcd.wire.ranges import prefix_end
 
 __all__ = ["increment_last_byte", "lease_to_id", "response_to_event_iterator", "to_bytes"]
 

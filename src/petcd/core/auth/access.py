@@ -18,14 +18,14 @@ Source: the behavior of etcd 3.5.33 when it applies entries.
 
 from collections.abc import Callable, Generator
 
+from petcd.base.steps import StepBudget, finish
 from petcd.core.auth.errors import PermissionDenied
 from petcd.core.auth.identity import Identity
 from petcd.core.auth.store import AuthStore
 from petcd.wire.fast.hot_txn import Puts
 from petcd.wire.kv import DeleteRangeRequest, RequestOp, TxnRequest
-from petcd.wire.stepwise import Pace, finish
 
-# The cost of checking one key or range, in the units of `Pace`.
+# The cost of checking one key or range, in `StepBudget` items.
 _CHECK_ITEMS = 4
 
 KeysOfLease = Callable[[int, bytes, int], list[bytes]]
@@ -74,21 +74,21 @@ class AccessRules:
 
     def check_txn_steps(self, who: Identity, request: TxnRequest) -> Generator[None, None, None]:
         """Run the checks of `check_txn` in short steps."""
-        return self._txn_steps(who, request, Pace(), {0})
+        return self._txn_steps(who, request, StepBudget(), {0})
 
     def _txn_steps(
-        self, who: Identity, request: TxnRequest, pace: Pace, checked_leases: set[int]
+        self, who: Identity, request: TxnRequest, budget: StepBudget, checked_leases: set[int]
     ) -> Generator[None, None, None]:
         for compare in request.compare:
             self.check_range(who, compare.key, compare.range_end)
-            if pace.is_due(_CHECK_ITEMS):
+            if budget.spend(_CHECK_ITEMS):
                 yield
         for operation in request.success + request.failure:
             if operation.request_txn is not None:
-                yield from self._txn_steps(who, operation.request_txn, pace, checked_leases)
+                yield from self._txn_steps(who, operation.request_txn, budget, checked_leases)
             else:
                 self._check_operation(who, operation, checked_leases)
-            if pace.is_due(_CHECK_ITEMS):
+            if budget.spend(_CHECK_ITEMS):
                 yield
 
     def _check_operation(self, who: Identity, operation: RequestOp, leases: set[int]) -> None:

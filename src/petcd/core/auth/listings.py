@@ -3,6 +3,7 @@
 from collections.abc import Callable, Generator
 from typing import TypeVar
 
+from petcd.base.steps import STEP_ROWS
 from petcd.core.auth.store import ROLES, USERS, AuthStore
 from petcd.wire.auth import Role, User
 from petcd.wire.codec import Message
@@ -12,7 +13,6 @@ from petcd.wire.walking import bytes_text
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
-NAMES_PER_STEP = 256
 ATTEMPTS_MAX = 4
 
 
@@ -37,9 +37,9 @@ def names_steps(users: AuthStore, bucket: bytes) -> Generator[None, None, list[s
     names: list[str] = []
     start = b""
     while True:
-        found = users.names_from(bucket, start, NAMES_PER_STEP)
+        found = users.names_from(bucket, start, STEP_ROWS)
         names += map(bytes_text, found)
-        if len(found) < NAMES_PER_STEP:
+        if len(found) < STEP_ROWS:
             return names
         start = found[-1] + b"\0"
         yield

@@ -21,6 +21,7 @@ from collections.abc import Callable, Generator
 from typing import NamedTuple
 
 from petcd.base.buckets import Buckets
+from petcd.base.steps import StepBudget, finish
 from petcd.core.auth import errors as e
 from petcd.core.auth.identity import NOBODY, Identity
 from petcd.core.auth.key_ranges import OPEN_END
@@ -36,7 +37,7 @@ from petcd.wire.auth import (
     User,
     UserAddOptions,
 )
-from petcd.wire.stepwise import Pace, decode_steps, encode_steps, finish, is_light
+from petcd.wire.stepwise import decode_steps, encode_steps, is_light
 from petcd.wire.walking import bytes_text, text_bytes
 
 AUTH, USERS, ROLES = b"auth", b"authUsers", b"authRoles"
@@ -371,7 +372,7 @@ class AuthStore:
         if self.enabled and name == ROOT:
             raise e.InvalidManagement
         self._role(name)
-        pace, changed = Pace(), []
+        budget, changed = StepBudget(), []
         for user_name, record in self._backend.scan(USERS, b"", self._end(USERS)):
             if is_light(User, record):
                 user = User.decode(record)
@@ -380,7 +381,7 @@ class AuthStore:
             if name in user.roles:
                 user.roles = [role for role in user.roles if role != name]
                 changed.append((user_name, (yield from encode_steps(user))))
-            if pace.is_due(16 + len(user.roles)):
+            if budget.spend(16 + len(user.roles)):
                 yield
         self._backend.delete(ROLES, text_bytes(name))
         for user_name, record in changed:

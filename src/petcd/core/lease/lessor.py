@@ -39,6 +39,7 @@ from collections.abc import Generator
 from typing import NamedTuple
 
 from petcd.base.buckets import Buckets
+from petcd.base.steps import STEP_ROWS, finish, sort_steps
 from petcd.core.lease.attached_keys import AttachedKeys
 from petcd.core.lease.deadlines import Deadlines
 from petcd.core.lease.errors import (
@@ -51,7 +52,6 @@ from petcd.core.lease.errors import (
 from petcd.core.lease.spread import ExpirySpread
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import StoredLease
-from petcd.wire.stepwise import finish, sort_steps
 
 BUCKET = b"lease"
 
@@ -69,8 +69,6 @@ CHECKPOINT_INTERVAL_S = 300.0
 # leases that the call may examine and find to need no action. Examining one lease takes 2 to 4 us
 # when there are 100,000 leases.
 EXAMINED_MAX = 1_000
-# The number of leases that `read_steps` decodes in one step.
-LOADED_PER_STEP = 250
 
 _NEVER = float("inf")
 _MASK_64 = (1 << 64) - 1
@@ -189,7 +187,7 @@ class Lessor:
             stored = _decode(key, value)
             ttl_s = max(stored.TTL, self._ttl_s_min)
             loaded._leases[stored.ID] = _Lease(ttl_s, stored.RemainingTTL)
-            if count % LOADED_PER_STEP == 0:
+            if count % STEP_ROWS == 0:
                 yield
         return loaded
 

@@ -32,6 +32,7 @@ from functools import partial
 from typing import Final
 
 from petcd.base.buckets import Buckets
+from petcd.base.steps import StepBudget
 from petcd.base.tracebacks import without_frames
 from petcd.core.auth import AccessRules, AuthError, AuthStore, Identity
 from petcd.core.auth.store import Login
@@ -56,7 +57,6 @@ from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.errors import V2Rejected
 from petcd.core.member.v2.nodes import Event
 from petcd.core.mvcc.errors import MvccError
-from petcd.core.mvcc.step_budget import StepBudget
 from petcd.core.mvcc.store import DeleteOutcome, PutOutcome, Store
 from petcd.core.mvcc.txn_response import TxnResult
 from petcd.wire.auth import AuthRoleDeleteRequest
@@ -184,7 +184,7 @@ class Applier:
 
     @property
     def step_work(self) -> int:
-        """The work units per step of a large entry (see `petcd.core.mvcc.step_budget`)."""
+        """The work units per step of a large entry (see `petcd.base.steps`)."""
         return self.store.step_work
 
     @step_work.setter

@@ -31,6 +31,7 @@ from collections.abc import Callable
 from typing import Final
 
 from petcd.base.buckets import Buckets
+from petcd.base.steps import STEP_ITEMS
 from petcd.base.tracebacks import without_frames
 from petcd.core.cluster import ChangeRejected, Membership
 from petcd.core.cluster.quorum_check import is_outdated
@@ -61,7 +62,6 @@ from petcd.wire.raftpb import ConfChange as WireConfChange
 
 NORMAL: Final = EntryType.NORMAL
 PROP: Final = MessageType.PROP
-ENTRIES_PER_STEP: Final = 1_000
 
 
 class Member:
@@ -92,7 +92,7 @@ class Member:
         self.membership: Membership = applier.membership
         self.alarms = applier.alarms
         self.applied_index, self.applied_term = applied
-        self.entries_per_step = ENTRIES_PER_STEP
+        self.entries_per_step = STEP_ITEMS
         # The apply queue: the committed entries from `_position` on are not completely applied.
         self._committed: list[Entry] = []
         self._position = 0

@@ -8,9 +8,9 @@ so pages freed by compaction count as free without a defragmentation.
 from collections.abc import Generator
 from typing import Final
 
+from petcd.base.steps import StepBudget, finish
 from petcd.wire.fast.hot_txn import Puts
 from petcd.wire.kv import PutRequest, TxnRequest
-from petcd.wire.stepwise import Pace, finish
 
 PUT_OVERHEAD_BYTES: Final = 256
 LEASE_OVERHEAD_BYTES: Final = 64
@@ -35,9 +35,11 @@ def txn_cost(request: TxnRequest) -> int:
     return finish(txn_cost_steps(request))
 
 
-def txn_cost_steps(request: TxnRequest, pace: Pace | None = None) -> Generator[None, None, int]:
-    """Compute `txn_cost` in short steps. `pace` is the work counter of an enclosing generator."""
-    pace = pace or Pace()
+def txn_cost_steps(
+    request: TxnRequest, budget: StepBudget | None = None
+) -> Generator[None, None, int]:
+    """Compute `txn_cost` in short steps. `budget` is the work counter of an enclosing generator."""
+    budget = budget or StepBudget()
     highest = 0
     for branch in (request.success, request.failure):
         cost = 0
@@ -45,8 +47,8 @@ def txn_cost_steps(request: TxnRequest, pace: Pace | None = None) -> Generator[N
             if operation.request_put is not None:
                 cost += put_cost(operation.request_put)
             elif operation.request_txn is not None:
-                cost += yield from txn_cost_steps(operation.request_txn, pace)
-            if pace.is_due():
+                cost += yield from txn_cost_steps(operation.request_txn, budget)
+            if budget.spend():
                 yield
         highest = max(highest, cost)
     return highest

@@ -9,7 +9,7 @@ older rows and index records are deleted::
                3 put   4 tombstone   9 put            keeps 9
 
 Reads below C are rejected as soon as the compaction is applied. The rows are deleted afterwards, in
-time slices of a few milliseconds. Two keys in the meta bucket record the progress:
+steps of a few milliseconds. Two keys in the meta bucket record the progress:
 ``scheduledCompactRev`` is written when the compaction is applied, and ``finishedCompactRev`` when
 the last row is deleted. If the two differ after a crash, the compaction resumes at the next start.
 If a new compaction is applied while an earlier one is still deleting rows, the earlier one
@@ -46,8 +46,9 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from typing import Final
 
+from petcd.base.steps import STEP_KEYS
 from petcd.core.mvcc.errors import Compacted, FutureRevision
-from petcd.core.mvcc.hashing import SLICE_ROWS, HashJob, HashKV, hash_steps
+from petcd.core.mvcc.hashing import HashJob, HashKV, hash_steps
 from petcd.core.mvcc.index import Dropped
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
@@ -61,10 +62,7 @@ from petcd.core.mvcc.revision import (
     row_key,
 )
 
-# Limits the work of one `Compactor.step`: the number of keys that it looks at plus the rows that it
-# deletes. Each key or row costs 1 to 3 us.
-SLICE_WORK: Final = 400
-# The maximum number of rows of a single key that compaction deletes before it checks `SLICE_WORK`.
+# The maximum number of rows of a single key that compaction deletes before it checks `STEP_KEYS`.
 KEY_ROWS_MAX: Final = 64
 # The number of compaction hashes to retain, as in etcd.
 HASHES_MAX: Final = 10
@@ -127,20 +125,20 @@ class Compactor:
         if self._failure is not None:
             raise self._failure
         try:
-            return self._slice()
+            return self._advance()
         except Exception as error:
             self._failure = error
             raise
 
-    def _slice(self) -> bool:
+    def _advance(self) -> bool:
         if not self.running:
             return False
         if self._space.sub:
             return True  # The backend cannot commit now, so deletes would only fill its buffer.
         if self._hashing is not None:
-            self._hash_slice(self._hashing)
+            self._hash_step(self._hashing)
             return True
-        self._trim_slice()
+        self._trim_step()
         space = self._space
         if not self.is_trimmed(space.compact_revision):
             return True
@@ -152,7 +150,7 @@ class Compactor:
         """Return whether all rows that a compaction at ``revision`` deletes are gone."""
         return revision <= self._trimmed
 
-    def _hash_slice(self, hashing: Generator[None, None, HashKV]) -> None:
+    def _hash_step(self, hashing: Generator[None, None, HashKV]) -> None:
         try:
             next(hashing)
         except StopIteration as done:
@@ -161,7 +159,7 @@ class Compactor:
             if found.revision > 0:
                 self.hashes = [*self.hashes, found][-HASHES_MAX:]
 
-    def _trim_slice(self) -> None:
+    def _trim_step(self) -> None:
         trimming = self._trimming
         if trimming is None:
             self._until = self._space.trim_revision()
@@ -173,7 +171,7 @@ class Compactor:
             if dropped:
                 self._drop(key, dropped)
             work += 1 + len(dropped)
-            if work >= SLICE_WORK:
+            if work >= STEP_KEYS:
                 return
         self._trimming, self._trimmed = None, self._until
 
@@ -196,7 +194,7 @@ def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, 
     keeps_any = yield from exists_any_steps(space, revision)
     if not keeps_any:
         low, high = main_bound(revision), main_bound(revision + 1)
-        for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, SLICE_ROWS):
+        for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, STEP_KEYS):
             keeps_any = keeps_any or any(len(row) > ROW_BYTES for row, _ in rows)
             yield
     job = HashJob(before, revision, keeps_any)

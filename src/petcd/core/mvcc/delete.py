@@ -10,10 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import ROW_BYTES, STEP_BYTES, STEP_KEYS, StepBudget
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.range import SLICE_KEYS, open_end
-from petcd.core.mvcc.step_budget import UNIT_BYTES, StepBudget
+from petcd.core.mvcc.range import open_end
 
 
 def delete_steps(
@@ -36,13 +35,13 @@ def delete_steps(
         is_last = len(keys) < limit
         size = 0
         for count, each in enumerate(keys):
-            if size >= SLICE_BYTES:
+            if size >= STEP_BYTES:
                 keys, is_last = keys[:count], False
                 break
             size += len(each)
         shown += len(space.shown(keys))
         space.delete_next(keys)
-        if budget.spend(len(keys) + size // UNIT_BYTES):
+        if budget.spend(len(keys) + size // ROW_BYTES):
             yield
         if is_last:
             return shown
@@ -60,11 +59,11 @@ def read_prev_kvs(
 ) -> list[bytes] | None:
     """Return the encoded KeyValues that a delete is about to remove, except hidden values.
 
-    Returns None if there are more than SLICE_KEYS keys, or if ``bytes_max`` bytes have been read
+    Returns None if there are more than STEP_KEYS keys, or if ``bytes_max`` bytes have been read
     before the last key.
     """
-    keys = first_keys(space, key, range_end, SLICE_KEYS + 1)
-    if len(keys) > SLICE_KEYS:
+    keys = first_keys(space, key, range_end, STEP_KEYS + 1)
+    if len(keys) > STEP_KEYS:
         return None
     pairs: list[bytes] = []
     for each in space.shown(keys):

@@ -9,7 +9,7 @@ excluded, so that the hash equals that of an etcd member, even one that is still
   revision R.
 * A tombstone exactly at C, which older etcd versions delete and newer versions retain.
 
-The hash is a pure function of the rows in the key bucket. It is computed in time slices and may run
+The hash is a pure function of the rows in the key bucket. It is computed in steps and may run
 on a database snapshot in another thread. The caller must wait until the compaction at C has
 finished deleting rows. Every row up to R that it retains must be in the bucket. The bucket is
 scanned twice. The first scan covers the rows above C, to find the keys that were written again. The
@@ -28,11 +28,10 @@ from typing import Final
 import google_crc32c
 
 from petcd.base.buckets import Rows
+from petcd.base.steps import STEP_KEYS
 from petcd.core.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound
 from petcd.wire.fast.hot import decode_kv_key_meta
 
-# The number of rows to read between two yields. Processing one row takes up to 2 us.
-SLICE_ROWS: Final = 500
 # The keys that were written again are spread over this many sets, because resizing or freeing one
 # set of a million keys would block the event loop.
 _SETS: Final = 61
@@ -69,7 +68,7 @@ class HashJob:
 def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
     """Compute the CRC-32C that HashKV returns, over the key bucket's rows up to ``job.revision``.
 
-    Yields after every ``SLICE_ROWS`` rows.
+    Yields after every ``STEP_KEYS`` rows.
     """
     compacted, revision = job.compact_revision, job.revision
     crc: int = google_crc32c.extend(0, KEY_BUCKET)
@@ -77,13 +76,13 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
     rewritten: list[set[bytes]] = [set() for _ in range(_SETS)]
     any_rewritten = False
     if compacted > 0 and job.keeps_any:
-        for rows in view.scan_chunks(KEY_BUCKET, middle, high, SLICE_ROWS):
+        for rows in view.scan_chunks(KEY_BUCKET, middle, high, STEP_KEYS):
             for key in _rewritten(rows, compacted):
                 rewritten[hash(key) % _SETS].add(key)
                 any_rewritten = True
             yield
     tombstone_at_compacted = main_bound(compacted)
-    for rows in view.scan_chunks(KEY_BUCKET, b"", min(middle, high), SLICE_ROWS):
+    for rows in view.scan_chunks(KEY_BUCKET, b"", min(middle, high), STEP_KEYS):
         parts: list[bytes] = []
         for row, kv in rows:
             if len(row) > ROW_BYTES and (job.keeps_any or row[:8] == tombstone_at_compacted):
@@ -95,7 +94,7 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
             parts += (row, kv)
         crc = google_crc32c.extend(crc, b"".join(parts))
         yield
-    for rows in view.scan_chunks(KEY_BUCKET, middle, high, SLICE_ROWS):
+    for rows in view.scan_chunks(KEY_BUCKET, middle, high, STEP_KEYS):
         del rewritten[-1:]  # free the keys a little at a time
         crc = google_crc32c.extend(crc, b"".join([part for row in rows for part in row]))
         yield

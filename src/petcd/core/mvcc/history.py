@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from petcd.base.steps import STEP_ROWS
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.revision import (
     DELETE,
@@ -26,8 +27,8 @@ from petcd.core.mvcc.revision import (
 )
 from petcd.wire.fast.hot import decode_kv_key_meta
 
-# Rows per backend read.
-CHUNK_ROWS: Final = 300
+# Rows per backend read: more than a step handles, so that a step reads the backend only once.
+CHUNK_ROWS: Final = STEP_ROWS + 50
 
 
 def read_history(

@@ -37,6 +37,7 @@ from collections.abc import Generator, Iterator
 from struct import Struct
 from typing import Final
 
+from petcd.base.steps import STEP_ITEMS
 from petcd.core.mvcc.entry import Entry, Packed, pack_entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.key_map import SAMPLE_SHARDS, SAMPLE_SHARE, SHARDS, KeyMap
 from petcd.core.mvcc.key_queue import KeyQueue
@@ -49,8 +50,6 @@ _pack: Final = Struct(">QQ").pack
 _pack_two: Final = Struct(">QQQQ").pack
 _unpack_from: Final = Struct(">QQ").unpack_from
 
-# The number of keys to add to a sorted list between two yields. A key takes up to 2 us.
-SLICE_KEYS: Final = 1000
 
 # A record that compaction has removed: (main, sub, is_tombstone).
 Dropped = tuple[int, int, bool]
@@ -138,13 +137,13 @@ class KeyIndex:
 
     def finish_load_steps(self) -> Generator[None, None, None]:
         """Build the sorted lists of live and deleted keys after all rows are loaded, in steps."""
-        sample = self.live.chunks(SLICE_KEYS, SAMPLE_SHARDS)
-        yield from _fill_steps(self.ordered, self.live.chunks(SLICE_KEYS), sample)
+        sample = self.live.chunks(STEP_ITEMS, SAMPLE_SHARDS)
+        yield from _fill_steps(self.ordered, self.live.chunks(STEP_ITEMS), sample)
         sample = self._dead_chunks(SAMPLE_SHARDS)
         yield from _fill_steps(self.dead, self._dead_chunks(SHARDS), sample)
 
     def _dead_chunks(self, shards: int) -> Iterator[list[bytes]]:
-        for keys in self.history.chunks(SLICE_KEYS, shards):
+        for keys in self.history.chunks(STEP_ITEMS, shards):
             yield [key for key in keys if key not in self.live]
 
     # ------------------------------------------------------------ reading

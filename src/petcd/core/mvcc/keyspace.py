@@ -29,6 +29,7 @@ from heapq import merge
 from typing import Final
 
 from petcd.base.buckets import Buckets
+from petcd.base.steps import STEP_ROWS
 from petcd.core.mvcc.entry import Entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.hidden_rows import HiddenRows
 from petcd.core.mvcc.index import KeyIndex
@@ -46,7 +47,6 @@ from petcd.core.mvcc.revision import (
     row_key,
 )
 from petcd.core.mvcc.sorted_keys import SortedKeys
-from petcd.core.mvcc.step_budget import STEP_WORK
 from petcd.wire.fast.hot_puts import PairEncoder
 
 # Watchers get the changes of a revision as a list if they amount to at most this many steps.
@@ -112,8 +112,8 @@ class KeySpace:
         self.watchers: list[Callable[[], int]] = []  # see `Store.retain_for`
         self.retained = -1  # the last result of `advance_retained`
         self.counts = Counts()
-        # The work units per step of a large write (see `step_budget`).
-        self.step_work = STEP_WORK
+        # The work units per step of a large write (see `petcd.base.steps`).
+        self.step_work = STEP_ROWS
         self.sub = 0  # the number of changes in the revision that is being written
         self._encoder = PairEncoder()
         # While a revision is being written: the number of keys at `revision`, and which of these

@@ -10,7 +10,7 @@ a recent revision       current keys, minus those created since, plus those dele
 any other revision      look up every live or deleted key of the range at that revision
 ======================  ===================================================================
 
-``range_steps`` is a generator that returns the result. It yields after every ``SLICE_KEYS`` keys (1
+``range_steps`` is a generator that returns the result. It yields after every ``STEP_KEYS`` keys (1
 to 2 ms of work), or after fewer keys if the values are large. Keys may be written, deleted or
 compacted while the generator is paused. The result is still consistent, because:
 
@@ -43,20 +43,18 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final
 
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES, STEP_KEYS, finish
 from petcd.base.untracked import untracked
 from petcd.core.mvcc.entry import Entry, unpack_entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.revision import SUB_END
+from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, row_key
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
 from petcd.wire.fast.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
 
-# The number of keys to read between two yields. Reading one key takes 2 to 4 us.
-SLICE_KEYS: Final = 350
 # The memory that sorting or filtering holds for each selected key.
 _PICKED_BYTES: Final = 20
 # The protobuf tag of RangeResponse.kvs.
@@ -115,17 +113,11 @@ def open_end(range_end: bytes) -> bytes:
 
 def range_now(space: KeySpace, request: RangeRequest, current: int) -> RangeResult:
     """Read a whole range without yielding. ``current`` is treated as the store's revision."""
-    steps = range_steps(space, request, current, False)
-    while True:
-        try:
-            next(steps)
-        except StopIteration as done:
-            result: RangeResult = done.value
-            return result
+    return finish(range_steps(space, request, current, False))
 
 
 def range_steps(space: KeySpace, request: RangeRequest, current: int, framed: bool) -> Steps:
-    """Read a range in time slices. FutureRevision or Compacted is raised before the first yield."""
+    """Read a range in steps. FutureRevision or Compacted is raised before the first yield."""
     revision = resolve_revision(request.revision, current, space.compact_revision)
     space.pin(revision)
     try:
@@ -137,7 +129,7 @@ def range_steps(space: KeySpace, request: RangeRequest, current: int, framed: bo
 def steps_within_revision(
     space: KeySpace, request: RangeRequest, revision: int, sub_end: int, tag: bytes
 ) -> Steps:
-    """Read a range as it was before the change (revision, sub_end), in time slices.
+    """Read a range as it was before the change (revision, sub_end), in steps.
 
     Each KeyValue is prefixed with ``tag`` and its length. The caller must protect the state before
     ``revision`` from compaction until the read ends.
@@ -148,7 +140,7 @@ def steps_within_revision(
 def pinned_range_steps(
     space: KeySpace, request: RangeRequest, revision: int, current: int, framed: bool
 ) -> Steps:
-    """Read a range at ``revision`` in time slices.
+    """Read a range at ``revision`` in steps.
 
     The caller must have checked that ``revision`` is readable, and must protect it from compaction
     with ``space.pin`` until the read ends.
@@ -159,7 +151,7 @@ def pinned_range_steps(
 def walk(
     space: KeySpace, start: bytes, end: bytes, revision: int, sub_end: int = SUB_END
 ) -> Iterator[list[Entry]]:
-    """Yield the index entries in [start, end) at ``revision``, ``SLICE_KEYS`` keys at a time.
+    """Yield the index entries in [start, end) at ``revision``, ``STEP_KEYS`` keys at a time.
 
     The caller must keep ``revision`` pinned against compaction. If a key was overwritten or deleted
     after ``revision``, its entry has 0 as create revision and version, because the index stores
@@ -167,11 +159,11 @@ def walk(
     """
     while True:
         if space.is_newest(revision, sub_end):
-            keys = space.index.ordered.first(start, end, SLICE_KEYS)
+            keys = space.index.ordered.first(start, end, STEP_KEYS)
         else:
-            keys = space.index.known_keys(start, end, SLICE_KEYS, False)
+            keys = space.index.known_keys(start, end, STEP_KEYS, False)
         yield entries_at(space, keys, revision, sub_end)
-        if len(keys) < SLICE_KEYS:
+        if len(keys) < STEP_KEYS:
             return
         start = keys[-1] + b"\0"
 
@@ -293,7 +285,7 @@ class _Reader:
             wanted = min(request.limit, count) if request.limit > 0 else count
             if request.count_only:
                 return self._result(False, count)
-            if by_key and wanted <= SLICE_KEYS and not self._hides and self._is_newest():
+            if by_key and wanted <= STEP_KEYS and not self._hides and self._is_newest():
                 yield from self._emit(self._by_rank(*self._ranks(), wanted))
                 return self._result(wanted < count, count)
             if by_key and request.sort_order != SortOrder.DESCEND:
@@ -323,7 +315,7 @@ class _Reader:
         if request.count_only:
             return self._result(False, count)
         wanted = min(request.limit, count) if request.limit > 0 else count
-        if wanted <= SLICE_KEYS:
+        if wanted <= STEP_KEYS:
             live = index.ordered.first(start, end, wanted + len(created))
             keys = sorted([*[key for key in live if key not in created], *deleted])
             yield from self._emit(entries_at(self._space, keys[:wanted], self._revision))
@@ -391,14 +383,14 @@ class _Reader:
         if not request.count_only:
             keys = yield from self._sort(picked, ranks)
             wanted = islice(keys, limit or None)
-            while chunk := list(islice(wanted, SLICE_KEYS)):
+            while chunk := list(islice(wanted, STEP_KEYS)):
                 if self._read:
                     yield
                 yield from self._emit(self._entries(chunk))
         return self._result(0 < limit < len(picked), count)
 
     def _walk(self) -> Iterator[list[Entry]]:
-        """Yield the range's visible entries, ``SLICE_KEYS`` keys at a time."""
+        """Yield the range's visible entries, ``STEP_KEYS`` keys at a time."""
         request, hidden = self._request, self._space.hidden
         end = open_end(request.range_end)
         for entries in walk(self._space, request.key, end, self._revision, self._sub_end):
@@ -445,12 +437,12 @@ class _Reader:
         from the value's row in the backend.
         """
         completed: list[Entry] = []
-        left = SLICE_BYTES
+        left = STEP_BYTES
         for entry in entries:
             if not entry[1]:
                 if left <= 0:
                     yield
-                    left = SLICE_BYTES
+                    left = STEP_BYTES
                 kv = self._space.row(entry[2], entry[3])
                 left -= len(kv)
                 entry = _completed(entry, kv)
@@ -486,10 +478,10 @@ class _Reader:
             return iter((yield from sort_by_value(keys, self._value_of, limit, descending)))
         rank = ranks.__getitem__
         runs: list[array[int]] = []  # positions in `keys`
-        for i in range(0, len(keys), SLICE_KEYS):
+        for i in range(0, len(keys), STEP_KEYS):
             if i:
                 yield
-            positions = range(i, min(i + SLICE_KEYS, len(keys)))
+            positions = range(i, min(i + STEP_KEYS, len(keys)))
             runs.append(array("I", sorted(positions, key=rank, reverse=descending)))
         merged = runs[0] if len(runs) == 1 else merge(*runs, key=rank, reverse=descending)
         return map(keys.__getitem__, merged)
@@ -497,30 +489,42 @@ class _Reader:
     def _value_of(self, key: bytes) -> bytes:
         entry = self._entries([key])[0]
         value = kv_value(self._space.row(entry[2], entry[3]))
-        # The sort retains one value for each `SLICE_BYTES` of values that it reads.
-        self._space.counts.read_bytes += len(value) * min(len(value), SLICE_BYTES) // SLICE_BYTES
+        # The sort retains one value for each `STEP_BYTES` of values that it reads.
+        self._space.counts.read_bytes += len(value) * min(len(value), STEP_BYTES) // STEP_BYTES
         return value
 
     def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
         """Append each entry's encoded KeyValue to the result.
 
-        Yield each time another ``SLICE_BYTES`` bytes have been read from the backend.
+        Yield each time another ``STEP_BYTES`` bytes have been read from the backend.
         """
+        if self._request.keys_only:
+            yield from self._emit_keys(entries)
+            return
+        rows = [row_key(entry[2], entry[3]) for entry in entries]
+        while True:
+            kvs = self._space.backend.get_many(KEY_BUCKET, rows)
+            self._append(kvs)
+            if len(kvs) == len(rows):
+                return
+            rows = rows[len(kvs) :]
+            yield
+
+    def _emit_keys(self, entries: list[Entry]) -> Generator[None, None, None]:
+        """Append each entry's KeyValue without its value. Only past versions need a row."""
         space = self._space
-        keys_only = self._request.keys_only
         kvs: list[bytes] = []
-        left = SLICE_BYTES
+        left = STEP_BYTES
         for entry in entries:
             if left <= 0:
                 self._append(kvs)
                 yield
-                kvs, left = [], SLICE_BYTES
-            kv = kv_from_memory(space, entry) if keys_only else b""
+                kvs, left = [], STEP_BYTES
+            kv = kv_from_memory(space, entry)
             if not kv:
                 kv = space.row(entry[2], entry[3])
                 left -= len(kv)
-                if keys_only:
-                    kv = kv_without_value(kv)
+                kv = kv_without_value(kv)
             kvs.append(kv)
         self._append(kvs)
 

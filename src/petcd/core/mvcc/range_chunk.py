@@ -12,16 +12,9 @@ are not supported.
 
 from __future__ import annotations
 
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES, STEP_KEYS
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.range import (
-    RANGE_KVS,
-    SLICE_KEYS,
-    entries_at,
-    kv_from_memory,
-    open_end,
-    resolve_revision,
-)
+from petcd.core.mvcc.range import RANGE_KVS, entries_at, kv_from_memory, open_end, resolve_revision
 from petcd.wire.fast.hot import kv_without_value
 from petcd.wire.kv import RangeRequest
 from petcd.wire.varint import uvarint
@@ -54,10 +47,10 @@ def read_chunk(
     """
     resolve_revision(revision, space.revision, space.compact_revision)
     start, end = after or request.key, open_end(request.range_end)
-    keys = space.index.known_keys(start, end, SLICE_KEYS, bool(after))
+    keys = space.index.known_keys(start, end, STEP_KEYS, bool(after))
     hidden = space.hidden
     parts: list[bytes] = []
-    left, count, last_key = SLICE_BYTES, 0, b""
+    left, count, last_key = STEP_BYTES, 0, b""
     for entry in entries_at(space, keys, revision):
         if hidden.revisions and hidden.has(entry[4], entry[2]):
             continue
@@ -71,4 +64,4 @@ def read_chunk(
                 kv = kv_without_value(kv)
         parts += (RANGE_KVS, uvarint(len(kv)), kv)
         count, last_key = count + 1, entry[4]
-    return RangeChunk(b"".join(parts), count, keys[-1] if len(keys) == SLICE_KEYS else b"")
+    return RangeChunk(b"".join(parts), count, keys[-1] if len(keys) == STEP_KEYS else b"")

@@ -5,8 +5,8 @@
     Store (the interface)
       |-- txn        evaluates, checks and executes transactions
       |-- delete     deletes ranges and the keys of leases, in steps
-      |-- range      reads ranges, in time slices
-      |-- compaction deletes old history, in time slices
+      |-- range      reads ranges, in steps
+      |-- compaction deletes old history, in steps
       |-- hashing    HashKV
       '-- KeySpace   keeps the index, rows, leases and changes consistent
             |-- KeyIndex   key -> revisions, in memory
@@ -38,7 +38,7 @@ from itertools import islice
 from typing import TypeVar
 
 from petcd.base.buckets import Buckets
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES, StepBudget, finish
 from petcd.core.mvcc import txn
 from petcd.core.mvcc.compaction import Compactor, exists_any_steps
 from petcd.core.mvcc.delete import delete_steps, read_prev_kvs
@@ -58,7 +58,6 @@ from petcd.core.mvcc.loading import attach_steps, load_steps
 from petcd.core.mvcc.range import RangeResult, Steps, range_now, range_steps
 from petcd.core.mvcc.range_chunk import RangeChunk, read_chunk
 from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, Change, row_key
-from petcd.core.mvcc.step_budget import StepBudget
 from petcd.core.mvcc.txn_response import (
     DELETE_RESPONSE,
     TxnReading,
@@ -69,7 +68,6 @@ from petcd.core.mvcc.txn_response import (
 from petcd.wire.fast.hot import decode_kv_meta, kv_value
 from petcd.wire.fast.hot_txn import Puts
 from petcd.wire.kv import DeleteRangeRequest, RangeRequest, TxnRequest
-from petcd.wire.stepwise import finish
 
 _T = TypeVar("_T")
 
@@ -139,7 +137,7 @@ class Store:
 
     @property
     def step_work(self) -> int:
-        """The work units per step of a large write (see `step_budget`)."""
+        """The work units per step of a large write (see `petcd.base.steps`)."""
         return self._space.step_work
 
     @step_work.setter
@@ -426,7 +424,7 @@ class Store:
         """Apply a delete in steps. The revision does not advance if no key matches."""
         space, key, range_end = self._space, request.key, request.range_end
         assert not space.sub, "delete while another revision is being written"
-        prevs = read_prev_kvs(space, key, range_end, SLICE_BYTES) if request.prev_kv else []
+        prevs = read_prev_kvs(space, key, range_end, STEP_BYTES) if request.prev_kv else []
         outcome = DeleteOutcome(0, 0, prevs or [])
         if prevs is None:
             outcome.unread = Unread(
@@ -447,7 +445,7 @@ class Store:
     def delete_response_steps(
         self, outcome: DeleteOutcome, pin: Pin
     ) -> Generator[None, None, TxnReading]:
-        """Read the previous KeyValues for the response to a delete, in time slices.
+        """Read the previous KeyValues for the response to a delete, in steps.
 
         This is needed if there was too much to read when the delete was applied
         (``outcome.unread``).
@@ -486,14 +484,14 @@ class Store:
         return txn.execute_puts(self._space, puts)
 
     def txn_response_steps(self, result: TxnResult, pin: Pin) -> Generator[None, None, TxnReading]:
-        """Finish the response to an applied transaction, in time slices.
+        """Finish the response to an applied transaction, in steps.
 
         This reads the range results that were not read when the transaction was applied.
         """
         return self._steps_on(pin.space, result.steps())
 
     def txn_read_steps(self, request: TxnRequest) -> Generator[None, None, TxnReading]:
-        """Execute a transaction that consists only of ranges, in time slices."""
+        """Execute a transaction that consists only of ranges, in steps."""
         return self._while_current(txn.read_steps(self._space, request))
 
     # ------------------------------------------------------------ compaction and hash
@@ -559,7 +557,7 @@ class Store:
             yield
 
     def hash_kv_steps(self, revision: int) -> Generator[None, None, tuple[HashKV, int]]:
-        """Compute HashKV up to ``revision`` (0 for the current revision), in time slices.
+        """Compute HashKV up to ``revision`` (0 for the current revision), in steps.
 
         Returns the hash and the store's revision at the time of the call. If a recent compaction at
         exactly ``revision`` computed a hash, that cached hash is returned. Its ``compact_revision``

@@ -15,7 +15,7 @@ to and including that operation, and the new revision otherwise. The header of a
 is present but empty. The response is built directly as bytes, because the KeyValues in it are
 already encoded.
 
-A read-only transaction runs in time slices (``read_steps``). It may read any amount of data, and
+A read-only transaction runs in steps (``read_steps``). It may read any amount of data, and
 sees the state at the moment its comparisons were evaluated.
 
 A write transaction also runs in bounded steps, but no other write can run between them. While it is
@@ -39,13 +39,12 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import ROW_BYTES, STEP_BYTES, STEP_KEYS, StepBudget
 from petcd.core.mvcc.delete import delete_steps, read_prev_kvs
 from petcd.core.mvcc.errors import LeaseNotFound
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.range import RANGE_KVS, SLICE_KEYS, pinned_range_steps, steps_within_revision
+from petcd.core.mvcc.range import RANGE_KVS, pinned_range_steps, steps_within_revision
 from petcd.core.mvcc.revision import SUB_END
-from petcd.core.mvcc.step_budget import UNIT_BYTES, StepBudget
 from petcd.core.mvcc.txn_plan import (
     NESTED_END,
     NESTED_FAILED,
@@ -152,7 +151,7 @@ def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, Tx
             for each, revision in zip(ranges, pinned, strict=True)
         ]
         for reader in readers:
-            if read >= SLICE_KEYS:
+            if read >= STEP_KEYS:
                 read = 0
                 yield
             found = yield from reader
@@ -189,8 +188,8 @@ class _Run:
         self._budget = budget
         self._main = space.revision + 1
         self.oldest_read = space.revision
-        self._read_bytes = SLICE_BYTES
-        self._read_keys = SLICE_KEYS
+        self._read_bytes = STEP_BYTES
+        self._read_keys = STEP_KEYS
         # All puts of this transaction get an identical PutResponse, unless they return a previous
         # value. Encode that response only once.
         response = put_response(_HEADER_REVISION + uvarint(self._main), None)
@@ -218,13 +217,13 @@ class _Run:
                 nested, pieces = joined(_TXN_RESPONSE, pieces), enclosing.pop()
                 if isinstance(nested, bytes):
                     pieces.append(field(RESPONSES, nested))
-                    cost += len(nested) // UNIT_BYTES
+                    cost += len(nested) // ROW_BYTES
                 else:
                     pieces.append(Message(RESPONSES, [nested]))
             else:
                 pieces.append(field(RESPONSES, b""))  # the response to an empty operation
             size = read_bytes - self._read_bytes + self._space.counts.put_bytes - written_bytes
-            if self._budget.spend(cost + read_keys - self._read_keys + size // UNIT_BYTES):
+            if self._budget.spend(cost + read_keys - self._read_keys + size // ROW_BYTES):
                 yield
         return joined(b"", pieces)
 

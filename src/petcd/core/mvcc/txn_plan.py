@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
+from petcd.base.steps import ROW_BYTES, STEP_KEYS, StepBudget
 from petcd.core.mvcc.entry import Entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.range import SLICE_KEYS, entries_at, open_end, walk
+from petcd.core.mvcc.range import entries_at, open_end, walk
 from petcd.core.mvcc.sorted_keys import SortedKeys
-from petcd.core.mvcc.step_budget import UNIT_BYTES, StepBudget
 from petcd.wire.fast.hot import decode_kv_meta, kv_value
 from petcd.wire.kv import Compare, CompareResult, CompareTarget, RangeRequest, RequestOp, TxnRequest
 
@@ -76,7 +76,7 @@ class Planner:
         end = open_end(compare.range_end)
         for number, entries in enumerate(walk(self._space, compare.key, end, self._revision)):
             # A chunk may be empty although many deleted keys were looked up for it.
-            if budget.spend(SLICE_KEYS // 4 if number else 1 + len(entries) // 4):
+            if budget.spend(STEP_KEYS // 4 if number else 1 + len(entries) // 4):
                 yield
             for entry in entries:
                 is_empty = False
@@ -103,7 +103,7 @@ class Planner:
             lease, is_in_index = space.lease_of.get(key) or 0, space.is_current(entry)
         if not is_in_index:
             kv = space.row(main, sub)
-            cost += len(kv) // UNIT_BYTES
+            cost += len(kv) // ROW_BYTES
             if target == CompareTarget.VALUE:
                 value, operand = kv_value(kv), compare.value or b""
                 return _relates(compare.result, (value > operand) - (value < operand), 0), cost

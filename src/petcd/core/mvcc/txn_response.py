@@ -9,7 +9,7 @@
 
 No other write can run while a transaction is applied, but its response can be as large as the
 store. Only short reads therefore happen while it is applied. For longer reads, the revision is
-protected from compaction and the data is read later in time slices. Only the member that received
+protected from compaction and the data is read later in steps. Only the member that received
 the request performs these deferred reads; the other members discard the response.
 
 The ``txn`` module decides which reads can be deferred.
@@ -20,11 +20,11 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
+from petcd.base.steps import finish
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.range import RANGE_KVS, RangeResult, Steps, steps_within_revision
 from petcd.wire.fast.hot import range_response
 from petcd.wire.kv import RangeRequest, TxnResponse
-from petcd.wire.stepwise import finish
 from petcd.wire.varint import uvarint
 
 _HEADER: Final = b"\x0a"
@@ -74,7 +74,7 @@ class Unread:
         tag = RANGE_KVS if self._kind == RANGE_RESPONSE else _PUT_PREV_KV
         if self._kind == DELETE_RESPONSE:
             tag = _DELETE_PREV_KVS
-        yield  # the write, or the previous read, has used up the current time slice
+        yield  # the write, or the previous read, has used up the current step
         space, request = self._space, self._request
         return (
             yield from steps_within_revision(space, request, self._revision, self._sub_end, tag)
@@ -197,7 +197,7 @@ class TxnResult:
         self._response = response
 
     def steps(self) -> Generator[None, None, TxnReading]:
-        """Complete the deferred reads, in time slices."""
+        """Complete the deferred reads, in steps."""
         parts = yield from _parts_steps(self._response)
         return TxnReading(self.revision, parts)
 

@@ -26,6 +26,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Generator
 from typing import Final
 
+from petcd.base.steps import StepBudget
 from petcd.core.mvcc.errors import (
     DuplicateKey,
     EmptyKey,
@@ -47,7 +48,6 @@ from petcd.wire.kv import (
     SortTarget,
     TxnRequest,
 )
-from petcd.wire.stepwise import Pace
 
 _Steps = Generator[None, None, None]
 
@@ -124,11 +124,11 @@ def check_txn(request: TxnRequest, operations_max: int = TXN_OPERATIONS_MAX) -> 
 
 def check_txn_steps(request: TxnRequest, operations_max: int) -> _Steps:
     """Run the checks of `check_txn` in short steps."""
-    pace = Pace()
-    yield from _check_lists(request, operations_max, pace)
+    budget = StepBudget()
+    yield from _check_lists(request, operations_max, budget)
     for branch in (request.success, request.failure):
         if len(branch) > 1 or (branch and branch[0].request_txn is not None):
-            yield from _check_branch(branch, _Writes(), pace)
+            yield from _check_branch(branch, _Writes(), budget)
 
 
 def are_valid_puts(puts: Puts, operations_max: int) -> bool:
@@ -151,22 +151,22 @@ def is_serializable(request: TxnRequest) -> bool:
     return all(r is not None and r.serializable for r in ranges)
 
 
-def _check_lists(request: TxnRequest, operations_max: int, pace: Pace) -> _Steps:
+def _check_lists(request: TxnRequest, operations_max: int, budget: StepBudget) -> _Steps:
     operations = max(len(request.compare), len(request.success), len(request.failure))
     if operations > operations_max:
         raise TooManyOperations(operations, operations_max)
     for compare in request.compare:
         if not compare.key:
             raise EmptyKey
-        if pace.is_due():
+        if budget.spend():
             yield
     for op in request.success + request.failure:
-        if pace.is_due(2):
+        if budget.spend(2):
             yield
         if op.request_txn is None:
             _check_op(op)
         else:
-            yield from _check_lists(op.request_txn, operations_max - operations, pace)
+            yield from _check_lists(op.request_txn, operations_max - operations, budget)
 
 
 def _check_op(op: RequestOp) -> None:
@@ -192,7 +192,7 @@ class _Intervals:
     def add(self, begin: bytes, end: bytes) -> int:
         """Add [begin, end), unless the interval is empty or inverted.
 
-        Returns the cost for `Pace`, which grows with the number of list elements that have to move.
+        Returns the cost in items, which grows with the number of list elements that have to move.
         """
         if begin >= end:
             return 1
@@ -227,38 +227,38 @@ class _Writes:
         self.puts.add(key)
 
 
-def _check_branch(ops: list[RequestOp], writes: _Writes, pace: Pace) -> _Steps:
+def _check_branch(ops: list[RequestOp], writes: _Writes, budget: StepBudget) -> _Steps:
     """Collect the writes of a branch in the empty `writes`, or raise DuplicateKey."""
     for op in ops:
         delete = op.request_delete_range
         if delete is not None:
             cost = writes.deletes.add(delete.key, delete.range_end or delete.key + b"\0")
-            if pace.is_due(cost):
+            if budget.spend(cost):
                 yield
     for op in ops:
         if op.request_txn is not None:
-            yield from _merge_inner(op.request_txn, writes, pace)
+            yield from _merge_inner(op.request_txn, writes, budget)
     for op in ops:
         if op.request_put is not None:
             writes.put(op.request_put.key)
-        if pace.is_due(2):
+        if budget.spend(2):
             yield
 
 
-def _merge_inner(inner: TxnRequest, writes: _Writes, pace: Pace) -> _Steps:
+def _merge_inner(inner: TxnRequest, writes: _Writes, budget: StepBudget) -> _Steps:
     """Add a nested transaction's puts and deletes to the `writes` of the enclosing branch."""
     then, otherwise = _Writes(), _Writes()
-    if pace.is_due(8):
+    if budget.spend(8):
         yield
-    yield from _check_branch(inner.success, then, pace)
-    yield from _check_branch(inner.failure, otherwise, pace)
+    yield from _check_branch(inner.success, then, budget)
+    yield from _check_branch(inner.failure, otherwise, budget)
     while then.puts or otherwise.puts:
         key = (then.puts or otherwise.puts).pop()
         otherwise.puts.discard(key)  # both branches may put a key
         writes.put(key)
-        if pace.is_due(2):
+        if budget.spend(2):
             yield
     for deletes in (then.deletes, otherwise.deletes):
         for begin, end in zip(deletes.begins, deletes.ends, strict=True):
-            if pace.is_due(writes.deletes.add(begin, end)):
+            if budget.spend(writes.deletes.add(begin, end)):
                 yield

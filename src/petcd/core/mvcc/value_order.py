@@ -1,6 +1,6 @@
-"""Sorts keys by their values, with a merge sort that runs in time slices.
+"""Sorts keys by their values, with a merge sort that runs in steps.
 
-    keys --(read and sort one batch per time slice)--> sorted runs --(k-way merge)--> result
+    keys --(read and sort one batch per step)--> sorted runs --(k-way merge)--> result
 
 To save memory, the merge reads the values from the backend again instead of retaining them. Memory
 holds only the values of one batch and the first value of each sorted run. For small values this is
@@ -16,10 +16,7 @@ from collections.abc import Callable, Generator
 from heapq import heappop, heappush, heapreplace
 from operator import itemgetter
 
-from petcd.base.slices import SLICE_BYTES
-
-# The number of values to read before yielding to the event loop. Each value takes 5 to 10 us.
-SLICE_VALUES = 250
+from petcd.base.steps import STEP_BYTES, STEP_ROWS
 
 ValueOf = Callable[[bytes], bytes]
 # A sorted batch of keys, stored in reverse so that pop() returns the next key to merge.
@@ -60,12 +57,12 @@ def _ascending(
         runs.append([key for _, key in reversed(kept)])
         read.clear()
 
-    left = SLICE_BYTES
+    left = STEP_BYTES
     for key in keys:
-        if left <= 0 or len(read) == SLICE_VALUES:
+        if left <= 0 or len(read) == STEP_ROWS:
             end_run()
             yield
-            left = SLICE_BYTES
+            left = STEP_BYTES
         value = value_of(key)
         read.append((value, key))
         left -= len(value)
@@ -82,9 +79,9 @@ def _merge(
     ordered: list[bytes] = []
     left = 0
     while firsts:
-        if left <= 0 or len(ordered) % SLICE_VALUES == 0:
+        if left <= 0 or len(ordered) % STEP_ROWS == 0:
             yield
-            left = SLICE_BYTES
+            left = STEP_BYTES
         value, number = firsts[0]
         run = runs[number]
         ordered.append(run.pop())

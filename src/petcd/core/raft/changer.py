@@ -20,8 +20,8 @@ from collections.abc import Iterable
 
 from petcd.core.raft.errors import ConfChangeRejected
 from petcd.core.raft.kinds import ConfChangeType
-from petcd.core.raft.progress import Progress
-from petcd.core.raft.tracker import GroupConfig, Tracker
+from petcd.core.raft.tracking.progress import Progress
+from petcd.core.raft.tracking.tracker import GroupConfig, Tracker
 from petcd.core.raft.types import ConfChangeSingle, ConfState
 
 Configuration = tuple[GroupConfig, dict[int, Progress]]

@@ -39,7 +39,7 @@ from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES, NONE, STATE_NAMES, Message
 from petcd.core.raft.log import RaftLog
 from petcd.core.raft.logger import INFO, Logger
 from petcd.core.raft.read_only import ReadOnly, ReadRequest
-from petcd.core.raft.tracker import Tracker
+from petcd.core.raft.tracking.tracker import Tracker
 from petcd.core.raft.types import Entry, HardState, Message, ReadState, SoftState
 
 _APP_RESP: Final = MessageType.APP_RESP

@@ -12,9 +12,9 @@ from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ConfChangeRejected, broken
 from petcd.core.raft.kinds import NONE, StateType
 from petcd.core.raft.logger import INFO, WARNING
-from petcd.core.raft.reads import respond_to_confirmed
-from petcd.core.raft.replication import broadcast_append, maybe_commit, send_pending_appends
-from petcd.core.raft.tracker import Tracker
+from petcd.core.raft.roles.reads import respond_to_confirmed
+from petcd.core.raft.roles.replication import broadcast_append, maybe_commit, send_pending_appends
+from petcd.core.raft.tracking.tracker import Tracker
 from petcd.core.raft.types import ConfChangeV2, ConfState, Snapshot
 
 

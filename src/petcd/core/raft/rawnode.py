@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.core.raft import leader, reads
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.config import Config
 from petcd.core.raft.core import Raft
@@ -23,9 +22,9 @@ from petcd.core.raft.kinds import (
 )
 from petcd.core.raft.membership import apply_conf_change
 from petcd.core.raft.ready import Ready, storage_append_message, storage_apply_message
+from petcd.core.raft.roles import leader, reads
 from petcd.core.raft.sizes import payloads_size
 from petcd.core.raft.start import Peer, bootstrap, make_raft
-from petcd.core.raft.status import Status, make_status
 from petcd.core.raft.step import step, tick
 from petcd.core.raft.storage_acks import append_done, apply_done
 from petcd.core.raft.types import (
@@ -347,7 +346,3 @@ class RawNode:
     def applied_to(self, index: int) -> None:
         """Report that the entries up to `index` are applied. See `advance_persisted`."""
         apply_done(self.raft, index, 0, 0)
-
-    def status(self) -> Status:
-        """Return a copy of the node's state. Only a leader includes the progress of each node."""
-        return make_status(self.raft)

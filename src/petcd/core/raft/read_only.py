@@ -16,7 +16,7 @@ Source: dissertation section 6.4.
 
 from __future__ import annotations
 
-from petcd.core.raft.quorum import JointVoters
+from petcd.core.raft.tracking.quorum import JointVoters
 
 
 class ReadRequest:

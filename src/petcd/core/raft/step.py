@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.core.raft import candidate, follower, leader
 from petcd.core.raft.core import Raft
-from petcd.core.raft.election import (
+from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES, NO_LIMIT, NONE, MessageType, StateType
+from petcd.core.raft.logger import INFO
+from petcd.core.raft.roles import candidate, follower, leader
+from petcd.core.raft.roles.election import (
     ELECTION,
     PRE_ELECTION,
     TRANSFER,
@@ -19,9 +21,7 @@ from petcd.core.raft.election import (
     handle_vote_request,
     start_election,
 )
-from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES, NO_LIMIT, NONE, MessageType, StateType
-from petcd.core.raft.logger import INFO
-from petcd.core.raft.replication import broadcast_heartbeat
+from petcd.core.raft.roles.replication import broadcast_heartbeat
 from petcd.core.raft.sizes import payloads_size
 from petcd.core.raft.storage_acks import append_done, apply_done
 from petcd.core.raft.types import Message

@@ -6,11 +6,11 @@ functions.
 
 from __future__ import annotations
 
-from petcd.core.raft import leader
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import EntryType, StateType
 from petcd.core.raft.logger import DEBUG, INFO
+from petcd.core.raft.roles import leader
 from petcd.core.raft.types import Entry, Snapshot
 
 

@@ -37,7 +37,6 @@ from typing import Protocol
 from petcd.client.aio.client import AsyncClient
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.errors import ClientError
-from petcd.client.ranges import prefix_end
 from petcd.client.transactions import Delete
 from petcd.client.transactions import Key as When
 from petcd.proxy.grpc.range_cache import overlap
@@ -56,6 +55,7 @@ from petcd.wire.kv import (
     TxnRequest,
     TxnResponse,
 )
+from petcd.wire.ranges import prefix_end
 
 REVOKE = b"REVOKE"
 TTL_S = 60

@@ -7,7 +7,7 @@ The proxy rewrites every message that contains keys: the requests and responses 
 and Election. LeaseTimeToLive lists only the keys inside the namespace. An empty key is left
 unchanged, so that the member rejects it with its usual error.
 
-As in etcd, the methods in `_WITHOUT_KEYS` are not namespaced and apply to the whole cluster. The
+As in etcd, the methods that are GLOBAL in `wire.rpcs` apply to the whole cluster. The
 proxy rejects all other methods, because they could return keys from outside the namespace.
 """
 
@@ -15,8 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from petcd.client.ranges import prefix_end
-from petcd.proxy.grpc.rewriting import Rewriting, unchanged, unchanged_methods
+from petcd.proxy.grpc.rewriting import Rewriting, unchanged
 from petcd.wire.election import (
     CampaignRequest,
     CampaignResponse,
@@ -43,6 +42,8 @@ from petcd.wire.kv import (
 )
 from petcd.wire.lease import LeaseTimeToLiveResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
+from petcd.wire.ranges import prefix_end
+from petcd.wire.rpcs import GLOBAL, REJECTED, RPCS
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 EVERYTHING = b"\0"
@@ -50,19 +51,6 @@ EVERYTHING = b"\0"
 NAMESPACE_REJECTION = (
     "grpcproxy: this method cannot be restricted to the proxy's namespace; call it on a member"
 )
-_WITHOUT_KEYS = {
-    "etcdserverpb.KV": "Compact",
-    "etcdserverpb.Lease": "LeaseGrant LeaseRevoke LeaseKeepAlive LeaseLeases",
-    "etcdserverpb.Cluster": "MemberList MemberAdd MemberRemove MemberUpdate MemberPromote",
-    "etcdserverpb.Maintenance": "Status Alarm Hash HashKV Defragment MoveLeader Downgrade",
-    "etcdserverpb.Auth": (
-        "Authenticate AuthStatus AuthEnable AuthDisable "
-        "UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole "
-        "RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission"
-    ),
-    "grpc.health.v1.Health": "Check Watch",
-}
-"""The methods whose messages contain no stored keys or values, by service."""
 
 
 class Namespace:
@@ -72,23 +60,27 @@ class Namespace:
         assert prefix
         self._prefix = prefix
         self._end = prefix_end(prefix)
-        kv, lock, election = b"/etcdserverpb.KV/", b"/v3lockpb.Lock/", b"/v3electionpb.Election/"
+        prefixed = {
+            "Range": Rewriting(self._range, self._range_response),
+            "RangeStream": Rewriting(self._range, self._range_stream_response),
+            "Put": Rewriting(self._put, self._put_response),
+            "DeleteRange": Rewriting(self._delete, self._delete_response),
+            "Txn": Rewriting(self._txn, self._txn_response),
+            "Watch": Rewriting(self._watch, self._watch_response),
+            "LeaseTimeToLive": Rewriting(unchanged, self._lease_response),
+            "Lock": Rewriting(self._lock, self._lock_response),
+            "Unlock": Rewriting(self._unlock, unchanged),
+            "Campaign": Rewriting(self._campaign, self._campaign_response),
+            "Leader": Rewriting(self._leader, self._leader_response),
+            "Observe": Rewriting(self._leader, self._leader_response),
+            "Proclaim": Rewriting(self._proclaim, unchanged),
+            "Resign": Rewriting(self._resign, unchanged),
+        }
+        as_is = Rewriting(unchanged, unchanged)
         self.methods = {
-            **unchanged_methods(_WITHOUT_KEYS),
-            kv + b"Range": Rewriting(self._range, self._range_response),
-            kv + b"RangeStream": Rewriting(self._range, self._range_stream_response),
-            kv + b"Put": Rewriting(self._put, self._put_response),
-            kv + b"DeleteRange": Rewriting(self._delete, self._delete_response),
-            kv + b"Txn": Rewriting(self._txn, self._txn_response),
-            b"/etcdserverpb.Watch/Watch": Rewriting(self._watch, self._watch_response),
-            b"/etcdserverpb.Lease/LeaseTimeToLive": Rewriting(unchanged, self._lease_response),
-            lock + b"Lock": Rewriting(self._lock, self._lock_response),
-            lock + b"Unlock": Rewriting(self._unlock, unchanged),
-            election + b"Campaign": Rewriting(self._campaign, self._campaign_response),
-            election + b"Leader": Rewriting(self._leader, self._leader_response),
-            election + b"Observe": Rewriting(self._leader, self._leader_response),
-            election + b"Proclaim": Rewriting(self._proclaim, unchanged),
-            election + b"Resign": Rewriting(self._resign, unchanged),
+            path: as_is if rpc.namespacing is GLOBAL else prefixed[rpc.name]
+            for path, rpc in RPCS.items()
+            if rpc.namespacing is not REJECTED
         }
         """The rewriters by method path. Other methods must be rejected."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import NamedTuple
 
 Rewriter = Callable[[bytes], bytes]
@@ -24,12 +24,3 @@ class Rewriting(NamedTuple):
 def unchanged(message: bytes) -> bytes:
     """Return the message unchanged."""
     return message
-
-
-def unchanged_methods(names: Mapping[str, str]) -> dict[bytes, Rewriting]:
-    """Return rewritings that change nothing, for each service's space-separated method names."""
-    return {
-        f"/{service}/{name}".encode(): Rewriting(unchanged, unchanged)
-        for service, methods in names.items()
-        for name in methods.split()
-    }

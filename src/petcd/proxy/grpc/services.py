@@ -25,16 +25,17 @@ from petcd.proxy.grpc.kv_calls import KvCalls, credentials_of
 from petcd.proxy.grpc.leasing import Leasing
 from petcd.proxy.grpc.namespace import NAMESPACE_REJECTION, Namespace
 from petcd.proxy.grpc.registry import Registry
-from petcd.proxy.grpc.renewal_calls import KEEP_ALIVE, RenewalCalls
+from petcd.proxy.grpc.renewal_calls import RenewalCalls
 from petcd.proxy.grpc.watch_calls import WATCH, WatchCalls
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import DialSettings, MemberConnections
-from petcd.proxy.member_list import MEMBER_LIST, MemberList
+from petcd.proxy.member_list import MemberList
 from petcd.proxy.tls import PLAIN, ProxyTls
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http2.call import Call
 from petcd.transport.options import TransportLimits
-from petcd.transport.router import BIDI, UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 
 FAILURE_WAIT_S = 1.0
 """How long, in seconds, the proxy skips a member after failing to connect to it. The time is short
@@ -123,11 +124,11 @@ class GrpcServices:
         """Return a router for all gRPC methods."""
         router = self._forwarding.router()
         self._kv.register(router)
-        router.add(Method(WATCH, BIDI, self._watches.watch))
-        router.add(Method(KEEP_ALIVE, BIDI, self._keep_alive))
+        router.serve(rpcs.WATCH, Watch=self._watches.watch)
+        router.serve(rpcs.LEASE, LeaseKeepAlive=self._keep_alive)
         if self._settings.advertise_client_url:
             members = MemberList(self._settings.advertise_client_url, self._registry)
-            router.add(Method(MEMBER_LIST, UNARY, members.response))
+            router.serve(rpcs.CLUSTER, MemberList=members.response)
         return router
 
     def _keep_alive(self, call: Call) -> None:

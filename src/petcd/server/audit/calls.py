@@ -1,13 +1,8 @@
-"""Records v3 API calls for the audit log, using a router that wraps the router of the v3 services.
+"""The interceptor that records v3 API and console calls for the audit log.
 
-    connection -> audited method -> leader and permission checks -> service
-    service -> response -> AuditedCall -> connection
-                               `-> AuditLog.note
-
-If the audit log is disabled, this router is not installed and costs nothing. A unary call is
-recorded when its handler responds, even if the client has disconnected, because the operation still
-took effect. On streams, the log records each watch creation, the first renewal of each lease, and
-the end of a snapshot or range stream. Health checks are not recorded.
+A unary call is recorded when its handler responds, even if the client has disconnected, because the
+operation still took effect. On streams, the log records each watch creation, the first renewal of
+each lease, and the end of any other stream.
 """
 
 from __future__ import annotations
@@ -24,15 +19,13 @@ from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditLog
 from petcd.transport.grpc_status import CANCELLED, status_message
 from petcd.transport.http2.call import Call
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import UNARY, Method
 from petcd.wire.auth import AuthenticateRequest
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseRevokeRequest
+from petcd.wire.rpcs import CHANGES, RPCS, UNAUDITED
 from petcd.wire.watch import WatchRequest, WatchResponse
 
-# Methods that can change keys. The audit log keeps their responses to determine what they changed.
-WRITES: Final = frozenset(("Put", "DeleteRange", "Txn", "LeaseRevoke"))
-_NOT_NOTED: Final = "grpc.health.v1.Health"
 # The maximum number of leases that a keepalive stream remembers as already recorded. At this limit
 # the stream forgets them all, so the next renewal of each lease is recorded again.
 LEASES_KNOWN_MAX: Final = 10_000
@@ -40,31 +33,20 @@ LEASES_KNOWN_MAX: Final = 10_000
 KeysOfLease = Callable[[int], Iterable[bytes]]
 
 
-def audited(router: Router, log: AuditLog, keys_of_lease: KeysOfLease) -> Router:
-    """Return a router that audits each call and passes it on to the method's handler in `router`.
-
-    The handler is looked up on every call, so a handler that is replaced later is still used.
-    """
-    front = Router()
-    for method in router.methods():
-        if method.service == _NOT_NOTED:
-            handler: Callable[..., Any] = partial(_pass_on, method)
-        elif method.kind == UNARY:
-            handler = _unary_handler(method, log, keys_of_lease)
-        else:
-            handler = partial(_open_stream, method, log)
-        front.add(Method(method.path, method.kind, handler, method.max_message_bytes))
-    return front
-
-
-def _pass_on(method: Method, *arguments: Any) -> None:
-    method.handler(*arguments)
+def audited(log: AuditLog, keys_of_lease: KeysOfLease, method: Method) -> Method:
+    """Return a method that audits each call and passes it on to `method`."""
+    if RPCS[method.path].audit is UNAUDITED:
+        return method
+    if method.kind == UNARY:
+        return method.with_handler(_unary_handler(method, log, keys_of_lease))
+    stream = _STREAMS.get(method.name, AuditedStream)
+    return method.with_handler(lambda call: method.handler(stream(call, log)))
 
 
 def _unary_handler(
     method: Method, log: AuditLog, keys_of_lease: KeysOfLease
 ) -> Callable[[Call, bytes], None]:
-    route = _Route(log, method.path.decode(), method.name in WRITES)
+    route = _Route(log, method.path.decode(), RPCS[method.path].audit is CHANGES)
     is_login, is_revocation = method.name == "Authenticate", method.name == "LeaseRevoke"
 
     def handle(call: Call, body: bytes) -> None:
@@ -188,10 +170,6 @@ class AuditedCall:
 
 
 # -- streams --------------------------------------------------------------------------------------
-
-
-def _open_stream(method: Method, log: AuditLog, call: Call) -> None:
-    method.handler(_STREAMS[method.name](call, log))
 
 
 class AuditedStream:
@@ -338,7 +316,4 @@ class AuditedRenewals(AuditedStream):
 _STREAMS: Final[dict[str, type[AuditedStream]]] = {
     "Watch": AuditedWatches,
     "LeaseKeepAlive": AuditedRenewals,
-    "Snapshot": AuditedStream,
-    "Observe": AuditedStream,
-    "RangeStream": AuditedStream,
 }

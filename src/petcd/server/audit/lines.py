@@ -23,11 +23,10 @@ from typing import Any, Final, NamedTuple
 from petcd.server.observability.log import timestamp
 from petcd.server.observability.request_text import whole_request_text
 from petcd.transport.grpc_status import CODE_NAMES
-from petcd.wire import auth, cluster, election, lease, lock, maintenance, usage
-from petcd.wire.codec import DecodeError, Message
+from petcd.wire import lease
+from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_put, parse_range_key
 from petcd.wire.kv import (
-    CompactionRequest,
     DeleteRangeRequest,
     DeleteRangeResponse,
     PutResponse,
@@ -37,6 +36,7 @@ from petcd.wire.kv import (
     TxnRequest,
     TxnResponse,
 )
+from petcd.wire.rpcs import RPCS
 from petcd.wire.varint import read_varint
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
@@ -47,7 +47,6 @@ _PUT: Final = "/etcdserverpb.KV/Put"
 # Matches the header at the start of a response: cluster ID, member ID, revision.
 _VARINT: Final = rb"[\x80-\xff]*+[\0-\x7f]"
 _revision_of = re.compile(rb"\n.\x08%b\x10%b\x18(%b)" % ((_VARINT,) * 3), re.DOTALL).match
-_MODULES: Final = (auth, cluster, lease, maintenance, usage, lock, election)
 
 
 class Answered(NamedTuple):
@@ -250,25 +249,9 @@ def _revisions(answer: Any, has_changed: bool) -> tuple[int, int]:
 # -- other calls ----------------------------------------------------------------------------------
 
 
-def _compact(call: Answered) -> Fields:
-    return {"request": whole_request_text(CompactionRequest.decode(call.request))}
-
-
-def _observe(call: Answered) -> Fields:
-    return {"request": whole_request_text(election.LeaderRequest.decode(call.request))}
-
-
 def _other(call: Answered) -> Fields:
-    kind = request_type(call.path.rpartition("/")[2])
-    text = "" if kind is None else whole_request_text(kind.decode(call.request))
+    text = whole_request_text(RPCS[call.path.encode()].request.decode(call.request))
     return {"request": text} if text else {}
-
-
-def request_type(name: str) -> type[Message] | None:
-    """Return the request message type of the RPC `name`, found by naming convention."""
-    names = (f"{name}Request", f"Auth{name}Request")
-    found = (getattr(module, known, None) for module in _MODULES for known in names)
-    return next((kind for kind in found if kind is not None), None)
 
 
 DESCRIBED: Final[dict[str, Callable[[Answered], Fields]]] = {
@@ -279,8 +262,7 @@ DESCRIBED: Final[dict[str, Callable[[Answered], Fields]]] = {
     "Txn": _txn,
     "Watch": _watch,
     "LeaseRevoke": _revoke,
-    "Compact": _compact,
-    "Observe": _observe,
+    "AuditLog": lambda call: {},  # a search of the log must not find its own filter
     # Console RPCs, whose requests start with the same fields as a range request.
     "Children": _range,
     "Search": _range,

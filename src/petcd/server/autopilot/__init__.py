@@ -8,6 +8,7 @@ safety rules apply unchanged.
     joins          serves the MemberAdd requests of members that run with --join
     dead_members   removes replaced members, and members that stay dead
     promotion      promotes this member after it has joined and caught up
+    fast_failover  starts an election early when the leader is known to be down
     leadership     transfers leadership; `leader_choice` decides, from the `disk_health` and the
                    `hold_down` periods that the members report in `leadership_messages`
 """

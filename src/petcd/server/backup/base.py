@@ -10,9 +10,11 @@ The functions block, and raise OSError, BackendCorrupt and ViewClosed.
 from collections.abc import Callable, Iterator
 
 from petcd.base.buckets import Row
+from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
 from petcd.core.member.v2.notes import BUCKET as V2_BUCKET
 from petcd.core.mvcc.revision import KEY_BUCKET, main_bound
 from petcd.server.backup.batches import Base
+from petcd.server.backup.continuity import sample_of
 from petcd.server.backup.timing import gap_mark
 from petcd.storage.backend import BUCKETS
 from petcd.storage.backup.records import Change, Mark, clear, compaction
@@ -32,7 +34,7 @@ def can_fill(end: Mark, base: Base) -> bool:
 
 def write_snapshot(writer: TimelineWriter, base: Base, mark: Mark, check: Check) -> str:
     """Write a full snapshot, and return its path."""
-    file = writer.snapshot()
+    file = writer.snapshot(sample_of(base, mark.revision).tail(mark.auth))
     try:
         file.add_buckets((name, _chunks(base, name, b"", check)) for name in sorted(BUCKETS))
         base.view.close()
@@ -42,15 +44,15 @@ def write_snapshot(writer: TimelineWriter, base: Base, mark: Mark, check: Check)
         file.abort()
 
 
-def fill_gap(writer: TimelineWriter, base: Base, end: Mark, check: Check) -> str:
+def fill_gap(writer: TimelineWriter, base: Base, end: Mark, auth: int, check: Check) -> str:
     """Write the segment from `end` to `base`, and return its path. Requires `can_fill`."""
-    file = writer.segment(end.position)
+    file = writer.segment(end.position, fills_gap=True)
     try:
         for rows in _chunks(base, KEY_BUCKET, main_bound(end.revision + 1), check):
             file.add_rows(rows)
         _add_other_buckets(file, base, end.revision + 1, check)
         base.view.close()
-        file.mark(gap_mark(end, base))
+        file.mark(gap_mark(end, base)._replace(auth=auth))
         return file.finish()
     finally:
         file.abort()
@@ -70,6 +72,8 @@ def _add_other_buckets(file: SegmentWriter, base: Base, first: int, check: Check
     for bucket in STATE_BUCKETS:
         file.add_changes([clear(last, bucket)])
         add_bucket(last, bucket)
+    if version := base.view.get(CLUSTER, CLUSTER_VERSION_KEY):
+        file.add_changes([Change(last, CLUSTER, CLUSTER_VERSION_KEY, version)])
     if base.compact_revision > 0:
         file.add_changes([compaction(last, base.compact_revision)])
 

@@ -1,23 +1,23 @@
 """Checks that a member's history continues the history that a timeline already contains.
 
-The timeline ID does not change when a data directory is copied back from a file system backup, or
-when etcd restores the cluster. The member then gives old revisions to new writes. Such a history
-belongs in a timeline of its own, and shows in three ways: the member's index and revision do not
-fit the backup's last state, the backup's last row differs from the member's row, or the member is
-up to date and still has not reached the backup's last state.
+The timeline ID does not change when a data directory is cloned or copied back, or when etcd
+restores the cluster. The member then gives old revisions to new writes. Such a history belongs in a
+timeline of its own. It shows in a sample that contradicts the backup's sample, or in a member that
+is up to date and still has not reached the backup's last state.
 """
 
-import time
-from bisect import bisect_left
-from contextlib import closing
+import zlib
 
-from petcd.base.buckets import Row
-from petcd.core.mvcc.revision import KEY_BUCKET, parse_row_key
+from petcd.core.auth.store import AUTH, REVISION
+from petcd.core.mvcc.revision import KEY_BUCKET
 from petcd.server.backup.batches import Base, Batch
 from petcd.storage.backup.catalog import Timeline
+from petcd.storage.backup.clock import now_ms
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.reading import read_records
-from petcd.storage.backup.records import Mark, Rows
+from petcd.storage.backup.records import Mark
+from petcd.storage.backup.samples import Sample, read_sample
+
+_AUTH_BUCKETS = (b"authRoles", b"authUsers")
 
 
 class Diverged(Exception):
@@ -25,70 +25,78 @@ class Diverged(Exception):
 
 
 class Continuity:
-    """Compares one stream with `end`, the last restorable state of `timeline`.
+    """Compares the stream that begins with `base` with `end`, the last state of `branch`.
 
-    The constructor raises OSError, and BackupError if the end of the timeline is unreadable. The
-    checks raise Diverged.
+    The constructor raises OSError and ViewClosed. The checks raise Diverged.
     """
 
-    def __init__(self, timeline: Timeline, end: Mark, keys: Keys | None) -> None:
+    def __init__(self, branch: Timeline, end: Mark, base: Base, keys: Keys | None) -> None:
         self.end = end
-        self._listed_ms = time.time_ns() // 1_000_000
-        self._row = _last_row(timeline, end, keys)
-        # The newest snapshot must be readable with the member's current keys too.
-        with closing(read_records(timeline.path(timeline.snapshots[-1]), keys)) as records:
-            next(records)
+        self._listed_ms = now_ms()
+        self._stored = read_sample(branch, branch.files, end.position, keys)
+        self._own = sample_of(base, end.revision)
 
-    def check_base(self, base: Base) -> None:
-        """Check the state at which the stream begins."""
-        self._check_order(base.moment.index, base.moment.revision)
-        if self._row is not None and self._row_revision() <= base.moment.revision:
-            stored = base.view.get(KEY_BUCKET, self._row[0])
-            is_compacted = stored is None and self._row_revision() < base.compact_revision
-            self._check_row(self._row[1] if is_compacted else stored)
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the member has the backup's last revision, as far as the backup has rows."""
+        return not self._stored.rows or self._stored.ends_in(self._own)
 
-    def check_batch(self, batch: Batch) -> None:
-        """Check the next batch. No check is needed after a batch that goes beyond `end`."""
+    def check(self, mark: Mark) -> None:
+        """Check the rows so far, and the state at `mark`."""
+        self._own.marks = {mark}
+        if reason := self._own.contradiction(self._stored):
+            raise Diverged(f"{reason} from the backup")
+
+    def check_batch(self, batch: Batch, *, before: Mark, after: Mark) -> None:
+        """Check the batch between two marks. No check is needed once `end` has been reached."""
         moment = batch.moment
-        self._check_order(moment.index, moment.revision)
-        if moment.index < self.end.index and moment.current_ms > self._listed_ms:
-            raise Diverged(f"the cluster is at revision {moment.revision}, before the backup's end")
-        if self._row is not None and self._row_revision() <= moment.revision:
-            self._check_row(_find(batch, self._row[0]))
-
-    def _check_order(self, index: int, revision: int) -> None:
-        end = self.end
-        if (index >= end.index and revision < end.revision) or (
-            index <= end.index and revision > end.revision
+        if (
+            after.index < self.end.index
+            and self._listed_ms < moment.current_ms <= moment.applied_ms
         ):
-            raise Diverged(f"revision {revision} does not fit the backup's last state")
-
-    def _row_revision(self) -> int:
-        assert self._row is not None
-        return parse_row_key(self._row[0])[0]
-
-    def _check_row(self, value: bytes | None) -> None:
-        assert self._row is not None
-        if value != self._row[1]:
-            raise Diverged(f"revision {self._row_revision()} differs from the backup")
-        self._row = None
+            raise Diverged(f"the cluster is at revision {moment.revision}, before the backup's end")
+        for flat in batch.flat_rows():
+            self._own.add_rows(list(zip(flat[::2], flat[1::2], strict=True)))
+        self._own.add_complete(after=before.revision, last=after.revision)
+        self.check(after)
 
 
-def _last_row(timeline: Timeline, end: Mark, keys: Keys | None) -> Row | None:
-    """Return the last row of revision `end.revision`, or None if only a snapshot contains it."""
-    for file in reversed(timeline.segments):
-        if file.start.revision < file.end.revision == end.revision:
-            row = None
-            for record in read_records(timeline.path(file), keys):
-                if isinstance(record, Rows) and record.rows:
-                    row = record.rows[-1]
-            return row
-    return None
+def sample_of(base: Base, revision: int) -> Sample:
+    """Sample the member's history at `revision`. Raises ViewClosed."""
+    sample = Sample(revision)
+    for rows in base.view.scan_chunks(KEY_BUCKET, *sample.bounds):
+        sample.add_rows(rows)
+    sample.add_complete(after=base.compact_revision, last=base.moment.revision)
+    return sample
 
 
-def _find(batch: Batch, row_key: bytes) -> bytes | None:
-    for flat in batch.flat_rows():
-        if flat and row_key <= flat[-2]:
-            position = 2 * bisect_left(flat[::2], row_key)
-            return flat[position + 1] if flat[position] == row_key else None
-    return None
+class AuthChecksum:
+    """Computes `Mark.auth` for a stream. The constructor raises ViewClosed."""
+
+    def __init__(self, base: Base) -> None:
+        self._revision = int.from_bytes(base.view.get(AUTH, REVISION) or b"") or 1
+        self._rows: dict[bytes, int] = {}
+        self._checksum = 0
+        for bucket in _AUTH_BUCKETS:
+            for rows in base.view.scan_chunks(bucket, b"", None):
+                for key, value in rows:
+                    self._set(bucket + key, value)
+
+    @property
+    def value(self) -> int:
+        """The value after the batches so far."""
+        return self._revision << 32 | self._checksum
+
+    def add(self, batch: Batch) -> None:
+        """Take the next batch into account."""
+        for bucket, key, value in batch.writes.others:
+            if bucket in _AUTH_BUCKETS:
+                self._set(bucket + key, value)
+            elif bucket == AUTH and key == REVISION:
+                self._revision = int.from_bytes(value or b"") or 1
+
+    def _set(self, key: bytes, value: bytes | None) -> None:
+        self._checksum ^= self._rows.pop(key, 0)
+        if value is not None:
+            self._rows[key] = zlib.crc32(key + value)
+            self._checksum ^= self._rows[key]

@@ -21,6 +21,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Environment, Loop
+from petcd.storage.backup.clock import WallClock
 from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import BackupError
@@ -85,30 +86,31 @@ class BackupService:
         self._logged: dict[str, tuple[str, float]] = {}  # by message: the last error, and when
         self._stream: Stream | None = None
         self._retry_s, self._retry_at_s = RETRY_S_MIN, 0.0
-        self._restorable_ms = 0
-        self._started_s = time.time()
+        self._restorable_s = self._started_s = time.monotonic()
         self._is_interrupted = False
         thread_log = _LoopLog(self._loop, log)
         self._hook = self._verifier = None
         if backup.hook:
             report = partial(self._report_from_thread, "the backup hook command failed")
             self._hook = Hook(backup.hook, timeout_s=backup.hook_timeout_s, report=report)
-        if backup.verify_interval_s:
-            self._verifier = Verifier(backup, self._restorable_timeline, thread_log)
         directory = BackupDirectory(backup.directory, (config.data_dir, config.wal_dir))
         self._housekeeper = Housekeeper(
-            directory.path,
             retention_s=backup.retention_s,
             retention_count=backup.retention_count,
             finished=self._finished,
-            report=partial(self._failed, "cannot merge or delete old backup files"),
+            report=partial(self._failed, "cannot check, merge or delete backup files"),
             check=directory.check,
         )
+        self._housekeeper.start()
+        if backup.verify_interval_s:
+            recheck = self._housekeeper.recheck_soon
+            self._verifier = Verifier(backup, self._restorable_timeline, recheck, thread_log)
         self._destination = Destination(
             directory=directory,
             writer=format_id(engine.member.id),
             keys=keys,
             snapshot_interval_s=backup.snapshot_interval_s * (1 + SNAPSHOT_JITTER * random()),
+            clock=WallClock(),
             housekeeper=self._housekeeper,
             log=thread_log,
             finished=self._finished,
@@ -202,7 +204,7 @@ class BackupService:
         if self._age_s() > STALE_S:
             self._is_interrupted = True
             reason = "the directory is unusable or hangs, or the member has no quorum"
-            if stream is not None and stream.is_writing_base and not stream.restorable_ms:
+            if stream is not None and stream.is_writing_base and not stream.restorable_s:
                 reason = "the member is still writing a snapshot or the missing revisions"
             self._report("the backup is not up to date", reason)
         elif self._is_interrupted and self.is_open() and self._restorable_timeline():
@@ -211,15 +213,16 @@ class BackupService:
             self._log.info("the backup is up to date again")
 
     def _note_progress(self) -> None:
-        if self._stream is not None:
-            self._restorable_ms = self._stream.restorable_ms or self._restorable_ms
+        if (stream := self._stream) is not None:
+            fallback_s = self._started_s if stream.is_broken else self._restorable_s
+            self._restorable_s = stream.restorable_s or fallback_s
 
     def _restorable_timeline(self) -> str:
         stream = self._stream
-        return stream.timeline if stream is not None and stream.restorable_ms else ""
+        return stream.timeline if stream is not None and stream.restorable_s else ""
 
     def _age_s(self) -> float:
-        return max(0.0, time.time() - (self._restorable_ms / 1000 or self._started_s))
+        return max(0.0, time.monotonic() - self._restorable_s)
 
     def families(self) -> list[Family]:
         """Return the backup's metrics."""
@@ -227,8 +230,8 @@ class BackupService:
         families = [
             _family(
                 "restorable_age_seconds",
-                "The age of the newest state that the backup can restore. Until there is such a "
-                "state, the time since the member started.",
+                "The age of the newest state that the backup can restore. While a needed file is "
+                "missing or corrupt, the time since the member started.",
                 self._age_s(),
             ),
             _family(

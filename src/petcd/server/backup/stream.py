@@ -2,7 +2,8 @@
 
 One thread writes the segments. A second thread writes the base, and later the periodic snapshots,
 so that a long snapshot never delays a segment. Any error ends the stream, except an error in a
-periodic snapshot. The service then starts a new stream, which closes the gap.
+periodic snapshot. The service then starts a new stream, which closes the gap. A stream is one run
+of the backup, so a step of the wall clock also ends it.
 
 The event loop calls only `start`, `add` and `end`, and reads attributes. None of these block.
 """
@@ -11,34 +12,39 @@ import errno
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from queue import Empty, SimpleQueue
 
+from petcd.core.cluster.membership import CLUSTER
 from petcd.core.mvcc.hashing import HashKV
 from petcd.server.backup.base import can_fill, fill_gap, write_snapshot
 from petcd.server.backup.batches import Base, Batch
-from petcd.server.backup.continuity import Continuity, Diverged
+from petcd.server.backup.continuity import AuthChecksum, Continuity, Diverged
 from petcd.server.backup.timing import base_mark, next_mark
 from petcd.server.observability.log import LogLines
+from petcd.storage.backup.ancestry import branches_of
 from petcd.storage.backup.catalog import Timeline, read_timeline
+from petcd.storage.backup.clock import WallClock, now_ms
 from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import BackupError
 from petcd.storage.backup.housekeeping import Housekeeper
-from petcd.storage.backup.records import Hash, Mark
+from petcd.storage.backup.names import BackupFile
+from petcd.storage.backup.reading import read_start
+from petcd.storage.backup.records import ORIGIN_KEY, Hash, Mark
+from petcd.storage.backup.retention import snapshot_age_ms
 from petcd.storage.backup.rotation import SegmentRotation
-from petcd.storage.backup.timeline_names import newest_name, next_name
+from petcd.storage.backup.timeline_names import member_stem, newest_name, next_name
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.lmdb.backend import rest
 
 # The most memory for batches that wait for the directory. A stream that exceeds this limit ends.
 QUEUE_BYTES_MAX = 64 << 20
 _ITEM_BYTES = 1_000
-# How often the stream checks that the directory exists, and that all of its files are there.
+# How often the stream checks that the directory exists, and looks for a snapshot request.
 DIRECTORY_CHECK_S = 1.0
-CATALOG_CHECK_S = 60.0
 SNAPSHOT_RETRY_S = 300.0
 # A restore replays the segments since the last snapshot. A snapshot is therefore taken early once
 # the segments exceed both this size and twice the size of the database.
@@ -62,6 +68,7 @@ class Destination:
     writer: str
     keys: Keys | None
     snapshot_interval_s: float
+    clock: WallClock
     housekeeper: Housekeeper
     log: LogLines
     finished: Callable[[str], None]
@@ -75,6 +82,7 @@ class Stream:
     Attributes:
         is_open: Whether the stream accepts items.
         has_failed: Whether an error has ended the stream.
+        is_broken: Whether the stream ended because a needed file is missing or corrupt.
         wants_snapshot: Whether the event loop should add a `Base` for a periodic snapshot.
         timeline: The name of the timeline, once it is chosen.
         snapshot_ms: The time of the timeline's newest snapshot, or 0.
@@ -82,27 +90,35 @@ class Stream:
 
     def __init__(self, destination: Destination, base: Base) -> None:
         self.is_open = True
-        self.has_failed = self.wants_snapshot = False
+        self.has_failed = self.is_broken = self.wants_snapshot = False
         self.timeline = ""
         self.snapshot_ms = self._snapshot_revision = 0
         self._to = destination
+        self._run_facts = destination.clock.new_run()
+        if destination.clock.steps:  # The proposal times may be those of the earlier clock.
+            base = replace(base, entries=[])
+        self._base: Base | None = base
+        self._newest_snapshot: BackupFile | None = None
+        self._is_snapshot_requested = False
         self._queue: SimpleQueue[Item | None] = SimpleQueue()
         self._added_bytes = self._taken_bytes = 0  # Each counter has a single writing thread.
-        self._thread = threading.Thread(target=self._run, args=(base,), name="backup", daemon=True)
+        self._thread = threading.Thread(target=self._run, name="backup", daemon=True)
         self._base_thread: threading.Thread | None = None
         self._has_base = self._awaits_base = False
         self._continuity: Continuity | None = None  # until the stream passes the timeline's end
         self._confirmed_ms = self._durable_ms = 0
         self._hashes: list[HashKV] = []
         self._replay_bytes, self._replay_bytes_max = 0, REPLAY_BYTES
-        self._directory_check_s = self._catalog_check_s = self._snapshot_retry_s = 0.0
+        self._directory_check_s = self._snapshot_due_s = self._snapshot_retry_s = 0.0
 
     # -- on the event loop --------------------------------------------------------------------
 
     @property
-    def restorable_ms(self) -> int:
-        """The time up to which finished files contain every committed entry, or 0."""
-        return self._durable_ms if self._has_base else 0
+    def restorable_s(self) -> float | None:
+        """The monotonic time up to which the backup restores every committed entry, if any."""
+        if not self._has_base or not self._durable_ms or self.is_broken:
+            return None
+        return (self._durable_ms - self._run_facts.offset_ms) / 1000
 
     @property
     def is_writing_base(self) -> bool:
@@ -122,6 +138,14 @@ class Stream:
         """Queue an item. Return False if the queue is now full, which has ended the stream."""
         if isinstance(item, Base):
             self.wants_snapshot = False
+        if self._to.clock.has_stepped(self._run_facts):
+            self._to.log.warn("the wall clock has jumped; restores by time may be ambiguous")
+            if isinstance(item, Base):
+                item.view.close()
+            self.end()
+            return True
+        if isinstance(item, int) and item > now_ms():
+            return True  # The read began before the clock was set back.
         self._added_bytes += _size_bytes(item)
         self._queue.put(item)
         if self._added_bytes - self._taken_bytes <= QUEUE_BYTES_MAX:
@@ -136,11 +160,18 @@ class Stream:
 
     # -- the beginning ------------------------------------------------------------------------
 
-    def _run(self, base: Base) -> None:
+    def _run(self) -> None:
+        for _ in self.steps():
+            pass
+
+    def steps(self) -> Iterator[None]:
+        """Do the work of the stream's thread, and yield before each wait for an item."""
+        base, self._base = self._base, None
+        assert base is not None
         try:
             self._begin(base)
             try:
-                self._write_items()
+                yield from self._write_items()
             finally:
                 self._segments.abort()
         except Diverged as error:
@@ -164,54 +195,68 @@ class Stream:
             self.end()
 
     def _begin(self, base: Base) -> None:
-        to, stem = self._to, f"{base.timeline_id:016x}"
+        to, stem = self._to, member_stem(base.timeline_id)
         if to.directory.prepare():
             to.log.warn("created the backup directory, which did not exist", path=to.directory.path)
         name = newest_name(to.directory.path, stem)
         self.timeline = next_name(stem, name) if name in to.diverged else name
-        end = self._find_end(base)
+        self._auth = AuthChecksum(base)
+        mark = self._mark = base_mark(base)._replace(auth=self._auth.value)
+        branch = branches_of(read_timeline(to.directory.path, self.timeline), to.keys)[0]
+        parent, continuity = branch.last_file, None
+        if parent is not None:
+            continuity = Continuity(branch, parent.end, base, to.keys)
+            continuity.check(mark)
+            if not self._can_continue(branch, parent.end):
+                # A member that lags cannot know yet whether it continues the last file.
+                parent, continuity = parent if parent.end.index <= mark.index else None, None
+        origin = (base.view.get(CLUSTER, ORIGIN_KEY) or b"").decode()
+        run = self._run_facts._replace(parent=parent.name if parent else "", origin=origin)
         self._writer = TimelineWriter(
-            to.directory.path, timeline=self.timeline, writer=to.writer, keys=to.keys
+            to.directory.path, timeline=self.timeline, writer=to.writer, keys=to.keys, run=run
         )
         to.housekeeper.use(self._writer)
-        mark = self._mark = base_mark(base)
+        self._note_snapshot(branch)
         self._segments = SegmentRotation(self._writer, mark, to.finished)
         self._replay_bytes_max = max(REPLAY_BYTES, 2 * base.size_bytes)
-        if end is not None and mark.index <= end.index:
-            self._has_base = True
-            base.view.close()
-            return
-        self._continuity = None
-        if end is not None and can_fill(end, base):
-            self._in_base_thread(base, lambda: self._fill(base, end))
-            return
-        if end is not None:
-            to.log.warn(
-                "the backup has a gap because the missing revisions are compacted",
-                after_revision=end.revision,
-                next_revision=mark.revision,
-            )
-        self._in_base_thread(base, lambda: self._snapshot(base, mark))
+        self._write_base(base, mark, continuity)
 
-    def _find_end(self, base: Base) -> Mark | None:
-        """Return the timeline's last restorable state, or None if a snapshot is needed anyway."""
-        timeline = self._read_timeline()
-        ranges = timeline.ranges()
-        if not ranges:
-            return None
+    def _can_continue(self, branch: Timeline, end: Mark) -> bool:
+        """Return whether the branch's last state is restorable with the member's keys."""
+        usable = branch.without(self._to.housekeeper.corrupt)
+        if not usable.reaches(end.index):
+            return False
         try:
-            self._continuity = Continuity(timeline, ranges[-1].last, self._to.keys)
+            read_start(usable.path(usable.snapshots[-1]), self._to.keys)
         except BackupError as error:
             self._to.log.warn("cannot continue the backup; writing a snapshot", error=str(error))
-            return None
-        self._continuity.check_base(base)
-        return self._continuity.end
+            return False
+        return True
 
-    def _read_timeline(self) -> Timeline:
-        timeline = read_timeline(self._to.directory.path, self.timeline)
-        self.snapshot_ms = max((file.end.time_ms for file in timeline.snapshots), default=0)
-        self._snapshot_revision = max((file.end.revision for file in timeline.snapshots), default=0)
-        return timeline
+    def _write_base(self, base: Base, mark: Mark, continuity: Continuity | None) -> None:
+        if continuity is None:
+            self._in_base_thread(base, lambda: self._snapshot(base, mark))
+        elif mark.index <= continuity.end.index:
+            self._continuity = continuity if mark.index < continuity.end.index else None
+            self._has_base = True
+            base.view.close()
+        elif can_fill(continuity.end, base) and continuity.is_confirmed:
+            self._in_base_thread(base, lambda: self._fill(base, continuity.end, mark.auth))
+        else:
+            self._to.log.warn(
+                "the backup has a gap because the missing revisions are compacted",
+                after_revision=continuity.end.revision,
+                next_revision=mark.revision,
+            )
+            self._in_base_thread(base, lambda: self._snapshot(base, mark))
+
+    def _note_snapshot(self, branch: Timeline) -> None:
+        """Schedule the next snapshot after the newest snapshot of any writer."""
+        if branch.snapshots and (newest := branch.snapshots[-1]) != self._newest_snapshot:
+            self._newest_snapshot = newest
+            self.snapshot_ms, self._snapshot_revision = newest.end.time_ms, newest.end.revision
+            remaining_s = self._to.snapshot_interval_s - snapshot_age_ms(branch, newest) / 1000
+            self._snapshot_due_s = time.monotonic() + remaining_s
 
     # -- the base thread ----------------------------------------------------------------------
 
@@ -229,6 +274,9 @@ class Stream:
             finally:
                 base.view.close()
 
+        self._start_base_thread(run)
+
+    def _start_base_thread(self, run: Callable[[], None]) -> None:
         self._base_thread = threading.Thread(target=run, name="backup-snapshot", daemon=True)
         self._base_thread.start()
 
@@ -237,12 +285,13 @@ class Stream:
         self._to.directory.check(base.size_bytes // 2)
         path = write_snapshot(self._writer, base, mark, self._to.directory.check)
         self.snapshot_ms, self._snapshot_revision = mark.time_ms, mark.revision
+        self._snapshot_due_s = time.monotonic() + self._to.snapshot_interval_s
         self._to.log.info("wrote a backup snapshot", path=path, revision=mark.revision)
         self._to.finished(path)
         self._to.housekeeper.run_soon()
 
-    def _fill(self, base: Base, end: Mark) -> None:
-        self._to.finished(fill_gap(self._writer, base, end, self._to.directory.check))
+    def _fill(self, base: Base, end: Mark, auth: int) -> None:
+        self._to.finished(fill_gap(self._writer, base, end, auth, self._to.directory.check))
         self._to.log.info(
             "continued the backup from the store's history",
             after_revision=end.revision,
@@ -251,9 +300,9 @@ class Stream:
 
     # -- segments -----------------------------------------------------------------------------
 
-    def _write_items(self) -> None:
-        self._catalog_check_s = time.monotonic() + CATALOG_CHECK_S
+    def _write_items(self) -> Iterator[None]:
         while True:
+            yield
             with suppress(Empty):
                 item = self._queue.get(timeout=self._segments.wait_s())
                 if item is None:
@@ -263,7 +312,9 @@ class Stream:
                 del item
             self._check_directory()
             self._segments.finish_if_due()
-            if self._segments.wait_s() is None:
+            if self._segments.wait_s() is None and self._has_base and self._continuity is None:
+                self._check_chain()
+                self._segments.confirm(self._confirmed_ms)
                 self._durable_ms = self._confirmed_ms
             self._schedule_snapshot()
         if not self.has_failed:
@@ -276,7 +327,7 @@ class Stream:
             self._write_periodic_snapshot(item)
         elif isinstance(item, HashKV):
             self._hashes.append(item)
-        elif self._continuity is None or self._mark.index >= self._continuity.end.index:
+        elif self._continuity is None:
             self._confirmed_ms = item
         while self._hashes and self._hashes[0].revision <= self._mark.revision:
             found = self._hashes.pop(0)
@@ -286,16 +337,19 @@ class Stream:
                 self._segments.mark(self._mark)
 
     def _write_batch(self, batch: Batch) -> None:
-        if self._continuity is not None:
-            self._continuity.check_batch(batch)
-            if batch.moment.index > self._continuity.end.index:
+        before, continuity = self._mark, self._continuity
+        if batch.moment.index > before.index or not batch.is_empty:
+            self._auth.add(batch)
+            self._mark = next_mark(before, batch.moment)._replace(auth=self._auth.value)
+        if continuity is not None:
+            continuity.check_batch(batch, before=before, after=self._mark)
+            if self._mark.index >= continuity.end.index:
                 self._continuity = None
+            if self._mark.index <= continuity.end.index:
                 self._segments.end = self._mark
-        if batch.moment.index == self._mark.index and batch.is_empty:
+                return  # The timeline already has this batch.
+        if batch.is_empty:
             return
-        self._mark = next_mark(self._mark, batch.moment)
-        if self._continuity is not None or batch.is_empty:
-            return  # The timeline already has this batch, or the batch needs no file.
         segment = self._segments.segment()
         for flat in batch.flat_rows():
             segment.add_flat_rows(flat)
@@ -311,49 +365,56 @@ class Stream:
             if self._mark.index > self._segments.end.index:
                 self._segments.mark(self._mark)
             self._segments.finish()
+            if self._has_base:
+                self._segments.confirm(self._confirmed_ms, is_last=True)
 
     # -- periodic work ------------------------------------------------------------------------
 
     def _schedule_snapshot(self) -> None:
         if not self._awaits_base and self._is_snapshot_due():
-            self._read_timeline()  # Another member may have written a snapshot meanwhile.
+            self._note_snapshot(self._writer.branch())  # Another member may have been faster.
             self._awaits_base = self.wants_snapshot = self._is_snapshot_due()
 
     def _is_snapshot_due(self) -> bool:
-        is_old = time.time() - self.snapshot_ms / 1000 >= self._to.snapshot_interval_s
+        is_old = time.monotonic() >= self._snapshot_due_s
         has_changed = self._replay_bytes or self._mark.revision > self._snapshot_revision
+        is_needed = (is_old and has_changed) or self._replay_bytes > self._replay_bytes_max
         return (
-            bool((is_old and has_changed) or self._replay_bytes > self._replay_bytes_max)
+            bool(
+                self._is_snapshot_requested
+                or (is_needed and time.monotonic() >= self._snapshot_retry_s)
+            )
             and self._has_base
             and self._continuity is None
             and not self.is_writing_base
-            and time.monotonic() >= self._snapshot_retry_s
         )
 
     def _write_periodic_snapshot(self, base: Base) -> None:
-        self._awaits_base = False
+        self._awaits_base = self._is_snapshot_requested = False
         assert base.moment.index == self._mark.index, (base.moment, self._mark)
         self._finish_at_mark()
-        mark = self._mark = max(self._mark, base_mark(base), key=lambda mark: mark.time_ms)
+        # A later time also gives the snapshot of an idle cluster a new name.
+        time_ms = max(self._segments.end.time_ms, self._mark.time_ms + 1, base_mark(base).time_ms)
+        mark = self._mark = self._mark._replace(time_ms=time_ms)
         self._replay_bytes, self._replay_bytes_max = 0, max(REPLAY_BYTES, 2 * base.size_bytes)
         self._in_base_thread(base, lambda: self._snapshot(base, mark))
 
     def _check_directory(self) -> None:
-        """Raise OSError if the directory or a needed file has vanished, even while idle."""
+        """Raise OSError if the directory has vanished, even while idle."""
         now_s = time.monotonic()
         if now_s >= self._directory_check_s:
             self._directory_check_s = now_s + DIRECTORY_CHECK_S
             self._to.directory.check()
             os.stat(self._writer.path)
-        if now_s >= self._catalog_check_s and self._has_base and self._segments.wait_s() is None:
-            self._catalog_check_s = now_s + CATALOG_CHECK_S
-            # A listing can miss a file while segments are merged, so a second listing must agree.
-            if not self._is_restorable() and not self._is_restorable():
-                raise OSError(errno.ENOENT, "backup files have been removed", self._writer.path)
+            if self._continuity is None and self._writer.take_snapshot_request():
+                self._is_snapshot_requested = True
 
-    def _is_restorable(self) -> bool:
-        ranges = self._read_timeline().ranges()
-        return bool(ranges) and ranges[-1].last.index >= self._segments.end.index
+    def _check_chain(self) -> None:
+        """Raise OSError if the last state is not restorable. The next stream takes a snapshot."""
+        if self._to.housekeeper.is_broken(self._segments.end.index):
+            self.is_broken = True
+            text = "backup files have been removed or are corrupt"
+            raise OSError(errno.ENOENT, text, self._writer.path)
 
 
 def _size_bytes(item: Item) -> int:

@@ -4,7 +4,7 @@
     it was not, for example at restart   the proposal time in the entries' request IDs
     the proposal time is unavailable     the whole interval in which the entries may have committed
 
-A restore to a time inside a long interval warns that the time is uncertain. The functions are pure.
+A restore to a time inside a long interval fails. The functions are pure.
 """
 
 from collections.abc import Iterable
@@ -28,7 +28,9 @@ _UNKNOWN_MS = 1  # as `Mark.earliest_ms`, where 0 means "shortly before"
 
 def next_mark(previous: Mark, moment: Moment) -> Mark:
     """Return the mark for the batch that follows `previous` and ends at `moment`."""
-    earliest_ms = max(moment.current_ms, previous.earliest_ms, _UNKNOWN_MS)
+    # A confirmation from before the clock was set back proves nothing.
+    current_ms = moment.current_ms if moment.current_ms <= moment.applied_ms else 0
+    earliest_ms = max(current_ms, previous.earliest_ms, _UNKNOWN_MS)
     time_ms, proposed_ms = moment.applied_ms, moment.proposed_ms
     is_plausible = earliest_ms - BEHIND_MS_MAX <= proposed_ms <= time_ms + AHEAD_MS_MAX
     if proposed_ms and is_plausible and not _is_current(moment):
@@ -51,6 +53,8 @@ def base_mark(base: Base) -> Mark:
 
 def gap_mark(end: Mark, base: Base) -> Mark:
     """Return the mark for a segment that fills the gap between `end` and `base`."""
+    if end.time_ms > base.moment.applied_ms:  # The two times come from different clocks.
+        return base_mark(base)._replace(earliest_ms=_UNKNOWN_MS)
     time_ms = max(_last_change_ms(base) or base.moment.applied_ms, end.time_ms)
     earliest_ms = end.time_ms
     if base.entries and base.entries[0].index <= end.index + 1:

@@ -27,15 +27,23 @@ RETRY_S = 30.0
 class Verifier:
     """Verifies the backup on its own thread until `close`.
 
-    `timeline` returns the name of the timeline to verify, or "" if none is restorable.
+    `timeline` returns the name of the timeline to verify, or "" if none is restorable. `failed` is
+    called after each failed attempt.
     `verified_s` is the Unix time of the last success, or 0. `is_failing` tells the last result.
     """
 
-    def __init__(self, config: BackupConfig, timeline: Callable[[], str], log: LogLines) -> None:
+    def __init__(
+        self,
+        config: BackupConfig,
+        timeline: Callable[[], str],
+        failed: Callable[[], None],
+        log: LogLines,
+    ) -> None:
         self.verified_s = 0.0
         self.is_failing = False
         self._config = config
         self._timeline = timeline
+        self._failed = failed
         self._log = log
         self._closed = threading.Event()
         self._thread = threading.Thread(target=self._run, name="backup-verify", daemon=True)
@@ -52,8 +60,10 @@ class Verifier:
             if timeline := self._timeline():
                 pause_s = self._config.verify_interval_s
                 failure = self._verify(timeline)
-                if failure is not None and not self._closed.wait(min(pause_s, RETRY_S)):
-                    failure = self._verify(timeline)
+                if failure is not None:
+                    self._failed()
+                    if not self._closed.wait(min(pause_s, RETRY_S)):
+                        failure = self._verify(timeline)
                 if not self._closed.is_set():
                     self._report(timeline, failure)
 

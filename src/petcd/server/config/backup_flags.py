@@ -26,15 +26,15 @@ BACKUP = (
     ),
     _flag(
         "backup-snapshot-interval",
-        Kind.DURATION,
+        Kind.PERIOD,
         "12h",
         "Time between two full snapshots in the backup directory.",
     ),
     _flag(
         "backup-retention",
-        Kind.DURATION,
+        Kind.PERIOD,
         "72h",
-        "How far back the backup stays restorable. Older backup files are deleted.",
+        "How far back the backup stays restorable, such as 7d. Older backup files are deleted.",
     ),
     _flag(
         "backup-retention-count",
@@ -63,7 +63,7 @@ BACKUP = (
     ),
     _flag(
         "backup-verify-interval",
-        Kind.DURATION,
+        Kind.PERIOD,
         "0s",
         "Time between two test restores of the backup. 0 disables periodic verification.",
     ),

@@ -111,6 +111,6 @@ def _text(flag: Flag, value: Any) -> str:
     text = str(value)
     if flag.kind is Kind.BOOL:
         return _BOOLEANS.get(text.lower(), text)
-    if flag.kind is Kind.DURATION and text.lstrip("+-").isdecimal():
+    if flag.kind in (Kind.DURATION, Kind.PERIOD) and text.lstrip("+-").isdecimal():
         return f"{text}ns"
     return text

@@ -12,6 +12,7 @@ class Kind(Enum):
     INT = "int"
     UINT = "uint"
     DURATION = "duration"
+    PERIOD = "period"  # a duration that may also be in days and weeks
     URLS = "urls"
     LIST = "list"
 

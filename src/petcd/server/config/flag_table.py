@@ -275,6 +275,12 @@ CLUSTERING = (
 
 TUNING = (
     Flag(
+        "scrub-interval",
+        D,
+        "6h0m0s",
+        "Pause between background scrubs, which verify all database checksums (0: disabled).",
+    ),
+    Flag(
         "corrupt-check-time",
         D,
         "0s",

@@ -6,7 +6,7 @@ from typing import Any
 
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
 from petcd.base.go_text.redaction import redact_urls
-from petcd.base.go_text.units import DurationFault
+from petcd.base.go_text.units import DurationFault, parse_duration
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_values import read_duration_s, read_list, read_urls
@@ -67,6 +67,7 @@ _READERS: dict[Kind, Callable[[str], Any]] = {
     Kind.INT: lambda text: parse_int(text, 0),
     Kind.UINT: lambda text: parse_uint(text, 0),
     Kind.DURATION: read_duration_s,
+    Kind.PERIOD: lambda text: parse_duration(text, days=True) / 1e9,
     Kind.URLS: read_urls,
     Kind.LIST: read_list,
 }

@@ -125,6 +125,7 @@ class ServerConfig:
     election_ms: int
     raft_timeouts_s: tuple[float, float]
     """The read timeout and the write timeout of peer connections."""
+    scrub_interval_s: float
     corrupt_check_time_s: float
     initial_corrupt_check: bool
     compact_hash_check_time_s: float
@@ -268,6 +269,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         heartbeat_ms=value("heartbeat-interval"),
         election_ms=value("election-timeout"),
         raft_timeouts_s=(value("raft-read-timeout"), value("raft-write-timeout")),
+        scrub_interval_s=value("scrub-interval"),
         corrupt_check_time_s=value("corrupt-check-time"),
         initial_corrupt_check=value("initial-corrupt-check"),
         compact_hash_check_time_s=_compact_hash_check_time_s(settings),

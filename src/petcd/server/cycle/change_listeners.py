@@ -5,7 +5,7 @@ from petcd.base.scheduler import CLIENT, Scheduler
 from petcd.core.member.v2 import V2View
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.core.mvcc.revision import Change, LargeRevision, split_at_large
-from petcd.core.mvcc.watch_hub import WatchHub
+from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.cycle.watch_catch_up import WatchCatchUp
 from petcd.server.process.loop_and_clocks import Loop
 

@@ -19,16 +19,35 @@ from typing import Final
 
 from petcd.base.memory_budget import ESSENTIAL_BYTES_MAX, Account, holder_of
 from petcd.base.scheduler import RAFT, Scheduler
-from petcd.core.member.apply import Outcome
+from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
+from petcd.core.member.apply import LEASE_GRANT, PUT, TXN, V2, Outcome, is_removal
 from petcd.core.member.errors import Stopped, TimedOutByLeaderFailure, TooManyRequests
-from petcd.server.cycle.essential_requests import is_essential
+from petcd.core.member.quota import txn_cost
 from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Lane, Proposal, ProposalQueue
+from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import parse_internal
+from petcd.wire.kv import TxnRequest
+from petcd.wire.stepwise import is_light
 
 # A connection may have as many pending requests as this limit has free, which is at most half.
 PENDING_MAX: Final = 200_000
-# How many requests one step fails, and how many requests one step examines.
-FAILED_PER_STEP: Final = 128
-EXAMINED_PER_STEP: Final = 4_096
+
+
+def is_essential(data: bytes) -> bool:
+    """Whether the entry payload `data` is known to add no keys and no leases.
+
+    Such a request is accepted even when the memory budget is exhausted, so that an operator can log
+    in, delete keys and compact.
+    """
+    try:
+        _, field_number, body = parse_internal(data)
+        if field_number == TXN:
+            return is_light(TxnRequest, body) and not txn_cost(TxnRequest.decode(body))
+        if field_number == V2:
+            return is_removal(body)
+    except DecodeError:  # the member's own attributes, in the form that etcd 3.4 understands
+        return True
+    return field_number not in (PUT, LEASE_GRANT)
 
 
 class PendingRequests:
@@ -123,7 +142,7 @@ class PendingRequests:
         """Return one step's worth of the oldest requests that arrived no later than `until_s`."""
         oldest: list[Proposal] = []
         for proposal in self.by_id.values():
-            if proposal.arrived_s > until_s or len(oldest) == FAILED_PER_STEP:
+            if proposal.arrived_s > until_s or len(oldest) == STEP_REQUESTS:
                 break
             oldest.append(proposal)
         return oldest
@@ -137,7 +156,7 @@ class PendingRequests:
                     self.failed_total += 1
                     self._gave_up(now_s, proposal.context)
                     self.end(proposal, self._late(proposal.arrived_s))
-            self._is_expiring = len(late) == FAILED_PER_STEP
+            self._is_expiring = len(late) == STEP_REQUESTS
             if self._is_expiring:
                 yield
 
@@ -149,7 +168,7 @@ class PendingRequests:
     def _orphan_steps(self, leader_number: int) -> Generator[None, None, None]:
         examined = failed = 0
         for proposal in list(self.by_id.values()):
-            if examined == EXAMINED_PER_STEP or failed == FAILED_PER_STEP:
+            if examined == 4 * STEP_ITEMS or failed == STEP_REQUESTS:
                 examined = failed = 0
                 yield
             examined += 1

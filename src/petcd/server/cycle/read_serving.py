@@ -7,13 +7,11 @@ may inspect any state. `linear_reads` decides when a read is ready.
 
 from collections import deque
 from collections.abc import Callable, Generator
-from typing import Any, Final
+from typing import Any
 
 from petcd.base.scheduler import STEP_S, CallerGone, Scheduler
+from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member import Member
-
-# The most reads that one step serves, however quick they are.
-READS_PER_STEP: Final = 128
 
 
 class Read:
@@ -74,7 +72,7 @@ class ReadServing:
     def _steps(self, reads: list[Read], error: Exception | None) -> Generator[None, None, None]:
         served = 0
         for read in reads:
-            if served and (served == READS_PER_STEP or self._scheduler.is_step_over()):
+            if served and (served == STEP_REQUESTS or self._scheduler.is_step_over()):
                 served = 0
                 yield
             read.end(error)
@@ -101,7 +99,7 @@ class ReadServing:
             return
         stopwatch_s = self._scheduler.stopwatch_s
         until_s = stopwatch_s() + STEP_S
-        for _ in range(READS_PER_STEP):
+        for _ in range(STEP_REQUESTS):
             reads, error = queued[0]
             read = reads.popleft()
             if not reads:

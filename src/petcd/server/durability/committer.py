@@ -18,6 +18,7 @@ from concurrent.futures import Future
 
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.storage.backend import Backend, Batch
+from petcd.storage.errors import BackendCorrupt
 
 # A commit starts when the buffer reaches this size. The limit bounds memory use, because during a
 # commit each row is held twice: in the buffer and in LMDB's pages.
@@ -177,7 +178,11 @@ class Committer:
         if error is not None:
             self._on_failure(error)
             return
-        self._backend.end_commit(batch)
+        try:
+            self._backend.end_commit(batch)
+        except BackendCorrupt as corruption:
+            self._on_failure(corruption)
+            return
         for observer in self.observers:
             observer(self._stopwatch_s() - started_s)
         self._finish(index)

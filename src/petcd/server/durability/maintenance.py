@@ -1,6 +1,6 @@
 """Long-running maintenance: compaction, defragmentation, hashing and snapshots.
 
-Compaction runs on the event loop in short time slices, and the other operations run in a worker.
+Compaction runs on the event loop in short steps, and the other operations run in a worker.
 
 Compaction only reads the backend and fills its write buffer, so a full disk cannot make it fail. If
 a compaction does fail, the cause is an unreadable database or a bug. The database may then still
@@ -27,7 +27,7 @@ from petcd.server.snapshots.downloads import Download, Downloads
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.snapshots.store import Export, SnapshotStore
 
-# The minimum pause between two time slices of a compaction. The event loop serves requests during
+# The minimum pause between two steps of a compaction. The event loop serves requests during
 # the pause.
 COMPACTION_PAUSE_S = 0.001
 # A defragmentation that must wait for another one to finish checks again at this interval.
@@ -87,8 +87,8 @@ class Maintenance:
         return self._defragmenting
 
     def in_use_bytes(self) -> int:
-        """Bytes in use in the backend, pending writes included."""
-        return self._backend.size_in_use()
+        """Bytes in use in the backend, pending writes and checksums included."""
+        return self._backend.size_in_use() + self._backend.manifest_bytes()
 
     def file_bytes(self) -> int:
         """Size of the backend's file."""
@@ -102,7 +102,7 @@ class Maintenance:
         if not self._compaction_runs and self._store.compacting:
             self._compaction_runs = True
             self._compaction_started_s = self._stopwatch_s()
-            self._loop.call_soon(self._compaction_slice)
+            self._loop.call_soon(self._compaction_step)
 
     def when_compacted(self, revision: int, done: Callable[[], None]) -> None:
         """Call `done` once compaction up to `revision` has finished and is on disk."""
@@ -111,7 +111,7 @@ class Maintenance:
         if not self._compaction_runs:
             self._notify_compacted()
 
-    def _compaction_slice(self) -> None:
+    def _compaction_step(self) -> None:
         started_s = self._stopwatch_s()
         try:
             is_unfinished = self._store.compact_step() or self._v2.trim_step()
@@ -122,7 +122,7 @@ class Maintenance:
         self.compaction_pauses_ms(1000 * (now_s - started_s))
         if is_unfinished:
             self._committer.maybe_commit()
-            self._loop.call_later(COMPACTION_PAUSE_S, self._compaction_slice)
+            self._loop.call_later(COMPACTION_PAUSE_S, self._compaction_step)
         else:
             self._compaction_runs = False
             took_s = now_s - self._compaction_started_s

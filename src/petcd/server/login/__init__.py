@@ -1,6 +1,7 @@
 """Authentication: verifying passwords, and issuing and verifying tokens.
 
 logins            the facade that the API services use (`api.service_host.Logins`)
+passwords         password hashing
 password_checks   bcrypt in worker threads, and the cache of verified passwords
 fair_queue        round-robin scheduling of password checks
 batching          pacing of login bursts, so that other requests are not delayed

@@ -13,8 +13,8 @@ This module does not start or supervise transfers. Source: Raft dissertation, se
 from typing import Final
 
 from petcd.core.member import Member
-from petcd.core.raft.election import TRANSFER
 from petcd.core.raft.kinds import NONE, MessageType
+from petcd.core.raft.roles.election import TRANSFER
 from petcd.core.raft.sizes import payloads_size
 from petcd.core.raft.types import Message
 

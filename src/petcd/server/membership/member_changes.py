@@ -48,6 +48,7 @@ from petcd.core.raft.kinds import NONE
 from petcd.core.raft.types import ConfChange, ConfChangeType
 from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.proposals import Proposals
+from petcd.server.integrity.learner_check import LearnerCheck
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_connectivity import Connections
@@ -80,6 +81,7 @@ class MemberChanges:
         connections: Connections,
         environment: Environment,
         calls: PeerCalls,
+        learners: LearnerCheck | None,
         log: LogLines,
         strict: bool,
         tick_s: float,
@@ -101,6 +103,7 @@ class MemberChanges:
         self._loop = environment.loop
         self._wall_ns = environment.wall_ns
         self._calls = calls
+        self._learners = learners  # None if the network cannot carry hash requests
         self._log = log
         self._strict = strict
         self._tick_s = tick_s
@@ -295,8 +298,20 @@ class MemberChanges:
         def why_not() -> Exception | None:
             return self._why_not_promote(member_id)
 
-        body = promotion(member_id)
-        self._propose(ConfChangeType.ADD_NODE, member_id, body, finish, context, why_not)
+        def compared(is_equal: bool) -> None:
+            if is_equal:
+                body = promotion(member_id)
+                self._propose(ConfChangeType.ADD_NODE, member_id, body, finish, context, why_not)
+            else:
+                finish(context, LearnerNotReady())
+
+        known = self._membership.get(member_id)
+        if (refusal := why_not()) is not None:
+            finish(context, refusal)
+        elif self._learners is not None and known is not None and known.is_learner:
+            self._learners.compare(known, compared)
+        else:
+            compared(True)
 
     def _why_not_promote(self, member_id: int) -> Exception | None:
         member = self._member

@@ -1,7 +1,8 @@
 """Metrics about overload protection."""
 
 from petcd.api.service_host import Host
-from petcd.api.tenants.limits import BYTES, KEYS, TenantLimits
+from petcd.api.tenants.limits import TenantLimits
+from petcd.api.tenants.usage import BYTES, KEYS
 from petcd.base.prometheus import Family
 
 
@@ -83,9 +84,9 @@ def tenant_families(limits: TenantLimits) -> list[Family]:
             "gauge",
             labels,
             [
-                ((limit, prefix.decode("utf-8", "replace")), used)
+                ((limit, prefix.decode("utf-8", "replace")), usage.stored[limit])
                 for prefix, usage in sorted(usages.items())
-                for limit, used in ((BYTES, usage.stored.size_bytes), (KEYS, usage.stored.keys))
+                for limit in (BYTES, KEYS)
             ],
         ),
         Family(

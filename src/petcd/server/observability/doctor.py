@@ -9,14 +9,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from petcd.api.console.doctor import DOCTOR, MEMBER_TIMEOUT_S, Examinations
-from petcd.api.console.members import serve_if
+from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
 from petcd.api.doctor.checks import Options
 from petcd.api.doctor.examination import examine
 from petcd.api.doctor.pages import versions_of
 from petcd.api.doctor.survey import KeyHash, NotCheckable, Survey, Surveyed
 from petcd.api.service_host import Host
-from petcd.api.v3.callers import allow_all
 from petcd.api.v3.cluster import member_message
 from petcd.api.v3.header import header_message
 from petcd.api.v3.maintenance import status_message
@@ -30,7 +28,8 @@ from petcd.server.peers.peer_requests import STATUS_PATH
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.repair import HASH_TIMEOUT_S
 from petcd.transport.http1.response import ExchangeFailed
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import DoctorResponse, MemberFacts
 from petcd.wire.maintenance import StatusResponse
@@ -51,15 +50,11 @@ class Doctor:
 
     def register(self, router: Router) -> None:
         """Add the method to the console's router."""
-        router.add(Method(DOCTOR, UNARY, self._handle))
+        router.serve(rpcs.CONSOLE, Doctor=self._examinations.handle)
 
     def stop(self) -> None:
         """Cancel the running examinations."""
         self._examinations.stop()
-
-    def _handle(self, call: Any, body: bytes) -> None:
-        """As with the Status RPC, any authenticated user may call this method."""
-        serve_if(self._host, call, allow_all, lambda: self._examinations.handle(call, body))
 
     async def _examine(self, call: Any, options: Options) -> DoctorResponse:
         host = self._host

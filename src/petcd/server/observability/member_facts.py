@@ -18,7 +18,7 @@ from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.certificates import PeerTls
 from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings
 from petcd.version import PETCD_VERSION
-from petcd.wire.doctor import CertificateExpiry, MemberFacts, RoundTrip
+from petcd.wire.doctor import CertificateExpiry, MemberFacts, RoundTrip, ScrubFacts
 
 if TYPE_CHECKING:
     from petcd.server.backup.service import BackupService
@@ -110,6 +110,9 @@ class OwnFacts:
             backup=backup_of(Metrics(backup_text)),
             has_auth=engine.member.applier.users.enabled,
             is_complete=True,
+            scrub=ScrubFacts(
+                age_s=round(engine.scrub.age_s), interval_s=round(self._config.scrub_interval_s)
+            ),
         )
 
     def families(self) -> list[Family]:
@@ -135,6 +138,16 @@ class OwnFacts:
                 "petcd_wal_sync_recent_seconds",
                 "The median duration of the latest WAL syncs, or the age of a sync that hangs.",
                 engine.leadership.measure_sync_s(),
+            ),
+            _gauge(
+                "petcd_scrub_age_seconds",
+                "The time since the member last finished verifying all database checksums.",
+                engine.scrub.age_s,
+            ),
+            _gauge(
+                "petcd_scrub_interval_seconds",
+                "The value of --scrub-interval.",
+                config.scrub_interval_s,
             ),
             Family(
                 "petcd_peer_round_trip_recent_seconds",

@@ -38,9 +38,9 @@ from petcd.server.peers.rafthttp.port_handler import (
     path_of,
     peer_limits,
 )
-from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
 from petcd.server.process.certificates import PeerTls
-from petcd.server.start.repair import STATE_PATH
+from petcd.server.start.repair import HASH_TIMEOUT_S, STATE_PATH
 from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
 from petcd.transport.http1.client import IDLE_CONNECTIONS_MAX, Response
 from petcd.transport.http1.response import ExchangeFailed
@@ -266,6 +266,23 @@ class PeerPort:
         async def asking() -> None:
             found = await self._members.versions(members)
             done({i: None if said is None else said.server for i, said in found.items()})
+
+        self._begin(asking())
+
+    def ask_hash(
+        self, member: MemberInfo, own: PeerHash, done: Callable[[PeerHash | None], None]
+    ) -> None:
+        """Request a member's hash. Implements `learner_check.AskHash`."""
+
+        async def asking() -> None:
+            (found,) = (
+                await self._members.comparable_hashes([member], own, HASH_TIMEOUT_S)
+            ).values()
+            if found is None and own.revision == own.compact_revision:
+                # Early etcd 3.5 releases hash their compact revision only as the current revision.
+                (newest,) = (await self._members.hashes([member], 0, HASH_TIMEOUT_S)).values()
+                found = newest if newest and newest.revision == own.revision else None
+            done(found)
 
         self._begin(asking())
 

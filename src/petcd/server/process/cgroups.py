@@ -4,13 +4,40 @@ A limit can be set on the process's own cgroup or on any ancestor. A container m
 cgroup as the root of the tree, while `/proc/self/cgroup` gives the path on the host. The directory
 for that path may then not exist in the container, so a missing file is treated as "no limit", and
 the ancestors are still read. Source: the kernel's cgroup documentation.
+
+A container limited to half a CPU still sees all of the machine's CPUs. The limit is in the files of
+its cgroup and of that cgroup's ancestors:
+
+    version 2   <group>/cpu.max                                     `50000 100000`, `max 100000`
+    version 1   <group>/cpu.cfs_quota_us, <group>/cpu.cfs_period_us  `50000` and `100000`, `-1`
 """
 
+import os
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 
 GROUPS = Path("/sys/fs/cgroup")
 OWN_GROUPS = Path("/proc/self/cgroup")
+
+
+def processors() -> float:
+    """Return the number of CPUs that this process may use, which can be fractional."""
+    if hasattr(os, "sched_getaffinity"):
+        count = len(os.sched_getaffinity(0))
+    else:
+        count = os.cpu_count() or 1
+    return min([count, *_quotas()])
+
+
+def _quotas() -> Iterator[float]:
+    """Yield the quota, in CPUs, of each cgroup that contains this process."""
+    for group in directories("cpu"):
+        found = numbers(group / "cpu.max") or [
+            *numbers(group / "cpu.cfs_quota_us"),
+            *numbers(group / "cpu.cfs_period_us"),
+        ]
+        if len(found) == 2 and found[0] > 0 and found[1] > 0:
+            yield found[0] / found[1]
 
 
 def directories(controller: str) -> Iterator[Path]:

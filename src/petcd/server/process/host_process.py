@@ -13,19 +13,22 @@ import os
 import sys
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Protocol
 
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import ServerConfig
+from petcd.server.durability.wal_thread import WalThread
 from petcd.server.observability.log import Logger, reason
 from petcd.server.peers.network import Network, PeerCalls
 from petcd.server.peers.peer_port import PeerPort
 from petcd.server.process.certificates import PeerTls
-from petcd.server.process.cpu_quota import processors
+from petcd.server.process.cgroups import processors
 from petcd.server.process.file_descriptors import connections_max
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.opening import Opened
+from petcd.storage.errors import BackendCorrupt
 
 # Thresholds for Python's cyclic garbage collector. Reference counting frees the objects of a
 # request, so the collector is only needed for rare reference cycles. With the default threshold of
@@ -118,7 +121,8 @@ class HostProcess(Protocol):
 class OwnProcess:
     """The `HostProcess` for a process that runs only this member.
 
-    The member may therefore change process-wide settings.
+    The member may therefore change process-wide settings. While `may_restart` is set, a corrupt
+    database makes the process execute its command line again, because startup repairs the database.
     """
 
     outlive = False
@@ -126,7 +130,9 @@ class OwnProcess:
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self.data = DataOnDisk(config, log)
         self.processors = processors()
+        self.may_restart = False
         self._log = log
+        self._wal_thread: WalWorker | None = None
 
     def connections_max(self) -> int:
         """Raise the file descriptor limit as far as possible and return the connection limit."""
@@ -142,6 +148,7 @@ class OwnProcess:
 
     def wal_worker(self, thread: WalWorker) -> WalWorker:
         """Return the WAL thread."""
+        self._wal_thread = thread
         return thread
 
     def backend_worker(self, threads: Worker) -> Worker:
@@ -162,8 +169,23 @@ class OwnProcess:
 
     def die(self, error: BaseException) -> None:
         """Log the error and exit immediately: no code may run after a failed write."""
+        if isinstance(error, BackendCorrupt):
+            if isinstance(self._wal_thread, WalThread):
+                self._wal_thread.stop()  # A torn WAL write would rule out the repair.
+            if self.may_restart:
+                self._log.fatal("restarting to repair the corrupt database", error=reason(error))
+                _restart()
         self._log.fatal("exiting after a fatal error", error=reason(error))
         die(f"fatal error: {reason(error)}")
+
+
+def _restart() -> None:
+    """Replace this process with a new run of its command line. Returns only if that fails."""
+    with suppress(OSError):
+        for fd in map(int, os.listdir("/dev/fd")):
+            with suppress(OSError):
+                os.set_inheritable(fd, fd <= 2)  # LMDB leaves its database file inheritable.
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
 def die(message: str) -> None:

@@ -53,7 +53,7 @@ class _Never:
 class EndingLoop:
     """Wraps the event loop for one member, and drops the member's callbacks once it has stopped.
 
-    This ensures that no time-sliced work, timer or worker result runs against a closed store.
+    This ensures that no stepwise work, timer or worker result runs against a closed store.
     """
 
     __slots__ = ("_ended", "_loop", "time")

@@ -27,7 +27,7 @@ from petcd.server.observability.log import Logger
 from petcd.server.process.certificates import proxy_tls_for
 from petcd.server.process.listen_sockets import Sockets, address_of
 from petcd.server.server import transport_limits
-from petcd.server.start.discovery import discovered_by_proxy
+from petcd.server.start.discovery.methods import discovered_by_proxy
 from petcd.server.start.initial_cluster import parse_initial_cluster
 
 

@@ -4,7 +4,7 @@ bootstrap: creates or opens the member's files, on a first start or a restart. I
 
     first_start        identity of a new member: an initial member (initial_cluster) or a joiner
     joining            the steps of --join, with their I/O in join_link
-    discovery          cluster discovery: discovery_v2, discovery_v3, discovery_srv
+    discovery          finds the initial members through DNS or a discovery service
     opening            builds the member from the WAL and the database
     force_new_cluster  rewrites the Raft log for --force-new-cluster
     repair             replaces a corrupt database with a copy of the leader's

@@ -27,7 +27,7 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.files import OsFiles, UnsyncedFiles
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.pages import check_pages
+from petcd.storage.lmdb.conversion import add_checksums
 from petcd.storage.snapshots.store import settle
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import valid_snapshots
@@ -47,6 +47,7 @@ def create_member(
     opening = Opening(config, random.randrange, progress)
     identity = start.identity
     backend = _empty_backend(data_dir)
+    add_checksums(data_dir, backend)
     wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))
     data_dir.lock_wal()
     if start.initial_members:
@@ -96,8 +97,6 @@ def restart(
     wal_dir = data_dir.wal_path
     if _settle_snapshot(data_dir):
         log.info("finished installing a snapshot")
-    if os.path.exists(data_dir.db_path):
-        check_pages(data_dir.db_path)
     with ExitStack() as open_files:
         backend = LmdbBackend(data_dir.db_path)
         open_files.callback(backend.close)
@@ -125,6 +124,9 @@ def restart(
                 discarded_entries=opened.forced.discarded_entries,
                 advice="remove the flag, or the next restart removes all other members again",
             )
+        if not backend.has_checksums:
+            log.info("adding checksums to the database", undo="etcdutl remove-checksums")
+        add_checksums(data_dir, backend)
         # Building the key index read the whole database. Drop those pages from resident memory.
         backend.release_memory()
         open_files.pop_all()

@@ -23,7 +23,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.start.bootstrap import check_unused, has_run
-from petcd.server.start.discovery import is_wanted
+from petcd.server.start.discovery.methods import is_wanted
 from petcd.server.start.first_start import first_start
 from petcd.server.start.initial_cluster import bootstrap_members
 from petcd.server.start.join_link import open_channel, read_record

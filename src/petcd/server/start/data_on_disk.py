@@ -11,12 +11,13 @@ from dataclasses import replace
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
+from petcd.server.integrity.salvage import with_losses
 from petcd.server.observability.log import Logger
 from petcd.server.peers.peer_port import peer_dial_timeout_s
 from petcd.server.process.certificates import PeerTls, peer_tls_for
 from petcd.server.start.bootstrap import check_unused, create_member, has_run, restart
 from petcd.server.start.bootstrap_only import bootstrap_only
-from petcd.server.start.discovery import discovered
+from petcd.server.start.discovery.methods import discovered
 from petcd.server.start.first_start import FirstStart, check_restored, first_start
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.join_link import join_cluster, read_record
@@ -96,12 +97,12 @@ class DataOnDisk:
             return restart(config, data_dir, log, progress, checks_alarm=checks_alarm)
         except BackendCorrupt as corruption:
             if config.force_new_cluster:
-                raise
+                raise with_losses(corruption) from None
             try:
                 await self._repair(data_dir, tls, corruption.why)
             except RepairFailed as error:
                 why = f"{corruption.why}; not repaired: {error}"
-                raise BackendCorrupt(corruption.path, why) from corruption
+                raise with_losses(BackendCorrupt(corruption.path, why)) from corruption
         except NamedByAlarm as alarm:
             why = "its hash differs from the majority's"
             try:

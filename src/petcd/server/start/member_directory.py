@@ -100,7 +100,7 @@ def write_state(
     `position`.
     """
     write_database(path, buckets)
-    backend = LmdbBackend(path)
+    backend = LmdbBackend(path, is_fresh=True)
     try:
         records.write(backend)
         save_applied(backend, position.index, position.term)

@@ -16,13 +16,15 @@ from petcd.core.lease import Lessor
 from petcd.core.member.meta import load_applied
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.store import Store
+from petcd.server.integrity.salvage import with_losses
 from petcd.server.start.etcd_directory import places, request_in
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable, wal_start
+from petcd.storage.backend import verify_buckets
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import DataDir, check_data
+from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb.backend import LmdbBackend, write_database
-from petcd.storage.lmdb.pages import check_pages
 from petcd.storage.snapshots.file import read_buckets
 from petcd.storage.snapshots.raft_file import newest_snapshot
 from petcd.storage.wal.reader import read_wal, valid_snapshots
@@ -74,14 +76,14 @@ def _load(backend: LmdbBackend) -> Store:
 
 def verify(data_dir: str, wal_dir: str) -> Verified:
     """Read and check all files of a stopped member. Raises DataUnusable, StorageError, OSError."""
-    if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
+    if not os.path.exists(os.path.join(data_dir, "member", "snap", "db")):
         raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
     check_data(data_dir)
     directory = DataDir(path=data_dir, wal_dir=wal_dir)
     try:
-        check_pages(directory.db_path)
         backend = LmdbBackend(directory.db_path)
         try:
+            verify_buckets(backend)
             start = wal_start(backend, directory.wal_path)
             replay = read_wal(directory.wal_path, start)
             applied, _ = load_applied(backend)
@@ -97,6 +99,8 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
             return Verified(member_id, len(store), applied, last_index, store.hash_kv(0)[0])
         finally:
             backend.close()
+    except BackendCorrupt as error:
+        raise with_losses(error) from None
     finally:
         directory.close()
 

@@ -13,7 +13,6 @@ from petcd.core.member.meta import load_applied, load_conf_state
 from petcd.server.start.opening import DataUnusable, wal_start
 from petcd.storage.datadir import DataDir
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.pages import check_pages
 from petcd.storage.snapshots.file import save_view
 from petcd.storage.wal.reader import read_wal
 
@@ -23,11 +22,10 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
 
     Raises DataUnusable, StorageError, OSError.
     """
-    if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
+    if not os.path.exists(os.path.join(data_dir, "member", "snap", "db")):
         raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
     directory = DataDir(path=data_dir, wal_dir=wal_dir)
     try:
-        check_pages(directory.db_path)
         backend = LmdbBackend(directory.db_path)
         try:
             _check_wal(backend, directory.wal_path)

@@ -32,7 +32,7 @@ from petcd.server.start.force_new_cluster import (
     force_single_member,
     summarize_changes,
 )
-from petcd.storage.backend import Backend
+from petcd.storage.backend import BUCKETS, KEY, Backend, verify_buckets
 from petcd.storage.files import Files
 from petcd.storage.wal.reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
@@ -147,8 +147,10 @@ class Opening:
         The callback returns the initial members, or an empty sequence if this member joined an
         existing cluster.
 
-        Raises DataUnusable.
+        Raises DataUnusable, BackendCorrupt.
         """
+        # Building the key index reads, and so verifies, the key bucket.
+        verify_buckets(backend, [name for name in BUCKETS if name != KEY])
         applied_index, _ = load_applied(backend)
         last_index = replay.entries[-1].index if replay.entries else start[0]
         if applied_index > last_index:

@@ -31,9 +31,9 @@ Why this preserves Raft's safety:
   leader, must report the same key-value hash**. If the hashes differ or too few members are
   running, the repair fails and changes no files.
 
-`storage.lmdb_pages` and `server.corruption_check` detect corruption, and `etcdctl member replace`
-replaces members. etcd members cannot send a database for repair, but their hashes count toward the
-majority.
+`storage.checksums`, `storage.lmdb.pages` and `integrity.corruption_check` detect corruption, and
+`etcdctl member replace` replaces members. etcd members cannot send a database for repair, but their
+hashes count toward the majority.
 """
 
 import asyncio
@@ -55,12 +55,14 @@ from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.types import ConfChange, EntryType, HardState
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
+from petcd.server.integrity.salvage import read_hints
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity, names_other_cluster
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash, RemoteCluster
 from petcd.server.start.first_start import clusters_at
 from petcd.server.start.initial_cluster import parse_initial_cluster
 from petcd.server.start.member_directory import Position
 from petcd.storage.bbolt.reader import BoltFile
+from petcd.storage.data_format import write_format
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import StorageError, WalError
 from petcd.storage.lmdb.backend import LmdbBackend, replace_database, write_database
@@ -197,8 +199,12 @@ async def repair(
     or OSError means that these files may have changed, so the caller must not use them until the
     next start has recovered them.
     """
-    intact = read_intact_wal(data_dir.wal_path, alarm.applied_index if alarm else 0)
-    others = sorted({*(alarm.peer_urls if alarm else ()), *known_urls(config, intact)})
+    hints = read_hints(data_dir.db_path)
+    intact = read_intact_wal(data_dir.wal_path, (alarm or hints).applied_index)
+    stored = [
+        url for one in hints.members if one.id != intact.identity.NodeID for url in one.peer_urls
+    ]
+    others = sorted({*(alarm.peer_urls if alarm else stored), *known_urls(config, intact)})
     if not others:
         raise RepairFailed("no peer URL is known; list a running member in --initial-cluster")
     path = os.path.join(data_dir.snap_path, "repair" + ARRIVED_SUFFIX)
@@ -224,7 +230,7 @@ async def repair(
 
 
 def known_urls(config: ServerConfig, intact: IntactWal) -> list[str]:
-    """Collect the peers' URLs from the flags and the WAL, since the database is unreadable."""
+    """Collect the peers' URLs from the flags and the WAL, in case the database lost them."""
     urls: set[str] = set()
     with suppress(ConfigError):
         urls.update(
@@ -369,6 +375,7 @@ def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
     staged = os.path.join(data_dir.snap_path, STAGED)
     try:
         check_digest(path)
+        write_format(data_dir.member_path)  # The copy has checksums.
         with BoltFile(path) as file:
             write_database(staged, read_checked_buckets(file))
         position, start = _align_with_wal(staged, intact)

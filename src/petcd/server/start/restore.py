@@ -12,12 +12,18 @@ The new cluster keeps the cluster version that is stored in the snapshot.
 Source: the rules of etcdutl 3.5.
 """
 
+import hashlib
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import chain
 
+import google_crc32c
+
+from petcd.base.buckets import Row
 from petcd.core.cluster import MemberInfo
 from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.mvcc.revision import KEY_BUCKET
 from petcd.core.raft.types import ConfState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.initial_cluster import bootstrap_members, check_advertised, identity_of
@@ -26,6 +32,7 @@ from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import UNFINISHED
+from petcd.storage.journal import STATE_BUCKETS
 from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.snapshots.database_copy import read_database_copy
 from petcd.storage.snapshots.file import Bucket, check_digest, read_buckets
@@ -79,14 +86,19 @@ def check_target(config: ServerConfig) -> list[MemberInfo]:
 
 
 def restore_buckets(
-    buckets: Iterator[Bucket], config: ServerConfig
+    buckets: Iterator[Bucket], config: ServerConfig, *, binds_state: bool = False
 ) -> tuple[Metadata, list[MemberInfo]]:
     """Create a member's data directory from `buckets`, and return its identity and all members.
+
+    With `binds_state`, the ID of a cluster with several members also depends on the data, so that
+    members with different data reject each other. `snapshot restore` must derive etcd's ID instead.
 
     Raises the errors of `check_target` and `write_member_dir`.
     """
     members = check_target(config)
     ids, identity = [member.id for member in members], identity_of(config, members)
+    if binds_state and len(members) > 1:
+        buckets = _binding(buckets, identity)
     write_member_dir(
         config.data_dir,
         config.wal_dir,
@@ -96,6 +108,22 @@ def restore_buckets(
         Position(len(ids), 1, ConfState(voters=ids)),
     )
     return identity, members
+
+
+def _binding(buckets: Iterator[Bucket], identity: Metadata) -> Iterator[Bucket]:
+    """Yield `buckets`, and then mix their checksum into the cluster ID, which is written last."""
+    checksum = 0
+
+    def summed(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
+        nonlocal checksum
+        for rows in chunks:
+            checksum = google_crc32c.extend(checksum, b"".join(chain.from_iterable(rows)))
+            yield rows
+
+    for name, chunks in buckets:
+        yield name, summed(chunks) if name in (KEY_BUCKET, *STATE_BUCKETS) else chunks
+    seed = f"{identity.ClusterID}/{checksum}".encode()
+    identity.ClusterID = int.from_bytes(hashlib.sha256(seed).digest()[:8])
 
 
 @contextmanager

@@ -2,10 +2,8 @@
 
     SERVER span "etcdserverpb.KV/Put"   rpc.system, rpc.service, rpc.method, rpc.grpc.status_code
 
-A `Router` dispatches calls to the gRPC services. To record spans, a second router receives each
-call first and then passes it on. If a client sends `traceparent`, that header decides whether the
-call is sampled. A sampled call is wrapped in a `TracedCall`, and any other call is passed on
-unchanged. If tracing is disabled, the second router is not installed.
+If a client sends `traceparent`, that header decides whether the call is sampled. A sampled call is
+wrapped in a `TracedCall`, and any other call is passed on unchanged.
 """
 
 from __future__ import annotations
@@ -16,7 +14,7 @@ from typing import Any, Final, Protocol
 
 from petcd.transport import grpc_status as status
 from petcd.transport.http2.call import Call
-from petcd.transport.router import Method, Router
+from petcd.transport.router import Method
 
 # Status codes that count as server errors.
 _FAULTS: Final = frozenset(
@@ -40,17 +38,9 @@ class Tracer(Protocol):
     def begin(self, service: str, method: str, metadata: Mapping[bytes, bytes]) -> Span | None: ...
 
 
-def traced(router: Router, tracer: Tracer) -> Router:
-    """Return a new router that traces sampled calls and passes every call to its handler in
-    `router`.
-
-    Only the methods that `router` has now are included.
-    """
-    front = Router()
-    for method in router.methods():
-        handler = partial(_handle, method, tracer)
-        front.add(Method(method.path, method.kind, handler, method.max_message_bytes))
-    return front
+def traced(tracer: Tracer, method: Method) -> Method:
+    """Return a method that traces sampled calls and passes every call to `method`."""
+    return method.with_handler(partial(_handle, method, tracer))
 
 
 def _handle(method: Method, tracer: Tracer, call: Call, *body: bytes) -> None:

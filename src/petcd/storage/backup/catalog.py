@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from petcd.storage.backup.errors import BackupError
-from petcd.storage.backup.names import LATEST, OLDEST, TIMELINE, BackupFile, parse_name
-from petcd.storage.backup.records import Mark
+from petcd.storage.backup.names import ALIVE, LATEST, OLDEST, TIMELINE, BackupFile, parse_name
+from petcd.storage.backup.records import Mark, Run
 
 
 class Range(NamedTuple):
@@ -25,11 +25,15 @@ class Range(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Timeline:
-    """The files of one history. Snapshots are sorted by position, and segments by their start.
+    """The files of a timeline, or of one of its branches (see `ancestry`), sorted by their start.
 
     Attributes:
         latest: The files that `.latest` markers name, whether or not these files exist.
         oldest: The snapshots that `.oldest` markers name, whether or not these snapshots exist.
+        alive: The states and times that `.alive` markers name.
+        runs: The runs that contribute files to a branch.
+        whole_runs: The runs that belong to a branch up to their end.
+        fork: The last run of a branch, if the timeline has several branches.
     """
 
     directory: str
@@ -38,6 +42,42 @@ class Timeline:
     segments: list[BackupFile]
     latest: list[BackupFile]
     oldest: list[BackupFile]
+    alive: list[BackupFile]
+    runs: dict[str, Run] = field(default_factory=dict)
+    whole_runs: frozenset[str] = frozenset()
+    fork: str = ""
+
+    @property
+    def label(self) -> str:
+        """The value of --timeline that selects this branch."""
+        return f"{self.name}@{self.fork}" if self.fork else self.name
+
+    @property
+    def last_file(self) -> BackupFile | None:
+        """The file with the last state."""
+        return max(self.files, key=lambda file: file.end, default=None)
+
+    @property
+    def last_revision(self) -> int:
+        """The highest revision that was written, even if its file is missing."""
+        return max((one.end.revision for one in self.files + self.latest + self.alive), default=0)
+
+    def by_run(self) -> dict[str, list[BackupFile]]:
+        """Return the files of each run, sorted by their end."""
+        runs: dict[str, list[BackupFile]] = {}
+        for file in sorted(self.files, key=lambda file: file.end):
+            runs.setdefault(file.run, []).append(file)
+        return runs
+
+    def known_until_ms(self, files: list[BackupFile]) -> int:
+        """Return until when the last state of a run from `by_run` is known to have been current."""
+        last = files[-1]
+        alive = [one for one in self.alive if one.run == last.run]
+        return max(one.end.time_ms for one in (last, *alive) if one.end.index == last.end.index)
+
+    def reaches(self, index: int) -> bool:
+        """Return whether the state at `index`, or a later state, is restorable."""
+        return any(last.index >= index for _, last in self.ranges())
 
     @property
     def files(self) -> list[BackupFile]:
@@ -94,6 +134,7 @@ def read_timeline(directory: str, name: str) -> Timeline:
         segments=[file for file in files if not file.is_snapshot],
         latest=_parse_all(one.removesuffix(LATEST) for one in names if one.endswith(LATEST)),
         oldest=_parse_all(one.removesuffix(OLDEST) for one in names if one.endswith(OLDEST)),
+        alive=_parse_all(one.removesuffix(ALIVE) for one in names if one.endswith(ALIVE)),
     )
 
 
@@ -102,7 +143,7 @@ def read_catalog(directory: str) -> list[Timeline]:
     with os.scandir(directory) as entries:
         names = [one.name for one in entries if TIMELINE.fullmatch(one.name) and one.is_dir()]
     timelines = [read_timeline(directory, name) for name in sorted(names)]
-    return sorted((one for one in timelines if one.files or one.latest), key=last_time_ms)
+    return sorted((one for one in timelines if one.files or one.latest), key=_last_time_ms)
 
 
 def require_catalog(directory: str, name: str = "") -> list[Timeline]:
@@ -130,11 +171,11 @@ def require_catalog(directory: str, name: str = "") -> list[Timeline]:
     return chosen
 
 
-def last_time_ms(timeline: Timeline) -> int:
+def _last_time_ms(timeline: Timeline) -> int:
     """Return the time of the newest file that was written to a non-empty timeline."""
     return max(file.end.time_ms for file in timeline.files + timeline.latest)
 
 
 def _parse_all(names: Iterable[str]) -> list[BackupFile]:
     files = [file for file in map(parse_name, names) if file is not None]
-    return sorted(files, key=lambda file: (file.start, file.end, file.name))
+    return sorted(files, key=BackupFile.order)

@@ -21,7 +21,7 @@ from nacl.exceptions import CryptoError
 
 from petcd.base.saved_text import UnreadableText, decode
 from petcd.storage.backup.errors import KeyRejected
-from petcd.storage.files import FILE_MODE, sync_directory
+from petcd.storage.files import FILE_MODE, sync_data, sync_directory
 
 KEY_BYTES: Final = sodium.crypto_secretstream_xchacha20poly1305_KEYBYTES
 _MESSAGE: Final = sodium.crypto_secretstream_xchacha20poly1305_TAG_MESSAGE
@@ -44,7 +44,7 @@ def create_key_file(path: str) -> None:
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
         file.write(base64.b64encode(key) + b"\n")
         file.flush()
-        os.fsync(file.fileno())
+        sync_data(file.fileno())
     sync_directory(os.path.dirname(path))
 
 

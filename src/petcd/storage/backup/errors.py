@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 
 class BackupError(Exception):
     """A backup cannot be read or restored."""
@@ -22,3 +24,18 @@ class KeyRejected(BackupError):
 
 class NotRestorable(BackupError):
     """The backup does not contain the requested revision or time."""
+
+
+class Candidate(NamedTuple):
+    """A state that a command may mean: a branch's label, and an index or else the latest state."""
+
+    timeline: str
+    at_index: int | None = None
+
+
+class Ambiguous(BackupError):
+    """The choice of the timeline or of the moment is doubtful, so the user must make it."""
+
+    def __init__(self, why: str, candidates: list[Candidate]) -> None:
+        super().__init__(why)
+        self.candidates = candidates

@@ -13,6 +13,7 @@ never mistaken for corruption.
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Generator, Iterator
 from struct import Struct
 from typing import BinaryIO, Final
@@ -22,7 +23,7 @@ import google_crc32c
 from petcd.storage.backup.encryption import Decryptor, Encryptor, Keys
 from petcd.storage.backup.errors import BackupError, CorruptFile, KeyRejected
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 _MAGIC: Final = b"petcdbak"
 _PLAINTEXT, _SECRETSTREAM = 0, 1
 _HEADER: Final = Struct(">8sHH")
@@ -42,6 +43,11 @@ class FrameWriter:
         self._encryptor = None if keys is None else Encryptor(keys, fields)
         if self._encryptor is not None:
             self._write_frame(self._encryptor.header)
+
+    @property
+    def checksum(self) -> bytes:
+        """The running checksum of everything written so far."""
+        return _U32.pack(self._crc)
 
     def write(self, message: bytes, *, is_last: bool = False) -> None:
         """Append a non-empty message. The last message also ends the file. Raises OSError."""
@@ -95,7 +101,7 @@ def _read_header(file: BinaryIO, path: str) -> tuple[bytes, int]:
     magic, version, cipher = _HEADER.unpack(fields)
     if magic != _MAGIC or header[_HEADER.size :] != _U32.pack(google_crc32c.value(fields)):
         raise CorruptFile(path, "the file header is invalid")
-    if version != FORMAT or cipher not in (_PLAINTEXT, _SECRETSTREAM):
+    if not 1 <= version <= FORMAT or cipher not in (_PLAINTEXT, _SECRETSTREAM):
         raise BackupError(
             f"{path} has backup format {version} with cipher {cipher}, which this version of petcd "
             "cannot read; upgrade petcd"
@@ -122,7 +128,12 @@ def _read_payloads(file: BinaryIO, path: str, fields: bytes) -> Iterator[bytes]:
 
 
 def _read_exactly(file: BinaryIO, path: str, size: int) -> bytes:
-    data = file.read(size)
+    try:
+        data = file.read(size)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        raise CorruptFile(path, f"reading failed ({error.strerror})") from None
     if len(data) < size:
         raise CorruptFile(path, f"the file is truncated after {file.tell()} bytes")
     return data

@@ -1,4 +1,4 @@
-"""Merges small segments and applies the retention rule, periodically and on a separate thread.
+"""Looks for corrupt files, applies the retention rule and merges segments, on a separate thread.
 
 A busy writer creates about one segment per second. The segments of each completed five minutes are
 merged, and later the segments of each completed hour. The parts are deleted only after the merged
@@ -15,14 +15,19 @@ from contextlib import suppress
 from typing import Final
 
 from petcd.storage.backup.catalog import Timeline, read_timeline
-from petcd.storage.backup.errors import BackupError
+from petcd.storage.backup.clock import now_ms
+from petcd.storage.backup.errors import BackupError, CorruptFile
+from petcd.storage.backup.framing import check_frames
 from petcd.storage.backup.names import BackupFile
 from petcd.storage.backup.records import Position
-from petcd.storage.backup.retention import expire
+from petcd.storage.backup.retention import expire, is_expired
 from petcd.storage.backup.rotation import SEGMENT_BYTES
 from petcd.storage.backup.writing import TimelineWriter
 
-INTERVAL_S: Final = 300.0
+INTERVAL_S: Final = 60.0
+# A file is checked when it is new or modified, and again after this time.
+RECHECK_S: Final = 3600.0
+LISTING_S: Final = 60.0
 WINDOWS_MS: Final = (3_600_000, 300_000)
 
 
@@ -40,42 +45,48 @@ def merge_segments(
     timeline = read_timeline(writer.directory, writer.timeline)
     unreadable = None
     for parts in _groups(timeline, writer.writer, now_ms):
-        merged = writer.segment(parts[0].start)
         try:
-            for part in parts:
-                before_part()
-                merged.copy(timeline.path(part))
-            path = merged.finish()
+            path = _merge(writer, [timeline.path(part) for part in parts], before_part)
         except BackupError as error:
             unreadable = error
             continue
-        finally:
-            merged.abort()
         for part in parts:
             with suppress(FileNotFoundError):
-                os.unlink(timeline.path(part))
+                if timeline.path(part) != path:
+                    os.unlink(timeline.path(part))
         finished(path)
     if unreadable is not None:
         raise unreadable
 
 
+def _merge(writer: TimelineWriter, paths: list[str], before_part: Callable[[], None]) -> str:
+    merged = writer.merged_segment(paths[0])
+    try:
+        for path in paths:
+            before_part()
+            merged.copy(path)
+        return merged.finish()
+    finally:
+        merged.abort()
+
+
 def _groups(timeline: Timeline, writer: str, now_ms: int) -> Iterator[list[BackupFile]]:
-    """Yield series of at least two adjacent segments that end in the same completed window."""
+    """Yield series of at least two adjacent segments of a run that end in one completed window."""
     groups: list[list[BackupFile]] = []
-    growing: dict[tuple[int, Position], tuple[list[BackupFile], int]] = {}  # by window and end
+    growing: dict[tuple[str, int, Position], tuple[list[BackupFile], int]] = {}
     for file in timeline.segments:
         window = _window_ms(file.end.time_ms, now_ms)
-        if file.writer != writer or window is None:
+        if file.writer != writer or window is None or file.fills_gap or file.is_format_1:
             continue
         size = os.path.getsize(timeline.path(file))
-        parts, total = growing.pop((window, file.start), ([], 0))
+        parts, total = growing.pop((file.run, window, file.start), ([], 0))
         if not parts or total + size > SEGMENT_BYTES:
             if file.start == file.end.position:
                 continue  # The merged file would get the name of one of its parts.
             parts, total = [], 0
             groups.append(parts)
         parts.append(file)
-        growing[window, file.end.position] = (parts, total + size)
+        growing[file.run, window, file.end.position] = (parts, total + size)
     return (parts for parts in groups if len(parts) > 1)
 
 
@@ -92,15 +103,15 @@ class _Closed(Exception):
 
 
 class Housekeeper:
-    """Maintains a backup directory until `close`.
+    """Maintains the branch of one writer from `start` until `close`.
 
     `finished` gets the path of each merged segment, and `report` a message for each failure.
     `check` runs before each write, and may raise OSError. All three run on a separate thread.
+    `corrupt` has the paths of the corrupt files that were found.
     """
 
     def __init__(
         self,
-        directory: str,
         *,
         retention_s: float,
         retention_count: int,
@@ -108,7 +119,9 @@ class Housekeeper:
         report: Callable[[str], None],
         check: Callable[[], None] = lambda: None,
     ) -> None:
-        self._directory = directory
+        self.corrupt: frozenset[str] = frozenset()
+        self._checked: dict[str, tuple[int, float]] = {}  # by path: its ctime, and when to recheck
+        self._listing_s, self._known_corrupt = 0.0, self.corrupt
         self._age_ms = int(retention_s * 1000)
         self._count = retention_count
         self._finished = finished
@@ -117,11 +130,33 @@ class Housekeeper:
         self._writer: TimelineWriter | None = None
         self._is_closed = False
         self._wakeup = threading.Event()
+
+    def start(self) -> None:
+        """Start the thread."""
         threading.Thread(target=self._run, name="backup-housekeeping", daemon=True).start()
 
     def use(self, writer: TimelineWriter) -> None:
-        """Merge the segments of this writer from now on."""
+        """Maintain the branch of this writer from now on."""
         self._writer = writer
+        self.run_soon()
+
+    def recheck_soon(self) -> None:
+        """Check the files again now, because a verification has failed."""
+        self._checked = {}
+        self.run_soon()
+
+    def is_broken(self, index: int) -> bool:
+        """Return whether a missing or corrupt file prevents a restore of the state at `index`.
+
+        Runs on the writer's thread, and lists the files only once per `LISTING_S`, or after a
+        corrupt file was found. Raises OSError.
+        """
+        writer, corrupt, now_s = self._writer, self.corrupt, time.monotonic()
+        if writer is None or (now_s < self._listing_s and corrupt == self._known_corrupt):
+            return False
+        self._listing_s, self._known_corrupt = now_s + LISTING_S, corrupt
+        # A listing can miss a file while segments are merged, so a second listing must agree.
+        return not any(writer.branch().without(corrupt).reaches(index) for _ in range(2))
 
     def run_soon(self) -> None:
         """Start the next run now, for example after a snapshot or when the disk is full."""
@@ -138,22 +173,46 @@ class Housekeeper:
             self._wakeup.clear()
             if self._is_closed:
                 return
-            for job in (self._expire, self._merge):
+            with suppress(_Closed):
+                self.run_once()
+
+    def run_once(self) -> None:
+        """Do each job once, on the calling thread."""
+        if (writer := self._writer) is None:
+            return
+        for job in (self._scrub, self._expire, self._merge):
+            try:
+                job(writer)
+            except FileNotFoundError:
+                pass  # Another writer's retention was faster, or the writer reports the loss.
+            except (OSError, BackupError) as error:
+                self._report(str(error))
+
+    def _scrub(self, writer: TimelineWriter) -> None:
+        """Check the newest intact snapshot and the files after it."""
+        branch, checked = writer.branch().without(self.corrupt), self._checked
+        newest = branch.snapshots[-1:]
+        paths = {
+            branch.path(one) for one in branch.files if newest and not is_expired(one, *newest)
+        }
+        for path in checked.keys() - paths:
+            del checked[path]
+        for path in paths:
+            changed_ns, (seen_ns, due_s) = os.stat(path).st_ctime_ns, checked.get(path, (0, 0.0))
+            if changed_ns != seen_ns or time.monotonic() >= due_s:
                 try:
-                    job(time.time_ns() // 1_000_000)
-                except _Closed:
-                    return
-                except FileNotFoundError:
-                    pass  # Another writer's retention was faster, or the writer reports the loss.
-                except (OSError, BackupError) as error:
+                    check_frames(path)
+                except CorruptFile as error:
+                    self.corrupt |= {path}
                     self._report(str(error))
+                    self.run_soon()  # Older files may be needed now.
+                checked[path] = changed_ns, time.monotonic() + RECHECK_S
 
-    def _expire(self, now_ms: int) -> None:
-        expire(self._directory, now_ms=now_ms, age_ms=self._age_ms, count=self._count)
+    def _expire(self, writer: TimelineWriter) -> None:
+        expire(writer.branch(), writer.keys, age_ms=self._age_ms, count=self._count)
 
-    def _merge(self, now_ms: int) -> None:
-        if self._writer is not None:
-            merge_segments(self._writer, now_ms, self._finished, self._before_part)
+    def _merge(self, writer: TimelineWriter) -> None:
+        merge_segments(writer, now_ms(), self._finished, self._before_part)
 
     def _before_part(self) -> None:
         if self._is_closed:

@@ -41,9 +41,9 @@ def missing_at_gaps(timeline: Timeline, keys: Keys | None) -> list[str]:
     links: list[str] = []
     reached: dict[str, int] = {}
     for file in timeline.segments:
-        if file.start.index > reached.get(file.writer, -1):
+        if file.start.index > reached.get(file.run, -1):
             links += _links_of(timeline, file, keys)
-        reached[file.writer] = max(file.end.index, reached.get(file.writer, 0))
+        reached[file.run] = max(file.end.index, reached.get(file.run, 0))
     return missing_files(timeline, links, ())
 
 

@@ -2,10 +2,15 @@
 
 ::
 
-    snapshot-<index>-r<revision>-<time>-<writer>.backup
-    segment-<start index>-<index>-r<start revision>-<revision>-<time>-<writer>.backup
-    <name of a writer's newest file>.latest         empty; reveals a missing last file
+    snapshot-<index>-r<revision>-<time>-<run>.backup
+    segment-<start index>-<index>-r<start revision>-<revision>-<time>-<run>.backup
+    <name of a run's newest file>.latest            empty; reveals a missing last file
     <name of the oldest retained snapshot>.oldest   empty; older files were removed by retention
+    <name of a snapshot>.alive                      empty; the state was still current at that time
+
+A run is `<writer>x<random digits>`, and in format 1 only `<writer>`. A `g` after the run marks a
+segment that fills a gap. Older releases parse these names, and so reject the files instead of
+overlooking them.
 
 A name describes the file's contents, so listing a backup needs neither reads nor the key.
 """
@@ -20,8 +25,12 @@ from petcd.storage.backup.records import Mark, Position
 
 LATEST: Final = ".latest"
 OLDEST: Final = ".oldest"
+ALIVE: Final = ".alive"
+SNAPSHOT_REQUEST: Final = ".snapshot-request"
+"""The file with which `petcd backup snapshot` requests a snapshot from a timeline's writers."""
+GAP: Final = "g"
 TIMELINE: Final = re.compile(r"[0-9a-z][0-9a-z-]*")
-WRITER: Final = re.compile(r"[0-9a-z]+")
+WRITER: Final = re.compile(r"[0-9a-w]+")
 WATCH_WRITER: Final = "run"
 """The writer name of `petcd backup run`. A member's writer name is its member ID."""
 _TAIL: Final = r"-(\d{8}T\d{6}\.\d{3}Z)-([0-9a-z]+)\.backup"
@@ -38,13 +47,28 @@ class BackupFile(NamedTuple):
     is_snapshot: bool
     start: Position
     end: Mark
-    writer: str
+    run: str
+    fills_gap: bool = False
+
+    @property
+    def writer(self) -> str:
+        """The member ID, or WATCH_WRITER."""
+        return self.run.partition("x")[0]
+
+    @property
+    def is_format_1(self) -> bool:
+        """Whether the file has no start record, so that its ancestry is unknown."""
+        return "x" not in self.run
+
+    def order(self) -> tuple[Position, Mark, str]:
+        """Return the key that sorts files by their start."""
+        return self.start, self.end, self.name
 
 
-def file_name(start: Position | None, end: Mark, writer: str) -> str:
+def file_name(start: Position | None, end: Mark, run: str) -> str:
     """Return the name of a segment, or of a snapshot if `start` is None."""
     moment = _EPOCH + end.time_ms * _MILLISECOND
-    tail = f"{moment:%Y%m%dT%H%M%S}.{end.time_ms % 1000:03d}Z-{writer}.backup"
+    tail = f"{moment:%Y%m%dT%H%M%S}.{end.time_ms % 1000:03d}Z-{run}.backup"
     if start is None:
         return f"snapshot-{end.index:012d}-r{end.revision}-{tail}"
     return f"segment-{start.index:012d}-{end.index:012d}-r{start.revision}-{end.revision}-{tail}"
@@ -53,9 +77,9 @@ def file_name(start: Position | None, end: Mark, writer: str) -> str:
 def parse_name(name: str) -> BackupFile | None:
     """Return what a file name says about the file, or None if it is not a backup file's name."""
     if match := _SEGMENT.fullmatch(name):
-        start_index, index, start_revision, revision, time, writer = match.groups()
+        start_index, index, start_revision, revision, time, run = match.groups()
     elif match := _SNAPSHOT.fullmatch(name):
-        index, revision, time, writer = match.groups()
+        index, revision, time, run = match.groups()
         start_index, start_revision = index, revision
     else:
         return None
@@ -64,13 +88,15 @@ def parse_name(name: str) -> BackupFile | None:
     except ValueError:
         return None
     start = Position(int(start_index), int(start_revision))
-    return BackupFile(name, match.re is _SNAPSHOT, start, end, writer)
+    return BackupFile(
+        name, match.re is _SNAPSHOT, start, end, run.removesuffix(GAP), run.endswith(GAP)
+    )
 
 
 def is_covered(file: BackupFile, *, by: BackupFile) -> bool:
     """Return whether the segment `by` can be the result of merging `file` with other segments."""
-    is_same_writer = not file.is_snapshot and file.writer == by.writer
-    return is_same_writer and by.start <= file.start and file.end <= by.end
+    is_same_run = not file.is_snapshot and file.run == by.run
+    return is_same_run and by.start <= file.start and file.end <= by.end
 
 
 def milliseconds_of(moment: datetime) -> int:

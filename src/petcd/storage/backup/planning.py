@@ -1,8 +1,9 @@
-"""Chooses the timeline, the snapshot and the segments that lead to a revision or time.
+"""Chooses the snapshot and the segments that lead to a revision or time.
 
 A plan starts at the newest snapshot before the target. At each position, the plan continues with
-the segment that reaches furthest, whichever writer wrote that segment. Overlap is harmless: replay
-skips the key rows that it already has, and the other changes are idempotent.
+the segment that reaches furthest, whichever run of the branch wrote it. Overlap is harmless: replay
+skips the key rows that it already has, and the other changes are idempotent. A segment that fills a
+gap lacks the history of users and leases, so it is the last choice.
 
 A target that cannot be reached is an error. The planner never substitutes an older state.
 """
@@ -10,29 +11,29 @@ A target that cannot be reached is an error. The planner never substitutes an ol
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from dataclasses import dataclass
+from typing import NamedTuple
 
-from petcd.storage.backup.catalog import Timeline, last_time_ms
+from petcd.storage.backup.catalog import Timeline
+from petcd.storage.backup.clock import now_ms
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.errors import BackupError, NotRestorable
+from petcd.storage.backup.errors import Ambiguous, Candidate, NotRestorable
+from petcd.storage.backup.moments import PRECISION_MS, resolve_time
 from petcd.storage.backup.names import BackupFile, format_time
 from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.records import Mark
 
-# A restore by time warns or fails if it may miss the requested time by more than this.
-PRECISION_MS: Final = 1000
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """The state to restore: a revision, a time, or by default the latest state.
+    """The state to restore: a revision, a time, an index, or by default the latest state.
 
-    An empty `timeline` selects the timeline that contains the revision or time.
+    An empty `timeline` leaves the choice to `ancestry`.
     """
 
     revision: int = 0
     time_ms: int | None = None
+    index: int | None = None
     timeline: str = ""
 
 
@@ -50,41 +51,38 @@ class Plan:
     timeline: Timeline
     steps: list[Step]
     revision: int
-    warnings: list[str] = field(default_factory=list)
 
 
-def choose_timeline(timelines: list[Timeline], target: Target) -> Timeline:
-    """Return the timeline of `target`. Raises BackupError if several timelines qualify."""
+def plan_restore(lineage: list[Timeline], target: Target, keys: Keys | None) -> Plan:
+    """Plan the restore of `target` from a result of `choose_lineage`.
+
+    Raises Ambiguous, NotRestorable, and the errors of `read_records`.
+    """
+    if not target.revision and target.time_ms is None:
+        lineage = lineage[:1]
+    plans = [plan for branch in lineage if (plan := _plan(branch, target, keys))]
+    if len(plans) > 1:
+        candidates = [Candidate(plan.timeline.label) for plan in plans]
+        raise Ambiguous(f"several timelines have {_describe(target)}", candidates)
+    if not plans:
+        raise NotRestorable("\n  ".join(_explain(branch, target) for branch in lineage))
+    return plans[0]
+
+
+def _plan(branch: Timeline, target: Target, keys: Keys | None) -> Plan | None:
+    if target.time_ms is not None:
+        mark = resolve_time(branch, target.time_ms, keys)
+        return None if mark is None else _plan_until(branch, mark.index, keys)
+    if target.index is not None:
+        return _plan_until(branch, target.index, keys)
+    snapshots = [one for one in branch.snapshots if not 0 < target.revision < one.end.revision]
+    if not snapshots:
+        return None
+    plan = plan_from(branch, snapshots[-1], target.revision)
     if target.revision:
-        found = [one for one in timelines if _has_revision(one, target.revision)] or timelines[-1:]
-    elif (time_ms := target.time_ms) is not None:
-        begun = [one for one in timelines if _first_time_ms(one) <= time_ms] or timelines[:1]
-        found = _concurrent(begun)
-    else:
-        found = _concurrent(timelines)
-    if len(found) > 1:
-        raise BackupError(
-            f"cannot choose between the timelines {', '.join(one.name for one in found)}, any of "
-            f"which may hold {_describe(target)}; see `petcd backup list`, and pass --timeline"
-        )
-    return found[0]
-
-
-def plan_restore(timeline: Timeline, target: Target, keys: Keys | None) -> Plan:
-    """Plan the restore of `target`. Raises NotRestorable, and the errors of `read_records`."""
-    for snapshot in reversed(timeline.snapshots):
-        if target.time_ms is None and not 0 < target.revision < snapshot.end.revision:
-            plan = plan_from(timeline, snapshot, target.revision)
-            is_complete = plan.revision == target.revision or not _later_files(plan)
-            if is_complete and plan.revision >= target.revision:
-                return plan
-            break
-        if target.time_ms is not None and snapshot.end.time_ms <= target.time_ms:
-            plan = _plan_until(timeline, snapshot, target.time_ms, keys)
-            if _is_known_at(plan, target.time_ms):
-                return plan
-            break
-    raise NotRestorable(_explain(timeline, target))
+        return plan if plan.revision == target.revision else None
+    last = max(file.end.index for file in branch.files + branch.latest + branch.alive)
+    return plan if plan.steps[-1].until.index >= last else None
 
 
 def plan_from(timeline: Timeline, snapshot: BackupFile, revision: int) -> Plan:
@@ -93,30 +91,29 @@ def plan_from(timeline: Timeline, snapshot: BackupFile, revision: int) -> Plan:
     for segments in _continuations(timeline, steps):
         if 0 < revision < steps[-1].until.revision:
             break
-        furthest = max(segments, key=lambda file: file.end)
+        furthest = max(segments, key=lambda file: (not file.fills_gap, file.end))
         steps.append(Step(furthest, furthest.end))
     reached = steps[-1].until.revision
     return Plan(timeline, steps, min(reached, revision or reached))
 
 
-def _plan_until(timeline: Timeline, snapshot: BackupFile, time_ms: int, keys: Keys | None) -> Plan:
-    """Plan from `snapshot` to the last state that any writer had seen at `time_ms`."""
-    steps = [Step(snapshot, snapshot.end)]
-    warnings = []
+def _plan_until(timeline: Timeline, index: int, keys: Keys | None) -> Plan | None:
+    """Plan up to the mark with `index`. Return None if no such mark can be reached."""
+    steps = [Step(one, one.end) for one in timeline.snapshots if one.end.index <= index][-1:]
+    if not steps:
+        return None
     for segments in _continuations(timeline, steps):
-        options = [Step(file, file.end) for file in segments if file.end.time_ms <= time_ms]
-        upcoming = []
-        for file in [] if options else segments:
+        reached = steps[-1].until.index
+        options = [Step(file, file.end) for file in segments if file.end.index <= index]
+        for file in [one for one in segments if reached < index < one.end.index]:
             records = read_records(timeline.path(file), keys, with_rows=False)
-            index = steps[-1].until.index
-            marks = [one for one in records if isinstance(one, Mark) and one.index > index]
-            options += [Step(file, mark) for mark in marks if mark.time_ms <= time_ms]
-            upcoming += marks[:1]
+            marks = [one for one in records if isinstance(one, Mark)]
+            options += [Step(file, mark) for mark in marks if reached < mark.index <= index]
         if not options:
-            warnings = _late_warnings(upcoming, time_ms)
             break
         steps.append(max(options, key=lambda step: step.until))
-    return Plan(timeline, steps, steps[-1].until.revision, warnings)
+    last = steps[-1].until
+    return Plan(timeline, steps, last.revision) if last.index == index else None
 
 
 def _continuations(timeline: Timeline, steps: list[Step]) -> Iterator[list[BackupFile]]:
@@ -134,43 +131,17 @@ def _continuations(timeline: Timeline, steps: list[Step]) -> Iterator[list[Backu
         yield found
 
 
-def _late_warnings(upcoming: list[Mark], time_ms: int) -> list[str]:
-    """Warn if no writer knows whether the next changes happened before or after `time_ms`."""
-    if not upcoming or not all(0 < one.earliest_ms < time_ms - PRECISION_MS for one in upcoming):
-        return []
-    mark = min(upcoming)
-    return [
-        f"the changes up to revision {mark.revision} happened at unknown times between "
-        f"{format_time(mark.earliest_ms)} and {format_time(mark.time_ms)}, and are not restored; "
-        "use --to-revision to include them"
-    ]
-
-
-def _later_files(plan: Plan) -> list[BackupFile]:
-    """Return the files, including missing ones that markers name, that end after the plan."""
-    index = plan.steps[-1].until.index
-    return [file for file in plan.timeline.files + plan.timeline.latest if file.end.index > index]
-
-
-def _is_known_at(plan: Plan, time_ms: int) -> bool:
-    """Return false if `time_ms` is in a gap. Adds a warning if it is after the timeline's end."""
-    last, later = plan.steps[-1].until, _later_files(plan)
-    present = set(plan.timeline.segments)
-    if any(file.start.index <= last.index and file in present for file in later):
-        return True
-    same_state = [file.end.time_ms for file in plan.timeline.files if file.end.index == last.index]
-    known_ms = max([last.time_ms, *same_state])
-    if time_ms <= known_ms + PRECISION_MS:
-        return True
-    plan.warnings.append(
-        f"timeline {plan.timeline.name} has nothing after {format_time(known_ms)}; either the "
-        "cluster was idle, or later changes were not backed up"
-    )
-    return not later
-
-
 def _explain(timeline: Timeline, target: Target) -> str:
-    failed = f"cannot restore {_describe(target)} of timeline {timeline.name}"
+    failed = f"cannot restore {_describe(target)} of timeline {timeline.label}"
+    if target.time_ms is not None and timeline.files:
+        known_ms = max(map(timeline.known_until_ms, timeline.by_run().values()))
+        if target.time_ms > max(known_ms, now_ms() + PRECISION_MS):
+            return f"{failed}: that time is in the future; check the date and the time zone"
+        if target.time_ms > known_ms:
+            return (
+                f"{failed}: the backup has nothing after {format_time(known_ms)}, so later changes "
+                "may be missing; omit --to-time to restore its latest state"
+            )
     ranges = [
         f"revisions {first.revision} to {last.revision} "
         f"({format_time(first.time_ms)} to {format_time(last.time_ms)})"
@@ -189,18 +160,4 @@ def _describe(target: Target) -> str:
         return f"revision {target.revision}"
     if target.time_ms is not None:
         return f"the state at {format_time(target.time_ms)}"
-    return "the latest state"
-
-
-def _has_revision(timeline: Timeline, revision: int) -> bool:
-    return any(first.revision <= revision <= last.revision for first, last in timeline.ranges())
-
-
-def _first_time_ms(timeline: Timeline) -> int:
-    return min(file.end.time_ms for file in timeline.files + timeline.latest)
-
-
-def _concurrent(timelines: list[Timeline]) -> list[Timeline]:
-    """Return the last timeline, and the timelines that were still written after it began."""
-    since_ms = _first_time_ms(timelines[-1])
-    return [one for one in timelines[:-1] if last_time_ms(one) > since_ms] + timelines[-1:]
+    return "the latest state" if target.index is None else f"index {target.index}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 from collections.abc import Callable, Generator
 from contextlib import closing
@@ -11,7 +10,7 @@ from petcd.storage.backup import records
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import CorruptFile
 from petcd.storage.backup.framing import read_messages
-from petcd.storage.backup.records import End, Record
+from petcd.storage.backup.records import End, Record, Start
 
 
 def read_records(
@@ -32,23 +31,25 @@ def read_records(
     Raises CorruptFile, KeyRejected, BackupError for a newer format, and OSError.
     """
     record: Record | None = None
-    try:
-        with closing(read_messages(path, keys)) as messages:
-            for message in messages:
-                on_read(len(message))
-                if isinstance(record, End):
-                    raise CorruptFile(path, "there are records after the end record")
-                if with_rows or not records.is_rows(message):
-                    record = _decode(path, message)
-                    yield record
-    except OSError as error:
-        if error.errno != errno.EIO:
-            raise
-        raise CorruptFile(path, f"reading failed ({error.strerror})") from None
+    with closing(read_messages(path, keys)) as messages:
+        for message in messages:
+            on_read(len(message))
+            if isinstance(record, End):
+                raise CorruptFile(path, "there are records after the end record")
+            if with_rows or not records.is_rows(message):
+                record = _decode(path, message)
+                yield record
     if not isinstance(record, End):
         raise CorruptFile(path, "the end record is missing")
     if os.path.abspath(path).split(os.sep)[-2:] != [record.timeline, record.name]:
         raise CorruptFile(path, f"the contents belong to {record.timeline}/{record.name}")
+
+
+def read_start(path: str, keys: Keys | None) -> Start:
+    """Read only the start record, which is empty for format 1. Raises as `read_records` does."""
+    with closing(read_records(path, keys)) as found:
+        first = next(found)
+    return first if isinstance(first, Start) else Start()
 
 
 def _decode(path: str, message: bytes) -> Record:

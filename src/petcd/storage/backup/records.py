@@ -1,6 +1,6 @@
 """The records in snapshots and segments, and their binary encoding.
 
-The encoding is part of backup format 1 (docs/reference/backup-format.md) and must never change.
+The encoding is part of the backup format (docs/reference/backup-format.md).
 The `framing` module adds lengths, checksums and encryption.
 """
 
@@ -16,10 +16,13 @@ from petcd.base.buckets import Row
 from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import META_BUCKET, row_key
 
-_ROWS, _CHANGES, _MARK, _HASH, _END = b"R", b"C", b"M", b"H", b"E"
+ORIGIN_KEY: Final = b"petcdOrigin"
+"""The row of the `cluster` bucket in which a restore or recovery stores an `Origin`."""
+_START, _ROWS, _CHANGES, _MARK, _HASH, _END = b"S", b"R", b"C", b"M", b"H", b"E"
 _COUNT: Final = struct.Struct(">I")
 _CHANGE_HEADER: Final = struct.Struct(">q?")
-_MARK_FIELDS: Final = struct.Struct(">Qqqq")
+_MARK_FIELDS: Final = struct.Struct(">QqqqQ")
+_FORMAT_1_MARK: Final = struct.Struct(">Qqqq")
 _HASH_FIELDS: Final = struct.Struct(">qqI")
 
 
@@ -35,12 +38,14 @@ class Mark(NamedTuple):
 
     Times are milliseconds since the Unix epoch. The changes since the previous mark happened
     between `earliest_ms` and `time_ms`. An `earliest_ms` of 0 means shortly before `time_ms`.
+    `auth` is the auth revision times 2**32 plus a checksum of the users and roles, or 0 if unknown.
     """
 
     index: int  # type: ignore[assignment]
     revision: int
     time_ms: int
     earliest_ms: int = 0
+    auth: int = 0
 
     @property
     def position(self) -> Position:
@@ -85,16 +90,80 @@ class Hash(NamedTuple):
 class End(NamedTuple):
     """The last record of a file: the file's own name, and the names of files written before it.
 
-    `merged` is true for a segment that replaces its writer's segments in the same range.
+    `merged` is true for a segment that replaces its writer's segments in the same range. `digest`
+    is the value of the run's hash chain after this file.
     """
 
     timeline: str
     name: str
     previous: tuple[str, ...]
     merged: bool = False
+    digest: str = ""
 
 
-Record = Rows | Changes | Mark | Hash | End
+class Origin(NamedTuple):
+    """The parent of a restored or recovered cluster's timeline.
+
+    Attributes:
+        run: The last run of the parent's branch, or empty if it is unknown.
+        revision: The branch point, which is the revision that was restored.
+        last_revision: The parent's last revision at the time of the restore.
+    """
+
+    timeline: str
+    run: str
+    revision: int
+    last_revision: int
+
+    def encode(self) -> bytes:
+        """Return the value of the row `ORIGIN_KEY`."""
+        return "/".join(map(str, self)).encode()
+
+    @staticmethod
+    def parse(text: str) -> Origin | None:
+        """Parse the value of the row `ORIGIN_KEY`. Return None if it is empty or malformed."""
+        try:
+            timeline, run, revision, last_revision = text.split("/")
+            return Origin(timeline, run, int(revision), int(last_revision))
+        except ValueError:
+            return None
+
+
+class Run(NamedTuple):
+    """What all files of a run repeat, so that it outlives the run's first files.
+
+    Attributes:
+        parent: The name of the file whose history the run continues, or empty.
+        origin: The cluster's encoded `Origin`, or empty.
+        clock: `WallClock.id` of the writer.
+        offset_ms: `WallClock.offset_ms` during the run.
+        began_ms: The wall-clock time at which the run began.
+    """
+
+    parent: str = ""
+    origin: str = ""
+    clock: str = ""
+    offset_ms: int = 0
+    began_ms: int = 0
+
+
+class Tail(NamedTuple):
+    """The `Sample` of a snapshot's last revisions, and the `auth` of the snapshot's mark."""
+
+    rows: tuple[tuple[int, int], ...] = ()
+    complete: tuple[int, ...] = ()
+    auth: int = 0
+
+
+class Start(NamedTuple):
+    """The first record of a file. `digest` is the value of the run's hash chain before the file."""
+
+    run: Run = Run()
+    digest: str = ""
+    tail: Tail = Tail()
+
+
+Record = Start | Rows | Changes | Mark | Hash | End
 
 
 def compaction(revision: int, compact_revision: int) -> Change:
@@ -112,12 +181,15 @@ def encode_rows(bucket: bytes, flat: Sequence[bytes]) -> bytes:
     return _encode_strings(_ROWS, [bucket, *flat])
 
 
-def encode(record: Changes | Mark | Hash | End) -> bytes:
+def encode(record: Start | Changes | Mark | Hash | End) -> bytes:
     """Encode a record other than `Rows`."""
     if isinstance(record, Mark):
         return _MARK + _MARK_FIELDS.pack(*record)
     if isinstance(record, Hash):
         return _HASH + _HASH_FIELDS.pack(*record)
+    if isinstance(record, Start):
+        fields = {"run": record.run._asdict(), "digest": record.digest, **record.tail._asdict()}
+        return _START + json.dumps(fields).encode()
     if isinstance(record, End):
         return _END + json.dumps(record._asdict()).encode()
     strings: list[bytes] = []
@@ -150,13 +222,21 @@ def _decode(kind: bytes, data: bytes) -> Record:
             changes.append(Change(revision, bucket, key, None if is_delete else value))
         return Changes(changes)
     if kind == _MARK:
-        return Mark(*_MARK_FIELDS.unpack(data[1:]))
+        layout = _FORMAT_1_MARK if len(data) == 1 + _FORMAT_1_MARK.size else _MARK_FIELDS
+        return Mark(*layout.unpack(data[1:]))
+    if kind == _START:
+        fields = json.loads(data[1:])
+        rows = tuple((revision, checksum) for revision, checksum in fields["rows"])
+        tail = Tail(rows, tuple(fields["complete"]), fields["auth"])
+        return Start(Run(**fields["run"]), fields["digest"], tail)
     if kind == _HASH:
         return Hash(*_HASH_FIELDS.unpack(data[1:]))
     if kind == _END:
         fields = json.loads(data[1:])
         previous = tuple(map(str, fields["previous"]))
-        return End(fields["timeline"], fields["name"], previous, fields["merged"])
+        return End(
+            fields["timeline"], fields["name"], previous, fields["merged"], fields.get("digest", "")
+        )
     raise ValueError(f"unknown record type {kind!r}")
 
 

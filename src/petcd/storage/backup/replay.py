@@ -9,7 +9,6 @@ later pass streams its rows from the backup, and omits the rows that a compactio
 from __future__ import annotations
 
 import os
-import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -19,25 +18,40 @@ from typing import Final
 import lmdb
 
 from petcd.base.buckets import Row
+from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
+from petcd.core.cluster.versions import save_storage_version
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, ROW_BYTES, main_bound, row_key
 from petcd.storage.backend import BUCKETS
-from petcd.storage.backup.catalog import Timeline, last_time_ms, read_timeline, require_catalog
+from petcd.storage.backup.ancestry import LISTINGS_MAX, choose_lineage
+from petcd.storage.backup.catalog import read_timeline, require_catalog
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.errors import BackupError, CorruptFile, NotRestorable
+from petcd.storage.backup.errors import (
+    BackupError,
+    CorruptFile,
+    NotRestorable,
+)
 from petcd.storage.backup.framing import is_encrypted
 from petcd.storage.backup.links import missing_at_gaps
-from petcd.storage.backup.names import BackupFile, format_time, is_covered
+from petcd.storage.backup.names import BackupFile, is_covered, parse_name
 from petcd.storage.backup.planning import (
-    PRECISION_MS,
     Plan,
     Step,
     Target,
-    choose_timeline,
     plan_restore,
 )
 from petcd.storage.backup.reading import read_records
-from petcd.storage.backup.records import Change, Changes, Mark, Record, Rows
+from petcd.storage.backup.records import (
+    ORIGIN_KEY,
+    Change,
+    Changes,
+    End,
+    Mark,
+    Origin,
+    Record,
+    Rows,
+    Start,
+)
 from petcd.storage.backup.superseded import LastWrites
 from petcd.storage.errors import StorageError
 from petcd.storage.lmdb.backend import LmdbBackend
@@ -52,8 +66,6 @@ _LEASE_BUCKET: Final = b"lease"
 _ALARM_BUCKET: Final = b"alarm"
 _PENDING_BYTES_MAX: Final = 16 << 20
 _PENDING_ROWS_MAX: Final = 50_000
-# How often to list the directory again when files vanish because a writer merges or expires them.
-_LISTINGS_MAX: Final = 5
 
 Progress = Callable[[int, int], None]
 """Receives the bytes read so far and the total bytes to read. May raise to cancel."""
@@ -63,7 +75,9 @@ class State:
     """The database at one point of a backup. Valid until its `with` block exits.
 
     Attributes:
-        timeline: The timeline's name.
+        timeline: The label of the timeline's branch.
+        index: The index of the last mark, which `Target.index` selects.
+        has_exact_users: False inside a filled gap during which users or roles changed.
         revision: The store's revision.
         time_ms: When the backup recorded that revision, or the last change that is restored.
         highest_revision: The highest revision of any timeline in the backup directory.
@@ -73,10 +87,13 @@ class State:
     def __init__(
         self, plan: Plan, keys: Keys | None, scratch: str, progress: Progress | None
     ) -> None:
-        self.timeline = plan.timeline.name
+        self.timeline = plan.timeline.label
+        self.index = plan.steps[-1].until.index
+        self.has_exact_users = True
         self.revision = self.highest_revision = plan.revision
-        self.time_ms = max(step.until.time_ms for step in plan.steps)
-        self.warnings = list(plan.warnings)
+        self.time_ms = plan.steps[-1].until.time_ms
+        self.warnings: list[str] = []
+        self._chains: dict[str, tuple[int, str]] = {}  # by run: the last index and digest
         self._plan, self._keys, self._scratch, self._progress = plan, keys, scratch, progress
         self._pass_bytes = sum(os.path.getsize(plan.timeline.path(one.file)) for one in plan.steps)
         self._done_bytes, self._total_bytes = 0, 2 * self._pass_bytes
@@ -126,6 +143,8 @@ class State:
         if compacted > 0:
             self._backend.put(META_BUCKET, FINISHED_COMPACT, row_key(compacted, 0))
             self._backend.put(META_BUCKET, SCHEDULED_COMPACT, row_key(bumped or compacted, 0))
+        if version := self._backend.get(CLUSTER, CLUSTER_VERSION_KEY):
+            save_storage_version(self._backend, version.decode())
         # The key bucket comes before the lease bucket, to which reading the keys can add rows.
         for name in sorted(BUCKETS):
             if name == KEY_BUCKET:
@@ -133,12 +152,20 @@ class State:
             elif name in ETCD_BUCKETS or any(True for _ in self.rows(name)):
                 yield name, self._backend.scan_chunks(name, b"", None)
 
+    def record_origin(self) -> None:
+        """Add the row from which the restored cluster's backup learns its parent timeline."""
+        branch = self._plan.timeline
+        assert branch.last_file is not None
+        run = branch.fork or branch.last_file.run
+        origin = Origin(branch.name, run, self.revision, branch.last_revision)
+        self._backend.put(CLUSTER, ORIGIN_KEY, origin.encode())
+
     def close(self) -> None:
         """Close the scratch files."""
         self._resources.close()
 
     def _load(self) -> None:
-        low, reached = b"", self._plan.steps[0].until.revision
+        low, reached, auth = b"", self._plan.steps[0].until.revision, 0
         ends_early = self.revision < self._plan.steps[-1].until.revision
         for step in self._plan.steps:
             for record in self._records_until(step):
@@ -153,17 +180,28 @@ class State:
                 elif isinstance(record, Mark) and ends_early:
                     if reached < self.revision or record.revision == self.revision:
                         self.time_ms = record.time_ms
-                    reached = max(reached, record.revision)
+                    if step.file.fills_gap and reached < self.revision < record.revision:
+                        self.has_exact_users = record.auth == auth
+                    reached, auth = max(reached, record.revision), record.auth
             low = max(low, main_bound(step.until.revision + 1))
 
     def _records_until(self, step: Step) -> Iterator[Record]:
         """Yield a file's records up to the step's mark, and check the rest of the file."""
-        is_done = False
-        for record in self._read(step.file):
-            if not is_done:
+        file, is_done = step.file, False
+        is_whole = step.until.index == file.end.index and file == parse_name(file.name)
+        for record in self._read(file):
+            if isinstance(record, Start):
+                index, digest = self._chains.get(file.run, (-1, ""))
+                if digest and record.digest and not _continues(file, record, index, digest):
+                    path = self._plan.timeline.path(file)
+                    raise CorruptFile(path, "it does not continue the previous segment")
+            elif isinstance(record, End) and is_whole:
+                self._chains[file.run] = file.end.index, record.digest
+            elif not is_done:
                 yield record
-            if step.until.index < step.file.end.index and record == step.until:
-                is_done = isinstance(record, Mark)
+                is_done = (
+                    not is_whole and isinstance(record, Mark) and record.index >= step.until.index
+                )
 
     def _apply(self, changes: list[Change]) -> None:
         backend = self._backend
@@ -201,15 +239,14 @@ class State:
 
     def _key_rows(self) -> Iterator[list[Row]]:
         """Yield all rows of the key bucket up to the revision, each once, in chunks."""
-        low, high = b"", main_bound(self.revision + 1)
-        for file, _ in self._plan.steps:
-            if low >= main_bound(file.end.revision + 1):
-                continue
-            file = self._merged_or_same(file)
-            for record in self._read(file):
-                if isinstance(record, Rows) and record.bucket == KEY_BUCKET:
-                    yield _between(record.rows, low, high)
-            low = main_bound(file.end.revision + 1)
+        low = b""
+        for file, until in self._plan.steps:
+            high = main_bound(min(until.revision, self.revision) + 1)
+            if low < high:
+                for record in self._read(self._merged_or_same(file)):
+                    if isinstance(record, Rows) and record.bucket == KEY_BUCKET:
+                        yield _between(record.rows, low, high)
+                low = high
 
     def _merged_or_same(self, file: BackupFile) -> BackupFile:
         """Return `file`, or the segment into which it has been merged since the first pass."""
@@ -312,39 +349,29 @@ def open_state(
     listings = 0
     with ExitStack() as stack:
         while True:
-            timelines = require_catalog(directory, target.timeline)
-            _reject_future(target, timelines[-1])
-            timeline = choose_timeline(timelines, target).without(corrupt)
+            branches = choose_lineage(directory, keys, target.timeline)
+            lineage = [branch.without(corrupt) for branch in branches]
             try:
-                plan = plan_restore(timeline, target, keys)
+                plan = plan_restore(lineage, target, keys)
                 state = stack.enter_context(open_plan(plan, keys, scratch, progress))
                 break
             except CorruptFile as error:
                 corrupt[error.path] = str(error)
             except FileNotFoundError:
                 listings += 1
-                if listings == _LISTINGS_MAX:
+                if listings == LISTINGS_MAX:
                     raise
             except NotRestorable as error:
-                reasons = [*corrupt.values(), *missing_at_gaps(timeline, keys)]
+                reasons = [*corrupt.values(), *missing_at_gaps(lineage[0], keys)]
                 raise NotRestorable("\n  ".join([str(error), *reasons])) from None
         state.warnings += [f"{text}; other files were used instead" for text in corrupt.values()]
-        files = (file for one in require_catalog(directory) for file in one.files + one.latest)
-        state.highest_revision = max(file.end.revision for file in files)
+        state.highest_revision = max(one.last_revision for one in require_catalog(directory))
         yield state
 
 
-def _reject_future(target: Target, newest: Timeline) -> None:
-    """Reject a mistyped time, which would otherwise select the latest state.
-
-    The backup's own times are accepted even if this machine's clock is behind.
-    """
-    now_ms = max(time.time_ns() // 1_000_000, last_time_ms(newest))
-    if target.time_ms is not None and target.time_ms > now_ms + PRECISION_MS:
-        raise NotRestorable(
-            f"cannot restore the state at {format_time(target.time_ms)}, which is in the future; "
-            "check the date and the time zone"
-        )
+def _continues(file: BackupFile, start: Start, index: int, digest: str) -> bool:
+    """Return whether a segment fits its run's hash chain, which had `digest` at `index`."""
+    return file.start.index > index or (file.start.index == index and start.digest == digest)
 
 
 def _between(rows: list[Row], low: bytes, high: bytes) -> list[Row]:

@@ -1,6 +1,6 @@
 """Decides when one segment ends and the next begins.
 
-A segment is opened only when there is something to write, so an idle cluster creates no files.
+A segment is opened only when there is something to write, so an idle cluster only renews a marker.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ from petcd.storage.backup.writing import SegmentWriter, TimelineWriter
 # A segment is finished this long after it was opened. The changes in an unfinished segment are lost
 # in a crash, so this time is most of the recovery point objective.
 SEGMENT_S: Final = 0.8
+# How often the `.alive` marker is renewed.
+ALIVE_MS: Final = 900
 SEGMENT_BYTES: Final = 64 << 20
 
 
@@ -32,6 +34,7 @@ class SegmentRotation:
         self._finished = finished
         self._segment: SegmentWriter | None = None
         self._due_s = 0.0
+        self._alive_ms = 0
 
     def segment(self) -> SegmentWriter:
         """Return the open segment, and open one if necessary. Call `mark` after adding records."""
@@ -45,8 +48,18 @@ class SegmentRotation:
         if mark.position == self.end.position and mark.time_ms <= self.end.time_ms:
             # A segment with only a hash would otherwise get the name of the previous such segment.
             mark = self.end._replace(time_ms=self.end.time_ms + 1, earliest_ms=0)
+        mark = mark._replace(time_ms=max(mark.time_ms, self.end.time_ms))
         self.segment().mark(mark)
         self.end = mark
+
+    def confirm(self, time_ms: int, *, is_last: bool = False) -> None:
+        """Record that `end` was still current at `time_ms`, unless a segment is open."""
+        if self._segment is None and time_ms > (0 if is_last else self._alive_ms + ALIVE_MS):
+            if not self._writer.latest:  # A marker counts only for a run that has a file.
+                self.mark(self.end._replace(time_ms=time_ms, earliest_ms=0))
+                self.finish()
+            self._alive_ms = time_ms
+            self._writer.mark_alive(self.end._replace(time_ms=time_ms))
 
     def wait_s(self) -> float | None:
         """Return the time until the open segment is due, or None if no segment is open."""

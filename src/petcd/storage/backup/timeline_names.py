@@ -4,6 +4,18 @@ from __future__ import annotations
 
 import os
 
+from petcd.storage.backup.names import WATCH_WRITER
+
+
+def member_stem(timeline_id: int) -> str:
+    """Return the stem of the timelines that members write."""
+    return f"{timeline_id:016x}"
+
+
+def watch_stem(cluster_id: int) -> str:
+    """Return the stem of the timelines that `petcd backup run` writes."""
+    return f"{cluster_id:x}-{WATCH_WRITER}"
+
 
 def newest_name(directory: str, stem: str) -> str:
     """Return the existing timeline with the highest number, or `stem`. Raises OSError."""

@@ -16,10 +16,12 @@ from itertools import pairwise
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+from petcd.base.steps import finish
 from petcd.core.mvcc.hashing import HashJob, hash_steps
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import META_BUCKET, unpack_row
-from petcd.storage.backup.catalog import Range, Timeline, read_timeline, require_catalog
+from petcd.storage.backup.ancestry import read_branches
+from petcd.storage.backup.catalog import Range, Timeline, read_timeline
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import CorruptFile
 from petcd.storage.backup.framing import is_encrypted
@@ -30,7 +32,6 @@ from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.records import End, Hash, Record, Rows
 from petcd.storage.backup.replay import Progress, open_plan
 from petcd.storage.lmdb.backend import LmdbBackend, write_database
-from petcd.wire.stepwise import finish
 
 
 class Check(NamedTuple):
@@ -73,29 +74,47 @@ def verify(
     timeline: str = "",
     progress: Progress | None = None,
 ) -> Report:
-    """Verify all timelines in `directory`, or only the named timeline.
+    """Verify each branch of all timelines in `directory`, or only the named timeline.
 
     `scratch` is the parent of a temporary directory, which needs space for one database.
     `progress` starts again from 0 for each timeline and each restore. Raises BackupError for a
     missing or wrong key, and OSError.
     """
     report = Report()
-    for listed in require_catalog(directory, timeline):
+    for listed in read_branches(directory, keys, timeline):
         known = len(report.problems)
         contents = _read_files(listed, keys, report, progress)
         report.problems += missing_files(listed, contents.links, contents.unmerged)
         usable = listed.without(contents.unusable)
         if len(report.problems) == known:
-            _report_gaps(read_timeline(directory, listed.name), report)
+            _report_gaps(listed if listed.fork else read_timeline(directory, listed.name), report)
         for restorable in usable.ranges():
+            _check_chain(usable, restorable, keys, scratch, report)
             for plan, expected in _trials(usable, restorable, contents):
                 try:
                     _restore(plan, expected, keys, scratch, progress, report)
+                except CorruptFile as error:
+                    report.problems.append(str(error))
                 except FileNotFoundError as error:
                     if not _is_in(error, usable):
                         raise
                     report.warnings.append(f"{error.filename} was removed during verification")
     return report
+
+
+def _check_chain(
+    timeline: Timeline, restorable: Range, keys: Keys | None, scratch: str | None, report: Report
+) -> None:
+    """Replay up to the end of a range, which can be later than the last recorded hash."""
+    snapshots = [one for one in timeline.snapshots if one.end.index <= restorable.last.index]
+    try:
+        with (
+            suppress(FileNotFoundError),
+            open_plan(plan_from(timeline, snapshots[-1], 0), keys, scratch),
+        ):
+            pass
+    except CorruptFile as error:
+        report.problems.append(str(error))
 
 
 def _is_in(error: FileNotFoundError, timeline: Timeline) -> bool:
@@ -136,7 +155,8 @@ def _read_files(
 def _note(file: BackupFile, records: Iterator[Record], contents: _Contents) -> None:
     for record in records:
         if isinstance(record, Hash):
-            contents.hashes.add(record)
+            if record.revision <= file.end.revision:  # A branch can end inside a merged segment.
+                contents.hashes.add(record)
         elif isinstance(record, End):
             contents.links.update(record.previous)
             if not record.merged:

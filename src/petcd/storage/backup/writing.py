@@ -1,33 +1,59 @@
 """Writes snapshots and segments.
 
 A file is streamed to a hidden temporary name, synced, and then renamed, so a file with a final name
-is complete and never changes. Each file names the previous file of its writer, and an empty marker
-names the writer's newest file. These links let `verification` name any file that is missing.
+is complete and never changes. Each file names the previous file of its run, and an empty marker
+names the run's newest file. These links let `verification` name any file that is missing. The
+segments of a run also form a hash chain, which `replay` checks.
 
 A failed write raises OSError. The caller must then call `abort` on the file.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
+import secrets
 import tempfile
 import threading
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from itertools import accumulate, chain
 from typing import Final
 
 from petcd.base.buckets import Row
 from petcd.core.mvcc.revision import KEY_BUCKET, main_bound
 from petcd.storage.backup import records
-from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.ancestry import branches_of
+from petcd.storage.backup.catalog import Timeline, read_catalog, read_timeline
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.framing import FrameWriter
-from petcd.storage.backup.names import LATEST, TIMELINE, WRITER, file_name
-from petcd.storage.backup.reading import read_records
-from petcd.storage.backup.records import Change, Changes, End, Hash, Mark, Position, Rows
-from petcd.storage.files import FILE_MODE, OsFiles, sync_directory
+from petcd.storage.backup.errors import BackupError, CorruptFile, KeyRejected
+from petcd.storage.backup.framing import FrameWriter, is_encrypted
+from petcd.storage.backup.names import (
+    ALIVE,
+    GAP,
+    LATEST,
+    SNAPSHOT_REQUEST,
+    TIMELINE,
+    WRITER,
+    file_name,
+    parse_name,
+)
+from petcd.storage.backup.reading import read_records, read_start
+from petcd.storage.backup.records import (
+    Change,
+    Changes,
+    End,
+    Hash,
+    Mark,
+    Position,
+    Rows,
+    Run,
+    Start,
+    Tail,
+)
+from petcd.storage.files import FILE_MODE, OsFiles, sync_data, sync_directory
 
 # These limits bound the memory of readers, and how long encoding one record holds the GIL. A record
 # exceeds RECORD_BYTES by at most one row.
@@ -39,20 +65,33 @@ _SYNC_BYTES: Final = 16 << 20
 
 
 class TimelineWriter:
-    """Creates the files of one writer in one timeline. Files may be open on several threads.
+    """Creates the files of a new run in one timeline. Files may be open on several threads.
 
-    `directory` must exist. Only one process at a time may use a `writer` name in a timeline.
-    Raises OSError.
+    `directory` must exist. Raises OSError, and KeyRejected if the backup is encrypted and `keys`
+    is None.
     """
 
     def __init__(
-        self, directory: str, *, timeline: str, writer: str, keys: Keys | None = None
+        self,
+        directory: str,
+        *,
+        timeline: str,
+        writer: str,
+        keys: Keys | None = None,
+        run: Run | None = None,
     ) -> None:
+        if keys is None:
+            _reject_plaintext(directory, timeline)
         assert TIMELINE.fullmatch(timeline) and WRITER.fullmatch(writer), (timeline, writer)
         self.directory = directory
         self.timeline = timeline
         self.writer = writer
         self.keys = keys
+        self.run = run or Run()
+        self.run_name = f"{writer}x{secrets.token_hex(6)}"
+        self.digest = _digest(self.run.parent, self.run_name.encode())
+        self.latest: tuple[str, ...] = ()
+        self._alive = ""
         self.path = os.path.join(directory, timeline)
         self.temporary_prefix = f".{writer}-"
         self.lock = threading.Lock()  # Held while a file is linked to its predecessor and renamed.
@@ -61,16 +100,47 @@ class TimelineWriter:
         for name in os.listdir(self.path):
             if name.startswith(self.temporary_prefix):
                 OsFiles().remove(os.path.join(self.path, name))
-        latest = read_timeline(directory, timeline).latest
-        self.latest = tuple(file.name for file in latest if file.writer == writer)
 
-    def snapshot(self) -> SnapshotWriter:
-        """Begin a snapshot."""
-        return SnapshotWriter(self, None)
+    def snapshot(self, tail: Tail | None = None) -> SnapshotWriter:
+        """Begin a snapshot whose last revisions are `tail`."""
+        return SnapshotWriter(self, None, Start(self.run, "", tail or Tail()), self.run_name)
 
-    def segment(self, start: Position) -> SegmentWriter:
-        """Begin a segment for the changes after `start`."""
-        return SegmentWriter(self, start)
+    def segment(self, start: Position, *, fills_gap: bool = False) -> SegmentWriter:
+        """Begin a segment for the changes after `start`.
+
+        A segment that `fills_gap` precedes the run's first segment, but is written concurrently.
+        It is therefore outside the hash chain, like a snapshot.
+        """
+        header = Start(self.run, "" if fills_gap else self.digest)
+        return SegmentWriter(self, start, header, self.run_name + GAP * fills_gap)
+
+    def merged_segment(self, first: str) -> SegmentWriter:
+        """Begin a segment that replaces the segment at the path `first` and its successors."""
+        file = parse_name(os.path.basename(first))
+        assert file is not None, first
+        return SegmentWriter(self, file.start, read_start(first, self.keys), file.run)
+
+    def branch(self) -> Timeline:
+        """List the branch to which this run belongs, which is empty if its files are gone."""
+        timeline, parent = read_timeline(self.directory, self.timeline), parse_name(self.run.parent)
+        run = parent.run if parent is not None and not self.latest else self.run_name
+        found = (one for one in branches_of(timeline, self.keys) if run in one.whole_runs)
+        return next(found, replace(timeline, snapshots=[], segments=[]))
+
+    def mark_alive(self, mark: Mark) -> None:
+        """Record that the state at `mark` was still current at the mark's time."""
+        old, self._alive = self._alive, file_name(None, mark, self.run_name) + ALIVE
+        create_marker(os.path.join(self.path, self._alive))
+        if old not in ("", self._alive):
+            OsFiles().remove(os.path.join(self.path, old))
+
+    def take_snapshot_request(self) -> bool:
+        """Return whether a user has requested a snapshot. Only one writer gets each request."""
+        try:
+            os.unlink(os.path.join(self.path, SNAPSHOT_REQUEST))
+        except FileNotFoundError:
+            return False
+        return True
 
     def add_latest(self, name: str, *, replaces: tuple[str, ...]) -> None:
         """Create a `.latest` marker for the file `name`, and remove the markers of `replaces`."""
@@ -83,8 +153,12 @@ class TimelineWriter:
 class FileWriter:
     """The operations that snapshots and segments share."""
 
-    def __init__(self, owner: TimelineWriter, start: Position | None) -> None:
+    def __init__(
+        self, owner: TimelineWriter, start: Position | None, header: Start, run: str
+    ) -> None:
         self._owner = owner
+        self._run = run
+        self._digest = header.digest
         self._start = start
         self._last: Mark | None = None
         self._is_marked = False  # Whether a mark follows the last rows and changes.
@@ -93,6 +167,7 @@ class FileWriter:
         fd, self._temporary = tempfile.mkstemp(".tmp", owner.temporary_prefix, owner.path)
         self._file = os.fdopen(fd, "wb")
         self._frames = FrameWriter(self._file, owner.keys)
+        self._frames.write(records.encode(header))
 
     @property
     def size(self) -> int:
@@ -114,20 +189,29 @@ class FileWriter:
         """Sync the file, give it its final name, and return its path."""
         assert self._last is not None and self._is_marked, "the file does not end with a mark"
         owner = self._owner
-        name = file_name(self._start, self._last, owner.writer)
+        name = file_name(self._start, self._last, self._run)
         path = os.path.join(owner.path, name)
         if self._synced:
             self._sync()  # Sync most of a large file without holding the lock.
         with owner.lock:
             is_merged = self._copied_links is not None
-            links = owner.latest if self._copied_links is None else self._copied_links
-            end = End(owner.timeline, name, tuple(sorted(set(links) - {name})), is_merged)
+            own_links = owner.latest or (owner.run.parent,)
+            links = own_links if self._copied_links is None else self._copied_links
+            # A restore skips the segments that end where they start, so the chain skips them too.
+            is_chained = self._digest and not is_merged and self._start != self._last.position
+            if is_chained:
+                self._digest = _digest(self._digest, self._frames.checksum + name.encode())
+            previous = tuple(sorted(set(links) - {name, ""}))
+            end = End(owner.timeline, name, previous, is_merged, self._digest)
             self._frames.write(records.encode(end), is_last=True)
             self._sync()
             self._file.close()
             os.rename(self._temporary, path)
             sync_directory(owner.path)
-            owner.add_latest(name, replaces=() if is_merged else owner.latest)
+            if is_chained:
+                owner.digest = self._digest
+            if self._run.startswith(owner.run_name):
+                owner.add_latest(name, replaces=() if is_merged else owner.latest)
         return path
 
     def abort(self) -> None:
@@ -151,7 +235,7 @@ class FileWriter:
 
     def _sync(self) -> None:
         self._file.flush()
-        os.fsync(self._file.fileno())
+        sync_data(self._file.fileno())
         self._synced = self.size
 
 
@@ -168,8 +252,8 @@ class SnapshotWriter(FileWriter):
 class SegmentWriter(FileWriter):
     """Writes the changes after a position, with a mark after each batch of whole Raft entries."""
 
-    def __init__(self, owner: TimelineWriter, start: Position) -> None:
-        super().__init__(owner, start)
+    def __init__(self, owner: TimelineWriter, start: Position, header: Start, run: str) -> None:
+        super().__init__(owner, start, header, run)
         self._last_row = main_bound(start.revision + 1)
         self._copied: set[str] = set()
 
@@ -208,10 +292,34 @@ class SegmentWriter(FileWriter):
                 self.mark(record)
             elif isinstance(record, Hash):
                 self.add_hash(record)
+            elif isinstance(record, Start):
+                if record.digest != self._digest:
+                    raise CorruptFile(path, "it does not continue the previous segment")
             else:
+                self._digest = record.digest
                 links = (self._copied_links or set()) | set(record.previous)
                 self._copied_links = links - self._copied
                 self._copied.add(record.name)
+
+
+def _digest(previous: str, data: bytes) -> str:
+    return hashlib.sha256(previous.encode() + data).hexdigest()
+
+
+def _reject_plaintext(directory: str, name: str) -> None:
+    """Raise KeyRejected if the timeline is encrypted, or is new in an encrypted directory."""
+    own = read_timeline(directory, name)
+    for timeline in [own] if own.files else read_catalog(directory):
+        for file in timeline.snapshots + timeline.segments[-1:]:
+            try:
+                if not is_encrypted(timeline.path(file)):
+                    continue
+            except (BackupError, FileNotFoundError):
+                continue
+            raise KeyRejected(
+                f"cannot add unencrypted files to the encrypted backup in {directory}; pass its "
+                "key file (--backup-key-file or --key-file), or back up to another directory"
+            )
 
 
 def create_marker(path: str) -> None:

@@ -20,7 +20,7 @@ from types import TracebackType
 from typing import Final
 
 from petcd.base.buckets import CHUNK_ROWS
-from petcd.base.slices import SLICE_BYTES
+from petcd.base.steps import STEP_BYTES
 from petcd.storage.bbolt.page import (
     BRANCH,
     BUCKET,
@@ -296,7 +296,7 @@ class BoltFile:
 def merge_leaves(
     file: BoltFile, bucket: bytes, leaves: Iterator[list[Row]], key_bytes_max: int
 ) -> Iterator[list[Row]]:
-    """Combine the rows of consecutive leaves into chunks of about CHUNK_ROWS or SLICE_BYTES.
+    """Combine the rows of consecutive leaves into chunks of about CHUNK_ROWS or STEP_BYTES.
 
     Raises BoltCorrupt for a key longer than `key_bytes_max`, unless that limit is 0.
     """
@@ -308,7 +308,7 @@ def merge_leaves(
                 raise BoltCorrupt(file.path, f"a key of {len(key)} bytes in {bucket.decode()}")
             size += len(value)
         chunk += rows
-        if len(chunk) >= CHUNK_ROWS or size >= SLICE_BYTES:
+        if len(chunk) >= CHUNK_ROWS or size >= STEP_BYTES:
             yield chunk
             chunk, size = [], 0
     if chunk:

@@ -2,7 +2,7 @@
 
 Design decisions:
 
-* There is one LMDB environment in one file, ``db``, with one named database per bucket. Commits are
+* There is one LMDB environment in one file, ``db``, with the layout of `tables`. Commits are
   synced (LMDB's ``sync`` and ``metasync`` options). LMDB then survives a power loss, because it
   never overwrites pages in use and writes the new root last. ``writemap`` is off: with a writable
   map, a stray memory write could corrupt the file, and the file would have to be as large as the
@@ -17,15 +17,14 @@ Design decisions:
 * All reads outside a view share one read transaction, which is renewed after each commit.
 * Commits and long reads run in a worker thread. py-lmdb releases the GIL for each row and
   reacquires it before the waiting event loop can wake up, so the loop would only get the GIL after
-  Python's thread switch interval (5 ms). Workers therefore process rows in small groups (slices)
+  Python's thread switch interval (5 ms). Workers therefore process rows in small groups
   and sleep briefly between groups to let the loop run. While a worker writes 10,000 rows every 100
   ms, a busy event loop completes 3-7% fewer iterations.
 * Readahead stays on. With a cold cache, scanning a million rows takes 1.4 s with readahead and 5-8
   s without. With a warm cache it takes 0.4 s.
 
 A new database file is written under a temporary name, synced and then renamed, so a file with the
-final name is always complete. Defragmentation writes its copy in the same way. LMDB has no
-checksums, so members detect corrupt values by comparing hashes of their stores.
+final name is always complete. Defragmentation writes its copy in the same way.
 
 Source: LMDB's documentation. Further measurements are next to the constants.
 """
@@ -36,7 +35,7 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -44,8 +43,8 @@ from typing import Any, Final
 import lmdb
 
 from petcd.base.buckets import CHUNK_ROWS, Row
-from petcd.base.slices import take_slice
-from petcd.storage.backend import BUCKETS, KEY_BYTES_MAX, NAMED, Batch
+from petcd.storage.backend import BUCKETS, NAMED, Batch
+from petcd.storage.checksums import Verifier
 from petcd.storage.errors import (
     BackendBusy,
     BackendCorrupt,
@@ -56,7 +55,16 @@ from petcd.storage.errors import (
 from petcd.storage.files import FILE_MODE, sync_directory
 from petcd.storage.lmdb import address_space, long_keys
 from petcd.storage.lmdb.guarded_copy import write_guarded
-from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, written_rows
+from petcd.storage.lmdb.pages import check_pages
+from petcd.storage.lmdb.tables import (
+    TREES_MAX,
+    Table,
+    create_trees,
+    open_tables,
+    read_commits,
+    write_commits,
+)
+from petcd.storage.overlay import ROW_BYTES, Overlay, RowBatch, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
 
 # Maximum concurrent read transactions: the backend's own, plus one per view.
@@ -64,11 +72,11 @@ READERS_MAX: Final = 126
 # The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
 _LOCK_BYTES: Final = 64 * (READERS_MAX + 8)
 # A commit writes its rows in groups, and sleeps between groups so that the event loop can take the
-# GIL. It aims for _SLICES groups, but keeps the number of rows per group between these two bounds.
-# A row takes 0.25-0.5 us, so the event loop waits at most 0.5 ms for the GIL.
-SLICE_ROWS_MIN: Final = 250
-SLICE_ROWS_MAX: Final = 1000
-_SLICES: Final = 16
+# GIL. It aims for _GROUPS groups, but keeps the number of rows per group between these two bounds.
+# A row takes about 1 us, so the event loop waits at most 1 ms for the GIL.
+GROUP_ROWS_MIN: Final = 250
+GROUP_ROWS_MAX: Final = 1000
+_GROUPS: Final = 16
 _SLEEP_S: Final = 0.0001
 # ``write_database`` commits its transaction each time it has written this many bytes.
 _TRANSACTION_BYTES: Final = 16 << 20
@@ -76,6 +84,8 @@ _TRANSACTION_BYTES: Final = 16 << 20
 # LMDB errors that indicate a corrupt or incompatible file.
 _CORRUPTION_ERRORS: Final = (
     lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError,
+    lmdb.BadDbiError, lmdb.BadTxnError, lmdb.CursorFullError, lmdb.IncompatibleError,
+    lmdb.KeyExistsError, lmdb.NotFoundError, lmdb.PageFullError,
 )  # fmt: skip
 # Some py-lmdb releases bundle two LMDB versions. They write the older version's data format unless
 # an environment variable selects the newer one. Always use the older format, because it is the only
@@ -85,6 +95,7 @@ _DATA_FORMAT: Final[dict[str, Any]] = (
 )
 _NEW: Final = ".new"
 _DEFRAG: Final = ".defrag.tmp"
+CONVERTED: Final = ".converted"
 LOCK: Final = "-lock"
 """The suffix that LMDB appends to the database path to name its lock file."""
 
@@ -120,13 +131,12 @@ class LmdbView:
     """The LMDB implementation of ``backend.View``. It holds its own read transaction, so it keeps
     seeing the rows that were committed when it was opened."""
 
-    __slots__ = ("_databases", "_owner", "_path", "_txn", "_views")
+    __slots__ = ("_owner", "_tables", "_txn", "_views")
 
-    def __init__(self, path: str, txn: Any, databases: dict[bytes, Any], views: Views) -> None:
-        self._path = path
+    def __init__(self, txn: Any, tables: dict[bytes, Table], views: Views) -> None:
         self._owner = threading.get_ident()
         self._txn = txn
-        self._databases = databases
+        self._tables = tables
         self._views = views
         views.open.add(self)
 
@@ -142,23 +152,13 @@ class LmdbView:
         In a worker thread, sleeps after each chunk to let the event loop run.
         """
         sleep_s = 0.0 if threading.get_ident() == self._owner else _SLEEP_S
-        try:
-            stored = _rows_from(self._txn, self._databases[bucket], bucket, start)
-            if stored is None:
-                return
-            may_be_large = _may_be_large(self._txn, self._databases[bucket])
-            is_full = True
-            while is_full:
-                chunk, is_full = _next_rows(stored, rows, may_be_large)
-                if chunk and end is not None and chunk[-1][0] >= end:
-                    yield [row for row in chunk if row[0] < end]
-                    return
-                if chunk:
-                    yield chunk
-                if is_full:
-                    time.sleep(sleep_s)
-        except lmdb.Error as error:
-            raise BackendCorrupt(self._path, str(error)) from error
+        follows: bytes | None = start
+        while follows is not None:
+            chunk, follows = self._tables[bucket].rows(self._txn, follows, end, rows)
+            if chunk:
+                yield chunk
+            if follows is not None:
+                time.sleep(sleep_s)
 
     def close(self) -> None:
         """End the transaction. Callable from any thread."""
@@ -173,24 +173,27 @@ class LmdbView:
 class LmdbBackend(PendingWrites):
     """A ``backend.Backend`` on the LMDB file `path`, which is created if it does not exist.
 
-    Raises BackendCorrupt if the file cannot be opened.
+    The file's pages are validated first, because LMDB crashes on some corrupt pages. `is_fresh`
+    skips that for a file that this process has just written. Raises BackendCorrupt.
     """
 
     __slots__ = (
-        "_databases",
+        "_commits",
         "_defragmenting",
         "_env",
         "_failed",
         "_file_bytes",
         "_live_bytes",
+        "_manifest_bytes",
         "_path",
         "_read",
         "_retired",
+        "_tables",
         "_views",
     )
 
-    def __init__(self, path: str) -> None:
-        super().__init__()
+    def __init__(self, path: str, *, is_fresh: bool = False) -> None:
+        super().__init__(Verifier(path))
         self._path = path
         self._failed = ""
         self._defragmenting = False
@@ -198,14 +201,17 @@ class LmdbBackend(PendingWrites):
         self._retired: list[Views] = []  # Views of replaced files that may still be open.
         self._env: Any = None
         self._read: Any = None
-        self._databases: dict[bytes, Any] = {}
+        self._tables: dict[bytes, Table] = {}
+        self._commits = -1  # The file's commit counter, or -1 in a file without checksums.
         self._file_bytes = 0
-        self._live_bytes = 0
+        self._live_bytes = self._manifest_bytes = 0
         try:
-            for leftover in (_NEW, _NEW + LOCK, _DEFRAG, LOCK):
+            for leftover in (_NEW, _NEW + LOCK, _DEFRAG, CONVERTED, CONVERTED + _NEW, LOCK):
                 _remove(path + leftover)
             if not os.path.exists(path):
                 write_database(path, ())
+            elif not is_fresh:
+                check_pages(path)
         except OSError as error:
             raise DataDirUnusable(path, error.strerror or str(error)) from error
         self._open()
@@ -214,6 +220,11 @@ class LmdbBackend(PendingWrites):
     def path(self) -> str:
         """The path of the database file."""
         return self._path
+
+    @property
+    def has_checksums(self) -> bool:
+        """Whether the file has checksums. Only offline tools use a file that has none."""
+        return self._commits >= 0
 
     def write_commit(self, batch: Batch) -> None:
         """Write and sync the batch from a worker thread, pausing to let the event loop run."""
@@ -237,43 +248,31 @@ class LmdbBackend(PendingWrites):
         return self._file_bytes
 
     def size_in_use(self) -> int:
-        """Return the size in bytes of the pages in use, plus an estimate for the pending writes."""
-        return self._live_bytes + self.pending_bytes()
+        """Return the size in bytes of the rows' pages, plus an estimate for the pending writes."""
+        return self._live_bytes - self._manifest_bytes + self.pending_bytes()
+
+    def manifest_bytes(self) -> int:
+        """Return the size in bytes of the manifests' pages."""
+        return self._manifest_bytes
 
     def snapshot_view(self) -> LmdbView:
         """Return a view of the last commit.
 
         Close the view promptly. While it is open, LMDB cannot reuse freed pages, so the file grows.
         """
-        return LmdbView(self._path, self._env.begin(), self._databases, self._views)
+        return LmdbView(self._begin_read(), self._tables, self._views)
 
     def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
         """Return a key's value as of the last commit, or None. Raises BackendCorrupt."""
-        try:
-            value: bytes | None = self._read.get(key[:KEY_BYTES_MAX], None, self._databases[bucket])
-        except lmdb.BadValsizeError:
-            return None  # LMDB cannot store an empty key.
-        except lmdb.Error as error:
-            raise BackendCorrupt(self._path, str(error)) from error
-        if len(key) < KEY_BYTES_MAX or value is None:
-            return value
-        if bucket in NAMED:
-            return long_keys.find(key, value)
-        return value if len(key) == KEY_BYTES_MAX else None
+        return self._tables[bucket].get(self._read, key)
 
-    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
+    def stored_many(self, bucket: bytes, keys: list[bytes]) -> list[bytes]:
+        """Return the values of the first `keys` as of the last commit. Raises BackendCorrupt."""
+        return self._tables[bucket].get_many(self._read, keys)
+
+    def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` rows of a range as of the last commit. Raises BackendCorrupt."""
-        database = self._databases[bucket]
-        try:
-            stored = _rows_from(self._read, database, bucket, start)
-            if stored is None:
-                return [], None
-            rows, is_full = _next_rows(stored, limit, _may_be_large(self._read, database))
-        except lmdb.Error as error:
-            raise BackendCorrupt(self._path, str(error)) from error
-        if end is not None and rows and rows[-1][0] >= end:
-            return [row for row in rows if row[0] < end], None
-        return rows, rows[-1][0] + b"\0" if is_full else None
+        return self._tables[bucket].rows(self._read, start, end, limit)
 
     def begin_defragment(self) -> None:
         """Suspend commits for a defragmentation. Raises BackendBusy."""
@@ -284,7 +283,8 @@ class LmdbBackend(PendingWrites):
     def write_defragment(self) -> None:
         """Write and sync a compacted copy of the file, on any thread.
 
-        Raises CopyFailed, also if the copy would use the disk space that the WAL needs.
+        Raises BackendCorrupt. Raises CopyFailed, also if the copy would use the disk space that the
+        WAL needs.
         """
         directory = os.path.dirname(self._path) or "."
         self._write_copy(lambda fd: write_guarded(fd, directory, self._live_bytes, self._copy_to))
@@ -293,6 +293,10 @@ class LmdbBackend(PendingWrites):
         self._env.copyfd(fd, compact=True)
 
     def _write_copy(self, write: Callable[[int], None]) -> None:
+        with closing(self.snapshot_view()) as view:
+            for name in BUCKETS:
+                for _ in view.scan_chunks(name, b"", None):  # Reading verifies the rows.
+                    rest()
         target = self._path + _DEFRAG
         try:
             fd = os.open(target, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
@@ -312,7 +316,7 @@ class LmdbBackend(PendingWrites):
 
     def end_defragment(self) -> None:
         """Replace the file with the compacted copy and resume commits. Raises StorageFailed."""
-        self._switch_to(self._path + _DEFRAG)()
+        self.switch_to(self._path + _DEFRAG)()
         self._held = self._defragmenting = False
 
     def defragment(self) -> None:
@@ -320,7 +324,7 @@ class LmdbBackend(PendingWrites):
         self.begin_defragment()
         try:
             self._write_copy(self._copy_to)  # offline, so the copy may use all free space
-        except CopyFailed:
+        except (BackendCorrupt, CopyFailed):
             self.cancel_defragment()
             raise
         self.end_defragment()
@@ -347,10 +351,13 @@ class LmdbBackend(PendingWrites):
         """
         assert self._batch is None and not self._defragmenting, "replaced while it is in use"
         self.drop_pending()
-        return self._switch_to(path)
+        return self.switch_to(path)
 
-    def _switch_to(self, path: str) -> Callable[[], None]:
-        """Rename `path` over the database and open it. Return a function to close the old file."""
+    def switch_to(self, path: str) -> Callable[[], None]:
+        """Rename `path` over the database and open it. Return a function to close the old file.
+
+        Pending writes are kept, and apply on top of the rows in `path`.
+        """
         self._read.abort()
         views, self._views = self._views, Views()
         views.replaced.append(self._env)
@@ -374,7 +381,8 @@ class LmdbBackend(PendingWrites):
         try:
             _extend_to_last_page(self._path, self._env)
             with self._env.begin(write=True) as txn:
-                self._databases = {name: self._env.open_db(name, txn=txn) for name in BUCKETS}
+                self._tables = open_tables(self._env, txn, self.verifier, create=True)
+                self._commits = read_commits(txn)
             # A killed process may have left a commit only in the page cache. Sync it, because this
             # process treats everything in the file as durable.
             self._env.sync(True)
@@ -390,38 +398,66 @@ class LmdbBackend(PendingWrites):
         self._env.close()
         self._env = None
 
+    def _begin_read(self) -> Any:
+        """Start a read transaction on the last commit. Raises BackendCorrupt."""
+        commits = self._commits  # Read first, because a worker may be committing.
+        try:
+            txn = self._env.begin()
+            self._check_commits(txn, commits)
+        except _CORRUPTION_ERRORS as error:
+            raise self.verifier.corrupt(str(error)) from error
+        return txn
+
+    def _check_commits(self, txn: Any, commits: int) -> None:
+        if read_commits(txn) < commits:
+            raise self.verifier.corrupt("the file has lost its latest commit")
+
     def _renew(self) -> None:
         """Start a read transaction on the last commit and update the cached sizes."""
-        self._read = self._env.begin()
+        self._read = self._begin_read()
         page_bytes = self._env.stat()["psize"]
-        live = 2 + _pages(self._env.stat())
-        for database in self._databases.values():
-            live += _pages(self._read.stat(database))
-        self._live_bytes = live * page_bytes
+        live, manifests = 2 + _pages(self._env.stat()), 0
+        try:
+            for table in self._tables.values():
+                live += _pages(self._read.stat(table.tree))
+                if table.manifest is not None:
+                    manifests += _pages(self._read.stat(table.manifest))
+        except lmdb.Error as error:
+            raise self.verifier.corrupt(str(error)) from error
+        self._live_bytes = (live + manifests) * page_bytes
+        self._manifest_bytes = manifests * page_bytes
         self._file_bytes = (self._env.info()["last_pgno"] + 1) * page_bytes
+        if self._live_bytes > self._file_bytes:  # A wrong size would raise the NOSPACE alarm.
+            raise self.verifier.corrupt("the trees record more pages than the file has")
 
     def _write(self, batch: Batch, sleep_s: float) -> None:
         if self._failed:
             raise StorageFailed(self._path, self._failed)
-        rows = min(max(batch.operations // _SLICES, SLICE_ROWS_MIN), SLICE_ROWS_MAX)
+        rows = min(max(batch.operations // _GROUPS, GROUP_ROWS_MIN), GROUP_ROWS_MAX)
         try:
             # Unregister dead readers, such as a killed backup, so that their pages can be reused.
             self._env.reader_check()
             with self._env.begin(write=True) as txn:
+                if self.has_checksums:
+                    self._check_commits(txn, self._commits)
+                    write_commits(txn, self._commits + 1)
                 for bucket, overlay in batch.overlays.items():
-                    database = self._databases[bucket]
+                    table = self._tables[bucket]
                     writes = overlay
                     if bucket in NAMED:
-                        stored = partial(txn.get, default=None, db=database)
-                        writes = long_keys.shortened(overlay, stored)
-                    _write_overlay(txn, database, writes, rows, sleep_s)
+                        writes = long_keys.shortened(overlay, partial(table.get_packed, txn))
+                    _write_overlay(txn, table, writes, rows, sleep_s)
+        except _CORRUPTION_ERRORS as error:
+            raise self.verifier.corrupt(str(error)) from error
         except (lmdb.Error, OSError) as error:
             self._failed = str(error)
             raise StorageFailed(self._path, self._failed) from error
+        if self.has_checksums:
+            self._commits += 1
         batch.written = True
 
 
-def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s: float) -> None:
+def _write_overlay(txn: Any, table: Table, overlay: Overlay, rows: int, sleep_s: float) -> None:
     """Write the overlay's deletes and then its puts to the LMDB transaction `txn`.
 
     Sleeps for `sleep_s` after every `rows` rows, so that the event loop can take the GIL.
@@ -429,45 +465,11 @@ def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s
     deletes = iter(overlay.deletes)
     # Sorting all deletes at once would hold the GIL for too long.
     while part := sorted(islice(deletes, rows)):
-        for key in part:
-            txn.delete(key, b"", database)
+        table.delete(txn, part)
         time.sleep(sleep_s)
-    cursor = txn.cursor(database)
-    last = cursor.key() if cursor.last() else b""
     for pairs in written_rows(overlay, rows):
-        consumed, added = cursor.putmulti(pairs, append=last < pairs[0][0])
-        assert consumed == added == len(pairs), f"{added} of {len(pairs)} rows written"
+        table.put(txn, pairs)
         time.sleep(sleep_s)
-
-
-def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator[Row] | None:
-    """Return an iterator over the stored rows from `start`, or None if there are none."""
-    cursor = txn.cursor(database)
-    if not cursor.set_range(long_keys.stored_key(start) if bucket in NAMED else start):
-        return None
-    stored: Iterator[Row] = cursor.iternext(True, True)
-    return long_keys.unpacked_rows(stored, start) if bucket in NAMED else stored
-
-
-def _may_be_large(txn: Any, database: Any) -> bool:
-    """Return whether the bucket has any large value.
-
-    LMDB stores a value on overflow pages if it exceeds about half a page, so this checks for
-    overflow pages.
-    """
-    return bool(txn.stat(database)["overflow_pages"])
-
-
-def _next_rows(stored: Iterator[Row], rows_max: int, may_be_large: bool) -> tuple[list[Row], bool]:
-    """Take up to `rows_max` rows from `stored`, and return them and whether a limit was reached.
-
-    If `may_be_large` is set, reading also stops after SLICE_BYTES of values. Otherwise the values
-    are known to be small and their bytes are not counted, which saves a third of the scan time.
-    """
-    if may_be_large:
-        return take_slice(stored, rows_max)
-    rows = list(islice(stored, rows_max))
-    return rows, len(rows) == rows_max
 
 
 def _pages(stat: dict[str, int]) -> int:
@@ -488,7 +490,7 @@ def open_environment(path: str, sync: bool = True, read_only: bool = False) -> A
                 path,
                 map_size=map_bytes,
                 subdir=False,
-                max_dbs=len(BUCKETS),
+                max_dbs=TREES_MAX,
                 max_readers=READERS_MAX,
                 mode=FILE_MODE,
                 readahead=True,
@@ -535,7 +537,9 @@ def _extend_to_last_page(path: str, env: Any) -> None:
         os.truncate(path, size)
 
 
-def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]]]) -> None:
+def write_database(
+    path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]]], *, checksums: bool = True
+) -> None:
     """Atomically and durably create a database at `path`, replacing any existing file.
 
     `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
@@ -552,10 +556,12 @@ def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]
         env = open_environment(temporary, sync=False)
         try:
             with env.begin(write=True) as txn:
-                databases = {name: env.open_db(name, txn=txn) for name in BUCKETS}
+                if checksums:
+                    create_trees(env, txn)
+                tables = open_tables(env, txn, Verifier(path), create=True)
             for name, chunks in buckets:
                 rows = long_keys.shortened_chunks(chunks) if name in NAMED else chunks
-                _write_rows(env, databases[name], rows)
+                _write_rows(env, tables[name], rows)
             env.sync(True)
         finally:
             env.close()
@@ -569,17 +575,15 @@ def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]
         _remove(temporary)
 
 
-def _write_rows(env: Any, database: Any, chunks: Iterator[list[Row]]) -> None:
+def _write_rows(env: Any, table: Table, chunks: Iterator[list[Row]]) -> None:
     """Append rows in bounded transactions, because LMDB keeps uncommitted pages in memory."""
     more = True
     while more:
         more = False
         with env.begin(write=True) as txn:
-            cursor = txn.cursor(database)
             left = _TRANSACTION_BYTES
             for rows in chunks:
-                consumed, added = cursor.putmulti(rows, append=True)
-                assert consumed == added == len(rows), f"{added} of {len(rows)} rows written"
+                table.put(txn, rows)
                 rest()
                 left -= sum([ROW_BYTES + len(value) for _, value in rows])
                 if left <= 0:

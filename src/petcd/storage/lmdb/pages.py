@@ -15,12 +15,15 @@ before LMDB opens it, by visiting every page reachable from its newest commit:
     rows      fill the page from `upper` to its end without gaps
     tree      - 4 | flags 2 | depth 2 | branches 8 | leaves 8 | overflow 8 | rows 8 | root 8
 
+The keys in branch pages must separate the keys below them, or a lookup could miss a row that a scan
+finds.
+
 Any single flipped bit in this structure is detected, unless it only changes a value's length within
 its allocated space or shortens a list of free pages. An unreferenced page is not corruption: LMDB
 can leak pages and never reuses them. Checking a million small rows takes about 0.15 s.
 
-The check does not verify the contents of keys and values (members compare store hashes for that),
-does not work on a file in use, and repairs nothing.
+The check does not verify the contents of keys and values (`checksums` does that), does
+not work on a file in use, and repairs nothing.
 
 Source: the data format of LMDB 0.9.
 """
@@ -34,33 +37,33 @@ from typing import Final
 from petcd.storage.errors import BackendCorrupt
 
 # Page header: page number, page type, start and end of free space.
-_PAGE: Final = Struct("<Q2xHHH")
+PAGE: Final = Struct("<Q2xHHH")
 _LARGE: Final = Struct("<Q2xHI")  # Overflow page header: page number, page type, page count.
-_ROW: Final = Struct("<IHH")  # Row header: value size, row type, key size.
+ROW: Final = Struct("<IHH")  # Row header: value size, row type, key size.
 _META: Final = Struct("<IIQQ")  # Meta page: magic, version, map address, map size.
-_TREE: Final = Struct("<IHHQQQQQ")
-_ENDS: Final = Struct("<QQ")  # last page, transaction
+TREE: Final = Struct("<IHHQQQQQ")
+ENDS: Final = Struct("<QQ")  # last page, transaction
 _NUMBER: Final = Struct("<Q")
 
-_HEAD_BYTES: Final = 16
+HEAD_BYTES: Final = 16
 _ROW_BYTES: Final = 8
-_MAGIC: Final = 0xBEEFC0DE
+MAGIC: Final = 0xBEEFC0DE
 _VERSION: Final = 1
 _NO_PAGE: Final = 0xFFFF_FFFF_FFFF_FFFF
-_FREE_PAGES_AT: Final = _HEAD_BYTES + _META.size
-_MAIN_AT: Final = _FREE_PAGES_AT + _TREE.size
-_ENDS_AT: Final = _MAIN_AT + _TREE.size
-_PAGE_BYTES: Final = (512, 1024, 2048, 4096, 8192, 16384, 32768)
+FREE_PAGES_AT: Final = HEAD_BYTES + _META.size
+MAIN_AT: Final = FREE_PAGES_AT + TREE.size
+ENDS_AT: Final = MAIN_AT + TREE.size
+PAGE_BYTES: Final = (512, 1024, 2048, 4096, 8192, 16384, 32768)
 _DEPTH_MAX: Final = 32
 # The meta page may record up to this many more pages than the file contains. A valid file can be
 # shorter than recorded, because free pages at its end may never have been written.
 _UNWRITTEN_MAX: Final = 1 << 20
 # Flags of pages, rows and trees.
-_BRANCH: Final = 1
-_LEAF: Final = 2
+BRANCH: Final = 1
+LEAF: Final = 2
 _OVERFLOW: Final = 4
 _META_PAGE: Final = 8
-_LARGE_VALUE: Final = 1
+LARGE_VALUE: Final = 1
 _SUBTREE: Final = 2
 _INTEGER_KEYS: Final = 8
 
@@ -68,7 +71,7 @@ _INTEGER_KEYS: Final = 8
 def is_lmdb(path: str) -> bool:
     """Whether the file begins with LMDB's magic number. Raises OSError."""
     with open(path, "rb") as file:
-        return file.read(_HEAD_BYTES + 4)[_HEAD_BYTES:] == _MAGIC.to_bytes(4, "little")
+        return file.read(HEAD_BYTES + 4)[HEAD_BYTES:] == MAGIC.to_bytes(4, "little")
 
 
 def check_pages(path: str) -> None:
@@ -105,16 +108,16 @@ class _Walk:
 
     def run(self) -> None:
         meta = self._newest_meta()
-        last, _ = _ENDS.unpack_from(self._pages, meta + _ENDS_AT)
+        last, _ = ENDS.unpack_from(self._pages, meta + ENDS_AT)
         if last > self._length // self._page_bytes + _UNWRITTEN_MAX:
             raise self._corrupt(meta, f"the last page number {last} is out of range")
         self._seen = bytearray(last + 1)
         self._seen[0] = self._seen[1] = 1
-        self._tree(meta + _MAIN_AT)
+        self._tree(meta + MAIN_AT)
         for record in self._subtrees:
             self._tree(record)
         free: list[int] = []
-        self._tree(meta + _FREE_PAGES_AT, free)
+        self._tree(meta + FREE_PAGES_AT, free)
         self._free_pages(free)
 
     def _corrupt(self, offset: int, why: str) -> BackendCorrupt:
@@ -123,24 +126,24 @@ class _Walk:
 
     def _newest_meta(self) -> int:
         """Return the offset of the meta page that LMDB will use."""
-        if self._length < _HEAD_BYTES + _ENDS_AT + _ENDS.size:
+        if self._length < HEAD_BYTES + ENDS_AT + ENDS.size:
             raise self._corrupt(0, "the file ends inside its header")
         self._page_bytes = self._meta(0)
         if self._length < 2 * self._page_bytes or self._meta(self._page_bytes) != self._page_bytes:
             raise self._corrupt(self._page_bytes, "the two meta pages differ")
         transactions = [
-            _ENDS.unpack_from(self._pages, row_at + _ENDS_AT)[1] for row_at in (0, self._page_bytes)
+            ENDS.unpack_from(self._pages, row_at + ENDS_AT)[1] for row_at in (0, self._page_bytes)
         ]
         return 0 if transactions[0] >= transactions[1] else self._page_bytes
 
     def _meta(self, offset: int) -> int:
         """Validate a meta page's header and return the page size."""
-        number, kind, _, _ = _PAGE.unpack_from(self._pages, offset)
-        magic, version, _, _ = _META.unpack_from(self._pages, offset + _HEAD_BYTES)
-        page_bytes: int = _TREE.unpack_from(self._pages, offset + _FREE_PAGES_AT)[0]
-        if (number, kind, magic, version) != (offset and 1, _META_PAGE, _MAGIC, _VERSION):
+        number, kind, _, _ = PAGE.unpack_from(self._pages, offset)
+        magic, version, _, _ = _META.unpack_from(self._pages, offset + HEAD_BYTES)
+        page_bytes: int = TREE.unpack_from(self._pages, offset + FREE_PAGES_AT)[0]
+        if (number, kind, magic, version) != (offset and 1, _META_PAGE, MAGIC, _VERSION):
             raise self._corrupt(offset, "not an LMDB meta page")
-        if page_bytes not in _PAGE_BYTES:
+        if page_bytes not in PAGE_BYTES:
             raise self._corrupt(offset, f"invalid page size {page_bytes}")
         return page_bytes
 
@@ -152,7 +155,7 @@ class _Walk:
         Subtrees (buckets) found in its leaves are added to `_subtrees` for a later call. For the
         free list tree, pass `values` to collect the file offsets of its lists of free pages.
         """
-        _, flags, depth, *recorded = _TREE.unpack_from(self._pages, record)
+        _, flags, depth, *recorded = TREE.unpack_from(self._pages, record)
         root = recorded.pop()
         # A bucket's tree and the main tree must have no flags. The free list tree must have
         # _INTEGER_KEYS. Only its low flag byte is checked, because LMDB stores the flags of the
@@ -161,17 +164,21 @@ class _Walk:
         if flags != wanted or depth > _DEPTH_MAX or (root == _NO_PAGE) != (depth == 0):
             raise self._corrupt(record, "invalid tree record")
         found = [0, 0, 0, 0]  # branches, leaves, overflow pages, rows
-        level = [] if root == _NO_PAGE else [root]
+        # Each page, with the bounds of its keys. An empty upper bound means that there is none.
+        level: list[tuple[int, bytes, bytes]] = [] if root == _NO_PAGE else [(root, b"", b"")]
         while depth:
             depth -= 1
-            below: list[int] = []
-            for number in level:
+            below: list[tuple[int, bytes, bytes]] = []
+            for number, low, high in level:
                 if depth:
                     found[0] += 1
-                    below += self._branch(number)
+                    below += self._branch(number, low, high)
                 else:
                     found[1] += 1
-                    self._leaf(number, found, values)
+                    first, last = self._leaf(number, found, values)
+                    # The free list's keys are integers, which do not sort as bytes.
+                    if values is None and (first < low or (high and last >= high)):
+                        raise self._corrupt(number * self._page_bytes, "its keys are out of order")
             level = below
         if found != recorded:
             raise self._corrupt(record, f"tree counts are {found}, but the record has {recorded}")
@@ -184,13 +191,13 @@ class _Walk:
         """
         offset = self._claim(number, 1)
         page_bytes = self._page_bytes
-        own, has, lower, upper = _PAGE.unpack_from(self._pages, offset)
+        own, has, lower, upper = PAGE.unpack_from(self._pages, offset)
         if own != number or has != kind:
             raise self._corrupt(offset, f"its header has page number {own} and type {has:#x}")
-        if lower & 1 or not _HEAD_BYTES < lower <= upper <= page_bytes:
+        if lower & 1 or not HEAD_BYTES < lower <= upper <= page_bytes:
             raise self._corrupt(offset, f"invalid bounds: lower {lower}, upper {upper}")
-        count = (lower - _HEAD_BYTES) // 2
-        row_offsets = unpack_from(f"<{count}H", self._pages, offset + _HEAD_BYTES)
+        count = (lower - HEAD_BYTES) // 2
+        row_offsets = unpack_from(f"<{count}H", self._pages, offset + HEAD_BYTES)
         if len(set(row_offsets)) != count:
             raise self._corrupt(offset, "two rows have the same offset")
         return offset, row_offsets, upper
@@ -209,24 +216,31 @@ class _Walk:
             seen[each] = 1
         return number * page_bytes
 
-    def _branch(self, number: int) -> list[int]:
-        """Validate a branch page and return the numbers of its child pages."""
-        offset, row_offsets, upper = self._enter(number, _BRANCH)
+    def _key(self, row: int) -> bytes:
+        """Return the key of the row at file offset `row`."""
+        start = row + _ROW_BYTES
+        return self._pages[start : start + ROW.unpack_from(self._pages, row)[2]]
+
+    def _branch(self, number: int, start: bytes, end: bytes) -> list[tuple[int, bytes, bytes]]:
+        """Validate a branch page, and return its child pages with the bounds of their keys."""
+        offset, row_offsets, upper = self._enter(number, BRANCH)
         below: list[int] = []
         filled = 0
         last = self._page_bytes - _ROW_BYTES
         for row_at in row_offsets:
             if not upper <= row_at <= last:
                 raise self._corrupt(offset, f"invalid row offset {row_at}")
-            low, high, key_bytes = _ROW.unpack_from(self._pages, offset + row_at)
+            low, high, key_bytes = ROW.unpack_from(self._pages, offset + row_at)
             below.append(low | high << 32)
             filled += _ROW_BYTES + key_bytes + (key_bytes & 1)
         if filled != self._page_bytes - upper:
             raise self._corrupt(offset, f"{filled} bytes of rows do not match upper {upper}")
-        return below
+        bounds = [start, *[self._key(offset + row_at) for row_at in row_offsets[1:]], end]
+        return [(child, bounds[n], bounds[n + 1]) for n, child in enumerate(below)]
 
-    def _leaf(self, number: int, found: list[int], values: list[int] | None) -> None:
-        offset, row_offsets, upper = self._enter(number, _LEAF)
+    def _leaf(self, number: int, found: list[int], values: list[int] | None) -> tuple[bytes, bytes]:
+        """Validate a leaf page, and return its first and its last key."""
+        offset, row_offsets, upper = self._enter(number, LEAF)
         filled = 0
         last = self._page_bytes - _ROW_BYTES
         # The row headers are decoded by hand, which is faster than `struct` when compiled.
@@ -246,18 +260,19 @@ class _Walk:
         if filled != self._page_bytes - upper:
             raise self._corrupt(offset, f"{filled} bytes of rows do not match upper {upper}")
         found[3] += len(row_offsets)
+        return self._key(offset + row_offsets[0]), self._key(offset + row_offsets[-1])
 
     def _special(self, offset: int, value: int, size: int, kind: int, found: list[int]) -> int:
         """Validate a row that refers to overflow pages or to a subtree.
 
         Returns the number of bytes that the reference occupies in the leaf page.
         """
-        inside = _NUMBER.size if kind == _LARGE_VALUE else _TREE.size
+        inside = _NUMBER.size if kind == LARGE_VALUE else TREE.size
         if value + inside > offset + self._page_bytes:
             raise self._corrupt(offset, "a row extends past the end of the page")
-        if kind == _SUBTREE and size == _TREE.size:
+        if kind == _SUBTREE and size == TREE.size:
             self._subtrees.append(value)
-        elif kind == _LARGE_VALUE:
+        elif kind == LARGE_VALUE:
             found[2] += self._overflow(offset, _NUMBER.unpack_from(self._pages, value)[0], size)
         else:
             raise self._corrupt(offset, f"invalid row of type {kind:#x} and {size} bytes")
@@ -269,7 +284,7 @@ class _Walk:
         if (number + 1) * page_bytes > self._length:
             raise self._corrupt(offset, f"overflow page {number} is past the end of the file")
         own, kind, count = _LARGE.unpack_from(self._pages, number * page_bytes)
-        if own != number or kind != _OVERFLOW or not size <= count * page_bytes - _HEAD_BYTES:
+        if own != number or kind != _OVERFLOW or not size <= count * page_bytes - HEAD_BYTES:
             raise self._corrupt(
                 number * page_bytes, f"invalid overflow run: {size} bytes on {count} pages"
             )
@@ -279,7 +294,7 @@ class _Walk:
     def _large_value(self, value: int) -> int:
         """Return the file offset of a value stored on overflow pages."""
         number: int = _NUMBER.unpack_from(self._pages, value)[0]
-        return number * self._page_bytes + _HEAD_BYTES
+        return number * self._page_bytes + HEAD_BYTES
 
     # -- free pages ---------------------------------------------------------------------------
 

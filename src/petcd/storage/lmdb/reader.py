@@ -16,6 +16,7 @@ import lmdb
 
 from petcd.base.buckets import Row
 from petcd.storage.backend import BUCKETS
+from petcd.storage.checksums import Verifier
 from petcd.storage.errors import (
     BackendCorrupt,
     DataDirUnusable,
@@ -23,6 +24,7 @@ from petcd.storage.errors import (
     StorageError,
 )
 from petcd.storage.lmdb.backend import LOCK, LmdbView, Views, open_environment
+from petcd.storage.lmdb.tables import open_tables
 
 
 class ReadInterrupted(StorageError):
@@ -49,31 +51,29 @@ class LmdbReader:
         self._lock = _identity(path + LOCK)
         try:
             self._txn = self._env.begin()
-            self._databases = {
-                name: self._env.open_db(name, self._txn, create=False) for name in BUCKETS
-            }
+            self._tables = open_tables(self._env, self._txn, Verifier(path), create=False)
         except lmdb.Error as error:
             self._env.close()
             raise BackendCorrupt(path, str(error)) from error
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
         """Return the value of a key, or None. Raises BackendCorrupt."""
-        try:
-            value: bytes | None = self._txn.get(key, None, self._databases[bucket])
-        except lmdb.Error as error:
-            raise BackendCorrupt(self._path, str(error)) from error
-        return value
+        return self._tables[bucket].get(self._txn, key)
 
     def buckets(self) -> Iterator[tuple[bytes, Iterator[list[Row]]]]:
         """Yield each bucket's name and chunks of rows. Raises BackendCorrupt, ReadInterrupted."""
-        view = LmdbView(self._path, self._txn, self._databases, Views())
+        view = LmdbView(self._txn, self._tables, Views())
         for name in BUCKETS:
             yield name, self._undisturbed(view.scan_chunks(name, b"", None))
 
     def _undisturbed(self, chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
-        for chunk in chunks:
-            self._check_registration()
-            yield chunk
+        try:
+            for chunk in chunks:
+                self._check_registration()
+                yield chunk
+        except BackendCorrupt:
+            self._check_registration()  # Reused pages look corrupt too.
+            raise
         self._check_registration()
 
     def _check_registration(self) -> None:

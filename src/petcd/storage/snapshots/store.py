@@ -40,7 +40,6 @@ from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import CopyFailed
 from petcd.storage.lmdb.backend import LmdbBackend, replace_database, write_database
-from petcd.storage.lmdb.pages import check_pages
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.file import LOCAL_KEYS, read_checked_buckets, write_snapshot
 from petcd.storage.snapshots.stream import SnapshotStream
@@ -234,7 +233,7 @@ class SnapshotFiles:
         with BoltFile(str(body)) as file:
             buckets = read_checked_buckets(file)
             write_database(path, ((name, self._until_stopped(rows)) for name, rows in buckets))
-        staged = LmdbBackend(path)
+        staged = LmdbBackend(path, is_fresh=True)
         try:
             edit(staged)
             staged.commit()
@@ -342,6 +341,7 @@ def take_staged(store: MemoryStore) -> None:
     staged = store.staged
     assert staged is not None, "nothing is staged"
     store.buckets, store.row_bytes = staged.buckets, staged.row_bytes
+    store.manifests = staged.manifests
     store.staged = None
 
 
@@ -396,7 +396,6 @@ def _is_recorded(
 
 
 def _applied(path: str, applied: Callable[[Backend], int]) -> int:
-    check_pages(path)
     backend = LmdbBackend(path)
     try:
         return applied(backend)

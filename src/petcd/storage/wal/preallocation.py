@@ -18,8 +18,8 @@ batches of 200 entries (30 MB/s of WAL writes) there is no difference.
 The zeros go into a separate file, the spare, which becomes the next segment. If they were written
 to the end of the active segment, each WAL sync would also have to flush them. A new WAL therefore
 starts with a small segment, which is cheap to create. While that segment fills, a thread writes a
-full-size spare in small slices and syncs each slice, so a WAL sync never waits for more than one
-slice. The WAL rotates to the spare when its preallocated space is used up.
+full-size spare in small steps and syncs each step, so a WAL sync never waits for more than one
+step. The WAL rotates to the spare when its preallocated space is used up.
 
 Failing to create a spare (on a full disk) is not an error. The WAL grows its current file instead,
 and fails only if that file cannot grow. No spare is created if it would leave less than one segment
@@ -41,11 +41,11 @@ from petcd.storage.files import File, Files
 # It is not smaller, because preallocating the next segment adds syncs on the WAL's disk: with a 1
 # MiB first segment, those syncs would begin within seconds of startup.
 FIRST_SEGMENT_BYTES: Final = 8 << 20
-# Bytes of zeros written and synced at a time (one slice). A concurrent WAL sync is delayed by one
-# slice's transfer time, about 0.2 ms at 1 GB/s.
-SLICE_BYTES: Final = 256 << 10
+# Bytes of zeros written and synced at a time (one step). A concurrent WAL sync is delayed by one
+# step's transfer time, about 0.2 ms at 1 GB/s.
+FILL_BYTES: Final = 256 << 10
 # These two constants throttle the thread that fills the next WAL segment with zeros. After each
-# write of SLICE_BYTES, the thread sleeps for the duration of that write multiplied by (REST_TIMES +
+# write of FILL_BYTES, the thread sleeps for the duration of that write multiplied by (REST_TIMES +
 # WAL bytes per second / REST_WAL_BYTES). If the WAL is idle, the next segment is ready within two
 # seconds. Under full load, the sleeps are so long that few segments are preallocated. That is
 # intended: writing zeros would then cost more disk time than it saves.
@@ -53,13 +53,13 @@ REST_TIMES: Final = 3
 REST_WAL_BYTES: Final = 1_000_000
 SPARE_NAME: Final = "0.tmp"
 
-_ZEROS: Final = bytes(SLICE_BYTES)
+_ZEROS: Final = bytes(FILL_BYTES)
 
 
 def write_zeros(file: File, start: int, end: int) -> None:
     """Fill ``start..end`` with zeros, without syncing. Raises OSError."""
     while start < end:
-        size = min(SLICE_BYTES, end - start)
+        size = min(FILL_BYTES, end - start)
         file.write(start, _ZEROS[:size])
         start += size
 
@@ -96,7 +96,7 @@ class SpareSegment:
         return self._file is not None and self._filled >= self._size
 
     def step(self) -> bool:
-        """Write and sync up to SLICE_BYTES of zeros. Never raises OSError.
+        """Write and sync up to FILL_BYTES of zeros. Never raises OSError.
 
         Returns False if there is nothing to do or the write failed.
         """
@@ -108,7 +108,7 @@ class SpareSegment:
                 if self._file is None:
                     self._file = self._files.create(self.path)
                     self._filled = 0
-                end = min(self._filled + SLICE_BYTES, self._size)
+                end = min(self._filled + FILL_BYTES, self._size)
                 write_zeros(self._file, self._filled, end)
                 self._file.sync()
             except OSError as error:

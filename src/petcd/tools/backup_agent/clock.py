@@ -14,18 +14,15 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from petcd.client.errors import ClientError
+from petcd.storage.backup.clock import now_ms
 from petcd.tools.backup_agent.source import Source
 
 SAMPLE_INTERVAL_S: Final = 0.25
+STATUS_INTERVAL_S: Final = 5.0
 SAMPLES_MAX: Final = 100_000
 """Enough for a watch that lags by seven hours. Later revisions then get wider time intervals."""
 PRECISION_MS: Final = 1000
 """A time that is known to within this many milliseconds counts as exact."""
-
-
-def now_ms() -> int:
-    """Return the wall-clock time in milliseconds since the Unix epoch."""
-    return time.time_ns() // 1_000_000
 
 
 class Interval(NamedTuple):
@@ -63,7 +60,12 @@ class RevisionClock:
     def start_at(self, time_ms: int) -> None:
         """Record that all revisions that are still to be looked up were written after `time_ms`."""
         with self._lock:
-            self._earliest_ms = time_ms
+            self._earliest_ms = time_ms if time_ms <= now_ms() else 1  # by another clock
+
+    def clear(self) -> None:
+        """Forget the samples, because the wall clock has been set."""
+        with self._lock:
+            self._samples.clear()
 
     def interval(self, revision: int, received_ms: int) -> Interval:
         """Return when `revision` was written, given that its events arrived at `received_ms`.
@@ -80,9 +82,10 @@ class RevisionClock:
 
 
 class Sampler:
-    """Samples the cluster on a thread until `stop` is set.
+    """Samples the cluster on a thread, from `start` until `stop` is set.
 
-    `revision` and `raft_index` are the latest values, or 0 before the first sample.
+    `revision` and `raft_index` are the latest values, or 0 before the first sample. `current` is
+    the revision with the time at which it was last current, and `version` the storage version.
     """
 
     def __init__(self, source: Source, clock: RevisionClock, stop: threading.Event) -> None:
@@ -90,18 +93,28 @@ class Sampler:
         self._clock = clock
         self._stop = stop
         self.revision = self.raft_index = 0
+        self.current = 0, 0
+        self.version = ""
+        self._status_due_s = 0.0
+
+    def start(self) -> None:
+        """Start the thread."""
         threading.Thread(target=self._run, name="backup-sampler", daemon=True).start()
 
     def _run(self) -> None:
         while not self._stop.is_set():
             with suppress(ClientError):  # The watch fails too, and reports the cause.
-                self._sample()
+                self.sample()
             self._stop.wait(SAMPLE_INTERVAL_S)
 
-    def _sample(self) -> None:
+    def sample(self) -> None:
+        """Take one sample. Raises ClientError."""
         sent_ms = now_ms()
         revision = self._source.header().revision
-        self._clock.add(revision, sent_ms=sent_ms, received_ms=now_ms())
-        if revision != self.revision:
-            self.revision = revision
-            self.raft_index = self._source.raft_index()
+        if sent_ms <= (received_ms := now_ms()):
+            self._clock.add(revision, sent_ms=sent_ms, received_ms=received_ms)
+            self.current = revision, sent_ms
+        if revision != self.revision or time.monotonic() >= self._status_due_s:
+            self.revision, self._status_due_s = revision, time.monotonic() + STATUS_INTERVAL_S
+            status = self._source.status()
+            self.raft_index, self.version = status.raftIndex, status.storageVersion

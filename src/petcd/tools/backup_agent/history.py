@@ -2,7 +2,7 @@
 
 A restored or re-created cluster can have the ID of the old cluster, and reuses its revision
 numbers. Such a cluster is recognized because its revision or Raft index has gone back, or because
-it does not have the last change that was stored. For petcd, the timeline ID in a snapshot gives a
+it does not have the last changes that were stored. For petcd, the timeline ID in a snapshot gives a
 further check.
 
 In the files of `backup run`, the index of a position equals its revision. The Raft index is stored
@@ -16,6 +16,7 @@ from typing import Final
 
 from petcd.base.buckets import Row
 from petcd.client.errors import Compacted
+from petcd.core.cluster.versions import STORAGE_VERSION_KEY
 from petcd.core.member.meta import CONSISTENT_INDEX
 from petcd.core.member.timeline import TIMELINE_KEY
 from petcd.core.member.v2.notes import BUCKET as V2_BUCKET
@@ -24,7 +25,8 @@ from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, parse_row_key
 from petcd.storage.backup.catalog import Timeline
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.reading import read_records
-from petcd.storage.backup.records import Changes, Mark, Rows
+from petcd.storage.backup.records import ORIGIN_KEY, Changes, Mark, Rows, Tail
+from petcd.storage.backup.samples import REVISIONS, Sample
 from petcd.tools.backup_agent.source import Source
 from petcd.wire.fast.hot import kv_key
 from petcd.wire.kv import KeyValue
@@ -40,7 +42,9 @@ class History:
         revision: The last revision.
         compact_revision: The revision of the last known compaction, or 0.
         raft_index: A Raft index that the cluster has reached.
-        witness: The last row of the key bucket, which the cluster must still agree with.
+        witnesses: The last rows of the key bucket, which the cluster must still agree with.
+        origin: The row in which a restore has recorded the parent timeline, or empty.
+        version: The storage version, which follows the cluster version. 3.5 stores none.
         timeline_id: petcd's timeline ID, or empty.
         has_hidden_rows: Whether the cluster has v2 data, some of which watches do not report.
     """
@@ -48,7 +52,9 @@ class History:
     revision: int = 1
     compact_revision: int = 0
     raft_index: int = 0
-    witness: Row | None = None
+    witnesses: tuple[Row, ...] = ()
+    origin: bytes = b""
+    version: bytes = b"3.5.0"
     timeline_id: bytes = b""
     has_hidden_rows: bool = False
 
@@ -58,19 +64,29 @@ class History:
             self.revision = max(self.revision, parse_row_key(rows[-1][0])[0])
             # A revision bump leaves a row without a key. A key that ends in "/" may be a v2
             # directory, which petcd hides from reads.
-            if (key := kv_key(rows[-1][1])) and not key.endswith(b"/"):
-                self.witness = rows[-1]
+            found = [row for row in rows[-REVISIONS:] if kv_key(row[1])[-1:] not in (b"", b"/")]
+            self.witnesses = (*self.witnesses, *found)[-REVISIONS:]
         elif bucket == META_BUCKET:
             values = dict(rows)
             compacted = int.from_bytes(values.get(SCHEDULED_COMPACT, b"")[:8], "big")
             self.compact_revision = max(self.compact_revision, compacted)
             self.revision = max(self.revision, compacted)
+            self.version = values.get(STORAGE_VERSION_KEY, self.version)
             index = int.from_bytes(values.get(CONSISTENT_INDEX, b""), "big")
             self.raft_index = max(self.raft_index, index)
         elif bucket == _CLUSTER_BUCKET:
-            self.timeline_id = dict(rows).get(TIMELINE_KEY, self.timeline_id)
+            values = dict(rows)
+            self.timeline_id = values.get(TIMELINE_KEY, self.timeline_id)
+            self.origin = values.get(ORIGIN_KEY, self.origin)
         elif bucket == V2_BUCKET and rows:
             self.has_hidden_rows = True
+
+    def tail(self) -> Tail:
+        """Return the rows by which readers compare a snapshot of this history with segments."""
+        sample = Sample(self.revision)
+        if not self.has_hidden_rows:  # Hidden rows shift the sub revisions of a watch's rows.
+            sample.add_rows(list(self.witnesses))
+        return sample.tail()
 
 
 def read_history(timeline: Timeline, keys: Keys | None) -> list[tuple[History, Mark]]:
@@ -86,10 +102,14 @@ def read_history(timeline: Timeline, keys: Keys | None) -> list[tuple[History, M
     if not segments:
         return [(at_snapshot, snapshot.end)]
     last = max(segments, key=lambda each: each.end)
-    at_segment = _read(timeline.path(last), replace(at_snapshot, witness=None), keys)
+    is_behind = last.end.index < snapshot.end.index
+    at_segment = replace(at_snapshot, witnesses=() if is_behind else at_snapshot.witnesses)
+    for each in segments:
+        if each.end.index > last.end.index - REVISIONS:
+            _read(timeline.path(each), at_segment, keys)
     at_segment.revision = last.end.revision
     points = [(at_segment, last.end), (at_snapshot, snapshot.end)]
-    return points if last.end.index < snapshot.end.index else points[:1]
+    return points if is_behind else points[:1]
 
 
 def _read(path: str, history: History, keys: Keys | None) -> History:
@@ -120,8 +140,11 @@ def divergence(source: Source, history: History) -> str:
         return f"the Raft index went back from {history.raft_index} to {index}"
     if revision - history.revision > index and source.is_compacted(history.revision):
         return f"the revision was bumped from {history.revision} to {revision}"
-    if history.witness is not None and not _has_row(source, history.witness):
-        return f"revision {parse_row_key(history.witness[0])[0]} differs from the backup"
+    # A read shows only the last write of a key in each revision.
+    rows = {(row[0][:8], kv_key(row[1])): row for row in history.witnesses}
+    for row in sorted(rows.values(), reverse=True)[: 1 if history.has_hidden_rows else None]:
+        if not _has_row(source, row):
+            return f"revision {parse_row_key(row[0])[0]} differs from the backup"
     return ""
 
 

@@ -6,14 +6,15 @@
                  yes ---------------------------------------------------+
 
 While the watch runs, another thread takes the periodic snapshots and hashes. Every failure of the
-watch leads back to the check, so two histories never mix in one timeline.
+watch leads back to the check, so two histories never mix in one timeline. A step of the wall clock
+also ends the watch, and the backup resumes from its files with a new run.
 """
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
@@ -21,14 +22,18 @@ from typing import Final, NamedTuple, Protocol
 
 from petcd.client.blocking.connection import Stream
 from petcd.client.errors import ClientError, Compacted, Unavailable
-from petcd.storage.backup.catalog import read_timeline
+from petcd.storage.backup.ancestry import branches_of
+from petcd.storage.backup.catalog import Timeline, read_timeline
+from petcd.storage.backup.clock import WallClock, now_ms
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import CorruptFile
 from petcd.storage.backup.housekeeping import Housekeeper
-from petcd.storage.backup.records import Hash, Mark
-from petcd.storage.backup.timeline_names import newest_name, next_name
+from petcd.storage.backup.names import WATCH_WRITER, BackupFile
+from petcd.storage.backup.records import Hash, Mark, Run
+from petcd.storage.backup.retention import snapshot_age_ms
+from petcd.storage.backup.timeline_names import newest_name, next_name, watch_stem
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.tools.backup_agent.clock import RevisionClock, Sampler, now_ms
+from petcd.tools.backup_agent.clock import RevisionClock, Sampler
 from petcd.tools.backup_agent.events import RevisionAssembler
 from petcd.tools.backup_agent.history import History, divergence, read_history
 from petcd.tools.backup_agent.segments import Recorder
@@ -36,7 +41,6 @@ from petcd.tools.backup_agent.snapshots import Download, Stopped, download, stor
 from petcd.tools.backup_agent.source import POLL_S, Source, decode
 from petcd.wire.watch import WatchResponse
 
-WRITER: Final = "run"
 RETRY_PAUSE_S: Final = 0.5
 REPEAT_ERROR_S: Final = 30.0
 """While the cluster is unavailable, the error is logged again after this time."""
@@ -95,6 +99,8 @@ class BackupLoop:
         self._housekeeper = housekeeper
         self._log = log
         self._stop = stop
+        self._wall = WallClock()
+        self._version = ""  # The last storage version that the cluster has reported.
         self._clock = RevisionClock()
         self._sampler = Sampler(source, self._clock, stop)
         self._stem = ""  # The name of this cluster's timelines, without their sequence number.
@@ -110,11 +116,17 @@ class BackupLoop:
         Raises ClientError if the first connection fails, and BackupError or OSError if the backup
         directory cannot be used.
         """
+        self._sampler.start()
+        for _ in self.steps():
+            pass
+
+    def steps(self) -> Iterator[None]:
+        """Do the work of `run` except for sampling, and yield before each wait for the watch."""
         try:
             with suppress(Stopped):
                 self._connect()
                 while not self._stop.is_set():
-                    self._follow_or_pause()
+                    yield from self._follow_or_pause()
         finally:
             self._stop.set()
             wait([self._job] if self._job else [], DRAIN_S)  # The job removes its temporary file.
@@ -123,9 +135,9 @@ class BackupLoop:
         if self._recorder is not None:
             self._log("info", "stopped the backup", revision=self._recorder.history.revision)
 
-    def _follow_or_pause(self) -> None:
+    def _follow_or_pause(self) -> Iterator[None]:
         try:
-            self._follow(self._connect())
+            yield from self._follow(self._connect())
         except ClientError as error:
             if self._stop.is_set():
                 self._log("error", "cannot read the last changes", error=error.explain())
@@ -138,7 +150,10 @@ class BackupLoop:
 
     def _connect(self) -> Recorder:
         """Return a recorder whose history the cluster continues. Raises ClientError or Stopped."""
-        stem = f"{self._source.header().cluster_id:x}-{WRITER}"
+        stem = watch_stem(self._source.header().cluster_id)
+        if self._recorder is not None and self._wall.has_stepped(self._recorder.writer.run):
+            self._clock.clear()
+            self._stem = ""
         if stem != self._stem:
             self._recorder, self._ended = self._resume(stem), ""
             self._stem = stem
@@ -147,40 +162,52 @@ class BackupLoop:
             self._ended = self._ended or divergence(self._source, recorder.history)
             if not self._ended and not self._source.is_compacted(recorder.history.revision):
                 return recorder
+        run = self._wall.new_run()
         with self._download() as snapshot:
-            writer = self._writer_for(snapshot)
+            self._check_clock(run)
+            writer = self._writer_for(snapshot, run)
             self._store(snapshot, writer)
         self._ended = ""
-        self._recorder = self._start(writer, snapshot.history, snapshot.mark, snapshot.mark.time_ms)
+        self._recorder = self._start(writer, snapshot.history, snapshot.mark, 0)
         return self._recorder
 
     def _resume(self, stem: str) -> Recorder | None:
         """Return a recorder for the newest stored timeline of a cluster, if there is one."""
         directory, keys = self._settings.directory, self._settings.keys
-        timeline = read_timeline(directory, newest_name(directory, stem))
-        if not timeline.snapshots:
-            return None
-        try:
-            points = read_history(timeline, keys)
-        except CorruptFile as error:
-            self._log("error", "cannot continue the stored timeline", error=str(error))
+        branch = branches_of(read_timeline(directory, newest_name(directory, stem)), keys)[0]
+        if not (points := self._read_points(branch)):
             return None
         history, start = points[0]
         if len(points) > 1 and self._is_unreadable(history.revision):
             history, start = points[1]
-        is_restorable = timeline.ranges()[-1].last.index >= start.index
-        if not is_restorable:
-            self._log(
-                "error", "a backup file is missing; taking a snapshot", timeline=timeline.name
-            )
-        writer = TimelineWriter(directory, timeline=timeline.name, writer=WRITER, keys=keys)
-        snapshot_ms = timeline.snapshots[-1].end.time_ms if is_restorable else 0
-        return self._start(writer, history, start, snapshot_ms)
+        writer = self._new_writer(branch.name, self._wall.new_run(), branch.last_file, history)
+        return self._start(writer, history, start, snapshot_age_ms(branch, branch.snapshots[-1]))
+
+    def _read_points(self, branch: Timeline) -> list[tuple[History, Mark]]:
+        """Return the result of `read_history` for the intact files, or nothing."""
+        while branch.snapshots:
+            try:
+                return read_history(branch, self._settings.keys)
+            except CorruptFile as error:
+                self._log("error", "skipping a backup file", error=str(error))
+                branch = branch.without([error.path])
+        return []
+
+    def _new_writer(
+        self, name: str, run: Run, parent: BackupFile | None, history: History
+    ) -> TimelineWriter:
+        run = run._replace(parent=parent.name if parent else "", origin=history.origin.decode())
+        directory, keys = self._settings.directory, self._settings.keys
+        return TimelineWriter(directory, timeline=name, writer=WATCH_WRITER, keys=keys, run=run)
+
+    def _check_clock(self, run: Run) -> None:
+        if self._wall.has_stepped(run):
+            raise Unavailable("the wall clock has jumped; restores by time may be ambiguous")
 
     def _is_unreadable(self, revision: int) -> bool:
         return revision > self._source.header().revision or self._source.is_compacted(revision)
 
-    def _writer_for(self, snapshot: Download) -> TimelineWriter:
+    def _writer_for(self, snapshot: Download, run: Run) -> TimelineWriter:
         """Return the writer of the timeline to which `snapshot` belongs, and log a gap."""
         recorder, directory = self._recorder, self._settings.directory
         if recorder is not None:
@@ -188,13 +215,14 @@ class BackupLoop:
             if not self._ended:
                 gap = {"after": recorder.history.revision, "before": snapshot.mark.revision}
                 self._log("error", "a compaction has left a gap in the backup", **gap)
-                return recorder.writer
+                branch = recorder.writer.branch()
+                return self._new_writer(branch.name, run, branch.last_file, snapshot.history)
         name = newest_name(directory, self._stem)
         if read_timeline(directory, name).files:
             name = next_name(self._stem, name)
         if self._ended:
             self._log("warn", "starting a new timeline", timeline=name, reason=self._ended)
-        return TimelineWriter(directory, timeline=name, writer=WRITER, keys=self._settings.keys)
+        return self._new_writer(name, run, None, snapshot.history)
 
     def _divergence(self, history: History, snapshot: Download) -> str:
         """Return why a snapshot that has just arrived does not continue `history`, if so."""
@@ -203,15 +231,14 @@ class BackupLoop:
         return divergence(self._source, history)
 
     def _start(
-        self, writer: TimelineWriter, history: History, start: Mark, snapshot_ms: int
+        self, writer: TimelineWriter, history: History, start: Mark, age_ms: int
     ) -> Recorder:
-        """Begin to record after `start`. The newest snapshot was taken at `snapshot_ms`."""
-        age_s = max(now_ms() - snapshot_ms, 0) / 1000
-        self._snapshot_at = time.monotonic() + self._settings.snapshot_interval_s - age_s
+        """Begin to record after `start`. The newest snapshot is `age_ms` old."""
+        self._snapshot_at = time.monotonic() + self._settings.snapshot_interval_s - age_ms / 1000
+        self._version = history.version.decode()
         self._hash_at = time.monotonic() + self._settings.hash_interval_s
         self._job = None
         self._housekeeper.use(writer)
-        self._housekeeper.run_soon()
         finished = self._settings.finished
         return Recorder(
             self._source, self._clock, writer, history=history, start=start, finished=finished
@@ -219,13 +246,13 @@ class BackupLoop:
 
     # -- the watch ---------------------------------------------------------------------------------
 
-    def _follow(self, recorder: Recorder) -> None:
+    def _follow(self, recorder: Recorder) -> Iterator[None]:
         """Record changes until the loop is stopped or the history ends. Raises ClientError."""
         # The watch includes the last stored revision. If it started at the next revision, and the
         # cluster had been compacted there, older etcd versions would omit that revision's deletes.
         stream = self._source.watch(recorder.history.revision)
         try:
-            self._read(stream, recorder)
+            yield from self._read(stream, recorder)
         except Compacted:
             self._stop.wait(RETRY_PAUSE_S)
         except ClientError:
@@ -235,26 +262,31 @@ class BackupLoop:
             stream.cancel()
             recorder.segments.finish()
 
-    def _read(self, stream: Stream, recorder: Recorder) -> None:
+    def _read(self, stream: Stream, recorder: Recorder) -> Iterator[None]:
         assembler = RevisionAssembler(recorder.history.revision)
         current_at = time.monotonic()
         while not self._stop.is_set() and not self._ended:
+            yield
             has_received = self._read_response(stream, assembler, recorder)
             if has_received or self._sampler.revision == recorder.history.revision:
                 current_at = time.monotonic()
             elif time.monotonic() > current_at + STALLED_S:
                 self._check_stall()
             recorder.segments.finish_if_due()
+            recorder.confirm(*self._sampler.current)
             self._run_periodic_jobs(recorder)
         if not self._ended:
             self._drain(stream, assembler, recorder)
 
     def _drain(self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder) -> None:
         """Record the changes up to the cluster's current revision, and a hash of the last state."""
+        sent_ms = now_ms()
         revision, until = self._source.header().revision, time.monotonic() + DRAIN_S
         while recorder.history.revision < revision and time.monotonic() < until:
             self._read_response(stream, assembler, recorder)
         recorder.segments.finish()
+        self._check_clock(recorder.writer.run)
+        recorder.confirm(revision, sent_ms, is_last=True)
         with suppress(ClientError):  # A large database takes too long to hash.
             if hash := self._source.hash(recorder.history.revision, DRAIN_S):
                 recorder.add_hash(hash)
@@ -264,7 +296,9 @@ class BackupLoop:
     ) -> bool:
         """Wait briefly for a response, record its revisions, and return whether one arrived."""
         due_s = recorder.segments.wait_s()
-        if not stream.ready(POLL_S if due_s is None else min(max(due_s, 0.001), POLL_S)):
+        is_ready = stream.ready(POLL_S if due_s is None else min(max(due_s, 0.001), POLL_S))
+        self._check_clock(recorder.writer.run)
+        if not is_ready:
             return False
         if (message := stream.receive()) is None:
             raise Unavailable("the server closed the watch")
@@ -292,13 +326,25 @@ class BackupLoop:
             if self._job.done():
                 job, self._job = self._job, None
                 self._finish_job(job, recorder)
-        elif now >= self._snapshot_at:
+        elif now >= self._snapshot_at or self._needs_snapshot(recorder):
             self._snapshot_at = now + min(SNAPSHOT_RETRY_S, self._settings.snapshot_interval_s)
             self._job = _in_thread(lambda: self._periodic_snapshot(history, recorder.writer))
         elif now >= self._hash_at and history.revision != self._hashed_revision:
             self._hash_at = now + self._settings.hash_interval_s
             self._hashed_revision = history.revision
             self._job = _in_thread(lambda: _Periodic(hash=self._source.hash(history.revision)))
+
+    def _needs_snapshot(self, recorder: Recorder) -> bool:
+        """Return whether a snapshot must be taken before it is due."""
+        if recorder.segments.wait_s() is not None:
+            return False
+        if self._housekeeper.is_broken(recorder.segments.end.index):
+            self._log("error", "a backup file is missing or corrupt; taking a snapshot")
+            return True
+        if self._sampler.version not in ("", self._version):  # A watch does not report versions.
+            self._version = self._sampler.version
+            return True
+        return recorder.writer.take_snapshot_request()
 
     def _finish_job(self, job: Future[_Periodic], recorder: Recorder) -> None:
         try:
@@ -322,6 +368,7 @@ class BackupLoop:
         with self._download() as snapshot:
             if reason := self._divergence(history, snapshot):
                 return _Periodic(divergence=reason)
+            self._check_clock(writer.run)
             self._store(snapshot, writer)
             return _Periodic(snapshot=snapshot.history)
 

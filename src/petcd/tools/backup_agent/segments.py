@@ -13,10 +13,11 @@ from petcd.client.errors import COMPACTED, Compacted
 from petcd.core.lease.lessor import BUCKET as LEASE_BUCKET
 from petcd.core.member.meta import CONSISTENT_INDEX
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET
+from petcd.storage.backup.clock import now_ms
 from petcd.storage.backup.records import Change, Hash, Mark, compaction
 from petcd.storage.backup.rotation import SegmentRotation
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.tools.backup_agent.clock import Interval, RevisionClock, now_ms
+from petcd.tools.backup_agent.clock import Interval, RevisionClock
 from petcd.tools.backup_agent.events import LeaseRows, Revision
 from petcd.tools.backup_agent.history import History
 from petcd.tools.backup_agent.source import Source
@@ -45,7 +46,9 @@ class Recorder:
     ) -> None:
         self.writer = writer
         self.history = history
-        self.segments = SegmentRotation(writer, start, finished=finished)
+        # The time of `start` may come from a clock that was ahead.
+        first = start._replace(time_ms=min(start.time_ms, now_ms()))
+        self.segments = SegmentRotation(writer, first, finished=finished)
         self._source = source
         self._clock = clock
         self._leases = LeaseRows(source.granted_ttl)
@@ -64,6 +67,11 @@ class Recorder:
         for interval, group in timed:
             self._write(list(group), interval)
             self.segments.finish_if_due()
+
+    def confirm(self, revision: int, time_ms: int, *, is_last: bool = False) -> None:
+        """Note that the cluster was at `revision` at `time_ms`."""
+        if revision == self.history.revision and self.writer.run.began_ms <= time_ms <= now_ms():
+            self.segments.confirm(time_ms, is_last=is_last)
 
     def add_hash(self, hash: Hash) -> None:
         """Record a hash that the cluster computed, and the compaction that the hash reveals.

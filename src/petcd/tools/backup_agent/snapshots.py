@@ -15,12 +15,13 @@ from typing import BinaryIO, NamedTuple
 
 from petcd.base.buckets import Row
 from petcd.client.errors import DataLoss, Unavailable
+from petcd.storage.backup.clock import now_ms
 from petcd.storage.backup.records import Hash, Mark
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.snapshots.file import DIGEST_BYTES, read_buckets
-from petcd.tools.backup_agent.clock import PRECISION_MS, now_ms
+from petcd.tools.backup_agent.clock import PRECISION_MS
 from petcd.tools.backup_agent.history import History
 from petcd.tools.backup_agent.source import Source
 
@@ -64,7 +65,7 @@ def download(source: Source, directory: str | None, stop: threading.Event) -> It
 
 def store(snapshot: Download, writer: TimelineWriter, stop: threading.Event) -> str:
     """Write `snapshot` to a timeline, and return its path. Raises OSError or Stopped."""
-    file = writer.snapshot()
+    file = writer.snapshot(snapshot.history.tail())
     try:
         buckets = read_buckets(snapshot.file)
         file.add_buckets((name, _until_stopped(chunks, stop)) for name, chunks in buckets)

@@ -59,7 +59,11 @@ class Source:
 
     def raft_index(self) -> int:
         """Return the commit index of one member."""
-        return self._call(methods.STATUS, StatusRequest(), StatusResponse).raftIndex
+        return self.status().raftIndex
+
+    def status(self) -> StatusResponse:
+        """Return the status of one member."""
+        return self._call(methods.STATUS, StatusRequest(), StatusResponse)
 
     def get(self, key: bytes, revision: int) -> KeyValue | None:
         """Return `key` at `revision`, or at the current revision if it is 0. Raises Compacted."""

@@ -13,7 +13,7 @@ A module with a class that derives from a compiled class must be compiled too.
 from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
-    "base": ("memory_budget", "scheduler"),
+    "base": ("memory_budget", "scheduler", "steps"),
     "base/go_text": ("json_strings",),
     "wire": ("varint", "walking", "stepwise"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
@@ -23,18 +23,18 @@ HOT: dict[str, tuple[str, ...]] = {
     "core/mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
-        "delete", "entry", "key_map", "key_queue", "step_budget", "txn_plan", "watch_events",
-        "watch_groups", "watch_hub", "watch_ranges", "watch_stream", "watch_delivery",
-        "watch_output",
+        "delete", "entry", "key_map", "key_queue", "txn_plan",
     ),
+    "core/mvcc/watch": ("events", "groups", "hub", "ranges", "stream", "delivery", "output"),
     "core/raft": (
-        "candidate", "config", "core", "election", "follower", "inflights", "kinds", "leader",
-        "log", "membership", "progress", "quorum", "rawnode", "read_only", "reads", "ready",
-        "replication", "sizes", "step", "storage", "storage_acks", "tracker", "types", "unstable",
+        "config", "core", "kinds", "log", "membership", "rawnode", "read_only", "ready", "sizes",
+        "step", "storage", "storage_acks", "types", "unstable",
     ),
-    "storage": ("overlay", "pending_writes", "memory", "journal"),
+    "core/raft/roles": ("candidate", "election", "follower", "leader", "reads", "replication"),
+    "core/raft/tracking": ("inflights", "progress", "quorum", "tracker"),
+    "storage": ("overlay", "pending_writes", "memory", "journal", "checksums"),
     "storage/bbolt": ("reader", "writer"),
-    "storage/lmdb": ("backend", "pages"),
+    "storage/lmdb": ("backend", "pages", "tables"),
     "storage/wal": ("log", "reader", "record"),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",
@@ -79,7 +79,7 @@ HOT: dict[str, tuple[str, ...]] = {
 # modules. The other modules in `HOT` are built with minimal optimization, which halves their
 # compile time and makes them run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
-    "base": ("memory_budget", "scheduler"),
+    "base": ("memory_budget", "scheduler", "steps"),
     "wire": ("varint", "walking"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_client"),
     "core/member": ("apply", "member"),
@@ -88,7 +88,8 @@ HOTTEST: dict[str, tuple[str, ...]] = {
         "txn_plan",
     ),
     "core/raft": ("sizes",),
-    "storage": ("pending_writes",),
+    "storage": ("pending_writes", "checksums"),
+    "storage/lmdb": ("tables",),
     "storage/wal": ("record",),
     "transport": ("call_meter", "scheduled_connection", "server_connection"),
     "transport/http1": ("responder",),

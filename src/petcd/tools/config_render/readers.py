@@ -30,7 +30,6 @@ from petcd.client.errors import (
     PermissionDenied,
     Unavailable,
 )
-from petcd.client.ranges import prefix_end
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
@@ -39,6 +38,7 @@ from petcd.client.v2.errors import ClusterUnavailable, KeysError, V2Failure, is_
 from petcd.client.v2.keys import Keys, Node
 from petcd.client.watch_session import WatchUpdate
 from petcd.tools.config_render.resources import is_below
+from petcd.wire.ranges import prefix_end
 from petcd.wire.watch import WatchCreateRequest
 
 NOT_FOUND: Final = 100

@@ -34,7 +34,6 @@ from petcd.storage.datadir import RECOVERING, DataDir, check_data, make_director
 from petcd.storage.errors import BackendCorrupt, DataDirLocked
 from petcd.storage.files import sync_directory
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.pages import check_pages
 from petcd.storage.snapshots.store import STAGED
 from petcd.storage.wal.preallocation import FIRST_SEGMENT_BYTES
 from petcd.storage.wal.reader import read_wal
@@ -101,7 +100,6 @@ class SurvivorDirectory:
                     "this member stopped while it was installing a snapshot; start the member, "
                     "stop it after it has opened its peer port, then retry"
                 )
-            check_pages(directory.db_path)
             with closing(LmdbBackend(directory.db_path)) as backend:
                 try:
                     start = wal_start(backend, directory.wal_path)
@@ -124,7 +122,8 @@ class SurvivorDirectory:
 
     def check_space(self, survivor: Survivor) -> None:
         """Raise RecoveryRejected if the new files do not fit next to the originals."""
-        needed = survivor.backend.size_in_use() + FIRST_SEGMENT_BYTES
+        backend = survivor.backend
+        needed = backend.size_in_use() + backend.manifest_bytes() + FIRST_SEGMENT_BYTES
         if self._is_wal_separate:
             needed += sum(path.stat().st_size for path in self._wal.glob("*.wal"))
         leftovers = sum(path.lstat().st_size for path in self._staging.rglob("*"))

@@ -20,6 +20,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.membership import CLUSTER
 from petcd.core.member import Member
 from petcd.core.member.meta import load_applied
 from petcd.core.mvcc.loading import SCHEDULED_COMPACT
@@ -28,6 +29,8 @@ from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.opening import Opening
 from petcd.storage.backend import BUCKETS, Backend
+from petcd.storage.backup.records import ORIGIN_KEY, Origin
+from petcd.storage.backup.timeline_names import member_stem
 from petcd.storage.snapshots.file import Bucket
 from petcd.storage.wal.memory import MemoryWal
 from petcd.storage.wal.reader import Replay
@@ -115,7 +118,10 @@ def new_cluster_buckets(survivor: Survivor) -> Iterator[Bucket]:
     part of the new cluster.
     """
     member, backend = survivor.member, survivor.backend
-    bumped = row_key(member.store.revision + REVISION_BUMP, 0)
+    revision = member.store.revision
+    origin = Origin(member_stem(member.timeline_id), "", revision, revision)
+    backend.put(CLUSTER, ORIGIN_KEY, origin.encode())
+    bumped = row_key(revision + REVISION_BUMP, 0)
     backend.put(KEY_BUCKET, bumped, b"")
     backend.put(META_BUCKET, SCHEDULED_COMPACT, bumped)
     for alarm in member.alarms.get():

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from heapq import heappop, heappush
 
+from petcd.base.steps import STEP_ROWS
 from petcd.transport.http2.call import Call
 from petcd.transport.http2.frame_format import CONNECTION
 from petcd.transport.http2.stream import DONE, Stream
-from petcd.transport.limits import STREAMS_PER_STEP
 
 
 class Deadlines:
@@ -31,7 +31,7 @@ class Deadlines:
         self.armed = False
 
     def expire(self, streams: dict[bytes, Stream], now: float) -> tuple[list[Call], float | None]:
-        """Return up to `STREAMS_PER_STEP` open calls whose deadline has passed, and the next
+        """Return up to `STEP_ROWS` open calls whose deadline has passed, and the next
         deadline or None."""
         self.armed = False
         heap = self._heap
@@ -50,6 +50,6 @@ class Deadlines:
             stream_or_none = streams.get(heappop(heap)[1])
             if isinstance(stream_or_none, Call) and stream_or_none.state != DONE:
                 late.append(stream_or_none)
-                if len(late) == STREAMS_PER_STEP:
+                if len(late) == STEP_ROWS:
                     break
         return late, heap[0][0] if heap else None

@@ -28,6 +28,7 @@ from functools import partial
 from typing import Final
 
 from petcd.base.scheduler import Job
+from petcd.base.steps import STEP_ROWS
 from petcd.transport import grpc_status as status
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2 import frame_format as f
@@ -50,7 +51,6 @@ from petcd.transport.limits import (
     HEADER_LIST_BYTES_MAX,
     HEADER_TABLE_BYTES,
     PING_IDLE_INTERVAL_S,
-    STREAMS_PER_STEP,
     UNLIMITED_STREAMS,
     UNSENT_WRITES_MAX,
 )
@@ -523,7 +523,7 @@ class Http2ServerEngine(Http2Dispatcher):
             Job(self.share, "closing a connection", step).start()
 
     def _abort_batch(self, streams: list[Stream], code: int) -> bool:
-        batch = streams[:STREAMS_PER_STEP] if self.share is not None else streams[:]
+        batch = streams[:STEP_ROWS] if self.share is not None else streams[:]
         del streams[: len(batch)]
         for stream in batch:
             self.abort(stream, code)

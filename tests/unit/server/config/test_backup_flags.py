@@ -30,3 +30,8 @@ def test_an_empty_directory_disables_backups_despite_other_backup_flags():
 def test_an_invalid_flag_is_named(flags, message):
     with pytest.raises(ConfigError, match=message):
         load_config(flags.split(), {})
+
+
+def test_a_retention_may_be_in_days():
+    backup = load_config(["--backup-dir=b", "--backup-retention=7d12h"], {}).backup
+    assert backup.retention_s == 180 * 3600

@@ -18,6 +18,8 @@ from petcd.wire.v2request import Request
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from tests.support.lagging import lose_one, put_many
 
+pytestmark = pytest.mark.slow
+
 LEASE_GRANT = 8
 V2 = 2
 LOCAL = (b"petcdLogStart",)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from petcd.server.start.discovery_registry import (
+from petcd.server.start.discovery.registry import (
     ClusterFull,
     DiscoveryFailed,
     DiscoverySession,

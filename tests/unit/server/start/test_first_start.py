@@ -14,7 +14,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
 from petcd.server.observability.log import Logger
 from petcd.server.peers.rafthttp.remote_requests import RemoteCluster, Versions
-from petcd.server.start.discovery import discovered
+from petcd.server.start.discovery.methods import discovered
 from petcd.server.start.first_start import (
     check_versions,
     first_start,

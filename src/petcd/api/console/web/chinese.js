@@ -219,6 +219,7 @@ export const CHINESE = {
   authentication: "身份认证",
   versions: "版本",
   backups: "备份",
+  scrub: "数据校验",
   "Healthy voters": "健康的投票成员",
   "{healthy} of {voters}": "{healthy} / {voters}",
   "No quorum": "未达到法定人数",

@@ -23,6 +23,7 @@ export const FINDINGS = {
   peer_tls_disabled: ["其他成员连接以下成员时未使用 TLS:{members}。任何能访问成员间端口的人都可以读取和修改数据。", "请设置 --peer-cert-file、--peer-key-file 和 --peer-trusted-ca-file,并使用 https:// 成员间地址。`petcd init` 可以生成证书。"],
   version_skew: ["各成员运行的版本不同:{versions}。", "请逐个成员完成升级或迁移。"],
   backup_missing: ["没有成员进行持续备份。", "请至少在两个成员上设置 --backup-dir。如果您使用其他方式备份,请在运行 `petcd doctor` 时加上 --skip backups。"],
+  scrub_overdue: ["成员 {member} 已有 {age} 没有完整校验数据库。", "请确认 --scrub-interval 不为 0，并在该成员的日志中查找校验失败的记录。"],
   backup_stale: ["成员 {member} 的备份已有 {age} 没有更新。", "请确认该成员的备份目录已挂载、可写且未满。该成员的日志会指出原因。"],
   backup_verification_failed: ["成员 {member} 的备份未通过最近一次校验,可能无法恢复。", "请立即使用 `etcdctl snapshot save` 保存快照,然后对备份目录运行 `petcd backup verify` 以找出损坏的文件。"],
 };

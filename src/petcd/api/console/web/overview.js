@@ -12,6 +12,7 @@ import { count, t } from "./words.js";
 const CHECKS = {
   quorum: t("quorum"), members: t("members"), lag: t("lag"), disk: t("disk latency"), network: t("network latency"), quota: t("quota"), alarms: t("alarms"),
   hashes: t("hashes"), certificates: t("certificates"), auth: t("authentication"), tls: "TLS", versions: t("versions"), backups: t("backups"),
+  scrub: t("scrub"),
 };
 
 const card = (title, kind, body, ...tools) => h("section", { class: `card ${kind}` }, h("div", { class: "bar" }, h("h2", {}, title), tools), body);

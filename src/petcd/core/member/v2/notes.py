@@ -26,6 +26,7 @@ from struct import Struct
 from typing import Final
 
 from petcd.base.buckets import Buckets
+from petcd.base.steps import STEP_ROWS
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.mvcc.store import Store
 
@@ -39,9 +40,6 @@ REMOVALS: Final = (nodes.DELETE, nodes.COMPARE_AND_DELETE, nodes.EXPIRE)
 _NUMBERS: Final = {name: number for number, name in enumerate(ACTIONS)}
 _IS_DIR, _REFRESH = 1, 2
 _HEAD: Final = Struct(">BBQq")
-# The number of v2 metadata records that `trim_steps` examines between two yields. Examining one
-# takes 5 to 10 us.
-SLICE_NOTES: Final = 200
 
 
 class Note:
@@ -174,7 +172,7 @@ class Notes:
         for count, (key, data) in enumerate(rows, 1):
             if not _is_needed(store, int.from_bytes(key, "big"), Note.decode(data), compacted):
                 self._backend.delete(BUCKET, key)
-            if count % SLICE_NOTES == 0:
+            if count % STEP_ROWS == 0:
                 yield
                 if store.compact_revision != compacted:
                     return

@@ -31,6 +31,7 @@ from collections.abc import Generator, Iterator
 from typing import Final
 
 from petcd.base.buckets import Buckets
+from petcd.base.steps import StepBudget, finish
 from petcd.core.lease import Lessor
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.member.v2.errors import (
@@ -47,7 +48,6 @@ from petcd.core.member.v2.markers import note_old_markers
 from petcd.core.member.v2.nodes import Event, Node
 from petcd.core.member.v2.notes import Note, Notes
 from petcd.core.member.v2.stats import StoreStats
-from petcd.core.mvcc.step_budget import StepBudget
 from petcd.core.mvcc.store import Store
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.fast.v2hot import parse_plain_set
@@ -61,7 +61,6 @@ from petcd.wire.kv import (
     TxnRequest,
 )
 from petcd.wire.lease import LeaseRevokeRequest
-from petcd.wire.stepwise import finish
 from petcd.wire.v2request import Request
 
 # The error message for a v2 request with an unsupported method. `apply` returns the error instead

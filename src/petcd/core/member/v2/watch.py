@@ -33,6 +33,7 @@ from itertools import chain, groupby, islice
 from operator import attrgetter
 from typing import Final
 
+from petcd.base.steps import ITEM_BYTES, STEP_ITEMS, STEP_REQUESTS, StepBudget
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.member.v2.errors import HistoryCleared
@@ -41,12 +42,8 @@ from petcd.core.member.v2.notes import REMOVALS, Note
 from petcd.core.member.v2.view import V2View
 from petcd.core.mvcc.revision import DELETE, Change, LargeRevision
 from petcd.wire.fast.hot import decode_kv
-from petcd.wire.stepwise import ITEM_BYTES, STEP_ITEMS, Pace
 
-# The number of past changes that one `catch_up_step` reads for a lagging watcher. Each change takes
-# 10 to 20 us.
-SLICE_CHANGES: Final = 150
-_CHANGE_ITEMS: Final = STEP_ITEMS // SLICE_CHANGES + 1
+_CHANGE_ITEMS: Final = STEP_ITEMS // STEP_REQUESTS + 1
 
 _revision_of: Final = attrgetter("revision")
 
@@ -309,13 +306,13 @@ class V2Watchers:
         The watcher's `next_revision` and `told` are accurate at every yield, so the generator can
         be replaced with a new one at any time.
         """
-        end, pace = self._notified + 1, Pace()
+        end, budget = self._notified + 1, StepBudget()
         while watch.next_revision < end:
             history = self._store.history(watch.next_revision, end, False)
             for revision, group in groupby(history, _revision_of):
                 if revision > watch.next_revision:
                     watch.next_revision, watch.told = revision, 0
-                is_read = yield from self._offer_steps(watch, revision, group, pace)
+                is_read = yield from self._offer_steps(watch, revision, group, budget)
                 if watch.ended:
                     return
                 watch.next_revision, watch.told = revision + 1, 0
@@ -326,7 +323,7 @@ class V2Watchers:
                 watch.next_revision = max(watch.next_revision, end)
 
     def _offer_steps(
-        self, watch: V2Watch, revision: int, group: Iterator[Change], pace: Pace
+        self, watch: V2Watch, revision: int, group: Iterator[Change], budget: StepBudget
     ) -> Generator[None, None, bool]:
         """Deliver the events of one revision. Return False if some changes were left unread."""
         head = list(islice(group, 2))
@@ -334,13 +331,13 @@ class V2Watchers:
         known, count = watch.told, 0
         if note is not None:
             # The revision has one event, however many keys were deleted with a directory.
-            head += islice(group, SLICE_CHANGES)
+            head += islice(group, STEP_REQUESTS)
             if not note.refresh and not known and watch.wants(note.path, _directory_gone(note)):
                 watch.told = int(watch.stream)
                 self._deliver(watch, self._noted_event(revision, note))
-            if pace.is_due(_CHANGE_ITEMS * len(head) + len(head[-1].kv) // ITEM_BYTES):
+            if budget.spend(_CHANGE_ITEMS * len(head) + len(head[-1].kv) // ITEM_BYTES):
                 yield
-            return len(head) <= SLICE_CHANGES
+            return len(head) <= STEP_REQUESTS
         for change in chain(head, group):
             key = change.key
             if key.startswith(watch.path) and paths.is_shown(key) and watch.wants(key, False):
@@ -350,7 +347,7 @@ class V2Watchers:
                     self._deliver(watch, self._plain_event(change))
             if watch.ended:
                 break
-            if pace.is_due(_CHANGE_ITEMS + len(change.kv) // ITEM_BYTES):
+            if budget.spend(_CHANGE_ITEMS + len(change.kv) // ITEM_BYTES):
                 yield
         return True
 

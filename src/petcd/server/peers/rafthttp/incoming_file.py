@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from petcd.storage.disk_space import DiskSpace
+from petcd.storage.files import sync_directory
 
 PREFIX, SUFFIX = "tmp", ".snap.db"
 COPIES_ON_DISK = 2
@@ -80,7 +81,7 @@ class IncomingFile:
             else:
                 os.rename(self._path, path)
                 self._path = str(path)
-                _sync_directory(self._directory)
+                sync_directory(str(self._directory))
         return path
 
     def discard(self) -> None:
@@ -99,11 +100,3 @@ class IncomingFile:
             descriptor, self._path = tempfile.mkstemp(SUFFIX, PREFIX, self._directory)
             self._file = os.fdopen(descriptor, "wb")
         return self._file
-
-
-def _sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

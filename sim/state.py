@@ -1,0 +1,188 @@
+"""What the clients, operators and faults of a simulation run share: members, network and records.
+
+This module imports none of those actors. `sim.world` creates them and drives the run.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+from petcd.core.cluster import MemberInfo, cluster_id, member_id
+from petcd.server.config.auth_token import AuthConfig
+from petcd.server.config.settings import default_config
+from petcd.server.peers.rafthttp.messages import decode_message, encode_message
+from sim.backup import BackupRecord
+from sim.calls import Connection
+from sim.check import history as h
+from sim.check.alarms import AlarmRecord
+from sim.check.invariants import Invariants
+from sim.check.lease_ends import LeaseEnds, Step
+from sim.cluster import BCRYPT_COST, Slot
+from sim.environment import Environment
+from sim.features import features_of, with_priority
+from sim.loop import Process, Schedule
+from sim.network import Wires
+from sim.options import Options
+from sim.small_steps import SmallSteps
+from sim.users import Users
+from sim.witness import Witness
+
+TOKEN = "sim"
+# Clients ask whenever they like, or all upon a common beat, which makes their requests meet.
+BEATS_S = (0.0, 0.05, 0.1, 0.2)
+PROGRESS_S = 5.0
+# `--remove-dead-members-after`, in the runs that have the fault `member-died`.
+DEAD_AFTER_S = 6.0
+# Tokens end now and then.
+TOKEN_TTL_S = 20.0
+# What fits into one watch response where watchers want fragments: an event or two.
+FRAGMENT_BYTES = 120
+
+
+class ClientState:
+    """What a client has learned, which other clients and watchers use in their requests."""
+
+    def __init__(self) -> None:
+        self.leases: list[int] = []
+        self.known_revision = 0
+
+
+class WorldState:
+    """The simulated cluster and the records of one run."""
+
+    def __init__(self, options: Options) -> None:
+        self.options = options
+        self.features = features_of(options)
+        self.schedule = Schedule()
+        self.history = h.History()
+        self.lease_ends = LeaseEnds(self._step)
+        self.invariants = Invariants(self.lease_ends, self.features.members)
+        quota_bytes = self.features.quota_bytes
+        self.alarm_record = AlarmRecord(quota_bytes) if quota_bytes else None
+        self.users = Users() if self.features.users else None
+        self.backups = BackupRecord(self.history) if self.features.backup else None
+        self.errors: dict[str, int] = {}
+        self.written: dict[bytes, int] = {}
+        self.random = Random(f"world {options.seed}")
+        self.wires = Wires(Random(f"network {options.seed}"))
+        self.wires.exited_ports_refuse = self.features.refused_ports
+        self.wires.look = self.invariants.sent
+        self.wires.encode, self.wires.decode = encode_message, decode_message
+        self.clients_process = Process(self.schedule, 0)
+        self.beat_s = self.random.choice(BEATS_S)
+        self.slots = self._initial_slots()
+        self.environment = Environment(
+            options, self.clients_process, self.wires, self.slots, self.history
+        )
+        self.client_states: list[ClientState] = []
+        self.healed_s = 0.0
+        self._by_number = {slot.number: slot for slot in self.slots}
+        self._connections = 0
+        self._looked_at = self.clients_process
+        self.witness = Witness()
+        self.small_steps = SmallSteps(Random(f"steps {options.seed}"))
+        self.schedule.ran = self._ran
+
+    def _initial_slots(self) -> list[Slot]:
+        infos = []
+        for number in range(1, self.features.members + 1):
+            urls = (f"http://m{number}:2380",)
+            infos.append(MemberInfo(member_id(urls, TOKEN), urls, f"m{number}"))
+        cluster = self.cluster_id = cluster_id(info.id for info in infos)
+        return [
+            self.make_slot(number, info, cluster, tuple(infos))
+            for number, info in enumerate(infos, 1)
+        ]
+
+    def make_slot(
+        self, number: int, info: MemberInfo, cluster: int, founders: tuple[MemberInfo, ...]
+    ) -> Slot:
+        """A place for a member that has never run."""
+        options = self.options
+        config = default_config(
+            "/",
+            name=info.name,
+            initial_advertise_peer_urls=info.peer_urls,
+            advertise_client_urls=(f"http://{info.name}:2379",),
+            snapshot_count=options.snapshot_count,
+            snapshot_catchup_entries=options.catchup_entries,
+            backend_batch_interval_s=0.1,
+            watch_progress_interval_s=PROGRESS_S,
+            auto_compaction_retention="0",
+            quota_backend_bytes=self.features.quota_bytes,
+            remove_dead_members_after_s=DEAD_AFTER_S if "member-died" in options.kinds else 0.0,
+            auth=AuthConfig(BCRYPT_COST, TOKEN_TTL_S, None),
+        )
+        if self.features.priorities:
+            config = with_priority(config, options.seed)
+        random = Random(f"member {number} {options.seed}")
+        slot = Slot(
+            number, self.schedule, self.wires, random, info, cluster, founders, config,
+            options.segment_bytes, self.invariants,
+        )  # fmt: skip
+        slot.users = None if self.users is None else self.users.record
+        slot.backups = self.backups
+        slot.asks_versions = self.features.versions
+        slot.fragment_bytes = FRAGMENT_BYTES if self.features.slow_watchers else 0
+        return slot
+
+    def _ran(self, process: Process) -> None:
+        if process.is_unchanged:
+            process.is_unchanged = False
+        elif process.number:
+            slot = self._by_number[process.number]
+            self._looked_at = process
+            slot.look()
+            if slot.engine is not None:
+                self.witness.look(slot.engine.member.store, self.schedule.now_s)
+            # An entry may still have cleanup steps left after it has completed its revision.
+            is_applying = slot.engine is not None and slot.engine.member.is_entry_unfinished
+            if self.alarm_record is not None and not is_applying:
+                slot.look_at_alarms(self.alarm_record)
+            if self.users is not None:
+                slot.look_at_users(self.users.record)
+            if self.features.small_steps:
+                self.small_steps.look(slot)
+
+    def _step(self) -> Step:
+        return Step(self.schedule.now_s, self._looked_at.now_s())
+
+    def connect(self, random: Random) -> Connection | None:
+        """A client's connection to any member that serves; None when it found none."""
+        return self.connect_to(random.choice(self.slots), random)
+
+    def connect_to(self, slot: Slot, random: Random) -> Connection | None:
+        """A connection to this member, None when it does not serve."""
+        run = slot.run
+        if run is None or run.engine is None:
+            return None
+        self._connections += 1
+        connection = Connection(
+            self._connections, slot.number, self.clients_process, run.process, run.router,
+            run.http, random,
+        )  # fmt: skip
+        patience_s = random.choice((0.001, 0.5, 5.0))
+        run.on_end.append(lambda: connection.break_off(patience_s))
+        return connection
+
+    def refused(self, text: str) -> None:
+        """Count what clients are told."""
+        self.errors[text] = self.errors.get(text, 0) + 1
+
+    def add(self, slot: Slot) -> None:
+        """Add the slot of a new member."""
+        self.slots.append(slot)
+        self.environment.prepare(slot)
+        self._by_number[slot.number] = slot
+
+    def retire(self, slot: Slot) -> None:
+        """A place whose member was removed."""
+        slot.is_retired = True
+        self.slots.remove(slot)
+        if slot.run is not None:
+            slot.end(power_lost=False)
+
+    def supervise(self, slot: Slot, delay_s: float) -> None:
+        """Start a member again after a while, if nobody else did."""
+
+        self.clients_process.call_later(delay_s, slot.start)

@@ -1,0 +1,1 @@
+"""The output formats of `etcdctl --write-out`, and its progress bar."""

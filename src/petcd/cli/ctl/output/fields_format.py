@@ -1,0 +1,193 @@
+"""The `fields` output format: one `"Name" : value` line per field, with strings quoted."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from petcd.base.go_text.quoting import quote
+from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
+from petcd.cli.ctl.output.rows import truth
+from petcd.cli.ctl.output.simple_format import alarm_name, event_type
+from petcd.wire.auth import PermissionType
+from petcd.wire.header import ResponseHeader
+from petcd.wire.kv import KeyValue
+
+TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
+if TYPE_CHECKING:
+    from petcd.cli.ctl.output.printers import AccessChange
+    from petcd.client.watch_session import WatchUpdate
+    from petcd.wire.auth import AuthRoleGetResponse, AuthRoleListResponse
+    from petcd.wire.cluster import MemberListResponse
+    from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
+    from petcd.wire.lease import (
+        LeaseGrantResponse,
+        LeaseKeepAliveResponse,
+        LeaseLeasesResponse,
+        LeaseRevokeResponse,
+        LeaseTimeToLiveResponse,
+    )
+    from petcd.wire.maintenance import AlarmResponse, HashKVResponse, StatusResponse
+
+
+class FieldsPrinter(Printer):
+    """Prints every field of a response on its own line."""
+
+    name = "fields"
+
+    def _field(self, name: str, value: str | int) -> None:
+        if isinstance(value, bool):
+            value = truth(value)
+        self.console.line(f'"{name}" : {value}')
+
+    def _header(self, header: ResponseHeader | None) -> None:
+        shown = header or ResponseHeader()
+        self._field("ClusterID", shown.cluster_id)
+        self._field("MemberID", shown.member_id)
+        self._field("Revision", shown.revision)
+        self._field("RaftTerm", shown.raft_term)
+
+    def _pair(self, pair: KeyValue, before: str = "") -> None:
+        self._field(f"{before}Key", quote(pair.key))
+        self._field(f"{before}CreateRevision", pair.create_revision)
+        self._field(f"{before}ModRevision", pair.mod_revision)
+        self._field(f"{before}Version", pair.version)
+        self._field(f"{before}Value", quote(pair.value))
+        self._field(f"{before}Lease", pair.lease)
+
+    def get(self, response: RangeResponse) -> None:
+        self._header(response.header)
+        for pair in response.kvs:
+            self._pair(pair)
+        self._field("More", response.more)
+        self._field("Count", response.count)
+
+    def put(self, response: PutResponse) -> None:
+        self._header(response.header)
+        if response.prev_kv is not None:
+            self._pair(response.prev_kv, "Prev")
+
+    def delete(self, response: DeleteRangeResponse) -> None:
+        self._header(response.header)
+        self._field("Deleted", response.deleted)
+        for pair in response.prev_kvs:
+            self._pair(pair, "Prev")
+
+    def txn(self, response: TxnResponse) -> None:
+        self._header(response.header)
+        self._field("Succeeded", response.succeeded)
+        for item in response.responses:
+            if item.response_put is not None:
+                self.put(item.response_put)
+            elif item.response_range is not None:
+                self.get(item.response_range)
+            elif item.response_delete_range is not None:
+                self.delete(item.response_delete_range)
+
+    def watch(self, update: WatchUpdate) -> None:
+        self._header(update.header)
+        for event in update.events or ():
+            self._field("Type", event_type(event.type))
+            if event.prev_kv is not None:
+                self._pair(event.prev_kv, "Prev")
+            self._pair(event.kv or KeyValue())
+
+    def grant(self, response: LeaseGrantResponse) -> None:
+        self._header(response.header)
+        self._field("ID", response.ID)
+        self._field("TTL", response.TTL)
+
+    def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
+        self._header(response.header)
+
+    def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
+        self._header(response.header)
+        self._field("ID", response.ID)
+        self._field("TTL", response.TTL)
+
+    def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
+        self._header(response.header)
+        self._field("ID", response.ID)
+        self._field("TTL", response.TTL)
+        self._field("GrantedTTL", response.grantedTTL)
+        for key in response.keys:
+            self._field("Key", quote(key))
+
+    def leases(self, response: LeaseLeasesResponse) -> None:
+        self._header(response.header)
+        for lease in response.leases:
+            self._field("ID", lease.ID)
+
+    def member_list(self, response: MemberListResponse) -> None:
+        self._header(response.header)
+        for member in response.members:
+            self._field("ID", member.ID)
+            self._field("Name", quote(member.name))
+            for url in member.peerURLs:
+                self._field("PeerURL", quote(url))
+            for url in member.clientURLs:
+                self._field("ClientURL", quote(url))
+            self._field("IsLearner", member.isLearner)
+            self.console.line()
+
+    def alarms(self, response: AlarmResponse) -> None:
+        self._header(response.header)
+        for alarm in response.alarms:
+            self._field("MemberID", alarm.memberID)
+            self._field("AlarmType", alarm_name(alarm.alarm))
+            self.console.line()
+
+    def endpoint_health(self, found: Sequence[Health]) -> None:
+        for item in found:
+            self._field("Endpoint", quote(item.endpoint))
+            self._field("Health", item.healthy)
+            self._field("Took", item.took)
+            self._field("Error", item.error)
+            self.console.line()
+
+    def endpoint_status(self, found: Sequence[tuple[str, StatusResponse]]) -> None:
+        for endpoint, status in found:
+            self._header(status.header)
+            self._field("Version", quote(status.version))
+            self._field("DBSize", status.dbSize)
+            self._field("Leader", status.leader)
+            self._field("IsLearner", status.isLearner)
+            self._field("RaftIndex", status.raftIndex)
+            self._field("RaftTerm", status.raftTerm)
+            self._field("RaftAppliedIndex", status.raftAppliedIndex)
+            self._field("Errors", f"[{' '.join(status.errors)}]")
+            self._field("Endpoint", quote(endpoint))
+            self.console.line()
+
+    def endpoint_hashkv(self, found: Sequence[tuple[str, HashKVResponse]]) -> None:
+        for endpoint, response in found:
+            self._header(response.header)
+            self._field("Endpoint", quote(endpoint))
+            self._field("Hash", response.hash)
+            self.console.line()
+
+    def snapshot_hash(self, hash: int, revision: int, compact_revision: int) -> None:
+        self._field("Hash", hash)
+        self._field("Hash revision", revision)
+        self._field("Compact revision", compact_revision)
+
+    def snapshot_status(self, status: SnapshotStatus) -> None:
+        self._field("Hash", status.hash)
+        self._field("Revision", status.revision)
+        self._field("Keys", status.total_keys)
+        self._field("Size", status.size)
+
+    def access_changed(self, what: str, response: AccessChange) -> None:
+        self._header(response.header)
+
+    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
+        self._header(response.header)
+        for permission in response.perm:
+            kind = PermissionType.names().get(permission.permType, str(permission.permType))
+            # etcd's etcdctl prints an extra space before this value, so print one here too.
+            self._field("PermType", f" {kind}")
+            self._field("Key", quote(permission.key))
+            self._field("RangeEnd", quote(permission.range_end))
+
+    def role_list(self, response: AuthRoleListResponse) -> None:
+        self._header(response.header)
+        self.console.line('"Roles" :', *[quote(name) for name in response.roles])

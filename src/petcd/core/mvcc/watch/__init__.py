@@ -1,0 +1,1 @@
+"""Delivers the changes of the store to watchers. Start with `hub`."""

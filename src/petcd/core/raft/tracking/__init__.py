@@ -1,0 +1,1 @@
+"""Tracks the voters, each follower's progress, and the quorum."""

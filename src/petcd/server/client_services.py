@@ -1,0 +1,194 @@
+"""Assembles what a member serves to clients: the handlers, and the interceptors in front of them.
+
+gRPC, JSON gateway and console calls all pass the same interceptors. `wire.rpcs` says how each
+interceptor treats each method.
+"""
+
+import os
+from collections.abc import Callable
+from functools import partial
+
+from petcd.api.console.audit_page import AuditPage
+from petcd.api.console.lookups import Lookups
+from petcd.api.console.members import OtherMembers, move_leader
+from petcd.api.console.samples import Samples
+from petcd.api.http import PrefixHandler
+from petcd.api.interceptors import Interceptor, intercepted
+from petcd.api.interceptors.leader_gate import Gate
+from petcd.api.interceptors.request_gate import gated
+from petcd.api.tenants.gate import TenantGate
+from petcd.api.tenants.limits import TenantLimits, TenantSettings
+from petcd.api.usage.metering import MeteredHandler, sampled
+from petcd.api.usage.storage import StorageUsage
+from petcd.api.usage.top import TOP_PATH, Respond, Top
+from petcd.api.v2.endpoints import V2Endpoints
+from petcd.api.v3.auth import AuthService
+from petcd.api.v3.cluster import ClusterService
+from petcd.api.v3.election import ElectionService
+from petcd.api.v3.health import HealthService
+from petcd.api.v3.kv import KvService
+from petcd.api.v3.lease import LeaseService
+from petcd.api.v3.lock import LockService
+from petcd.api.v3.lock_queue import Queues
+from petcd.api.v3.login import LoginService
+from petcd.api.v3.maintenance import MaintenanceService
+from petcd.api.v3.observation import Observations
+from petcd.api.v3.watch import WatchService
+from petcd.server.audit import AuditLog
+from petcd.server.audit.calls import audited
+from petcd.server.audit.http_requests import AuditedHandler
+from petcd.server.config.settings import ServerConfig
+from petcd.server.engine import Engine
+from petcd.server.metrics.overload_samples import tenant_families
+from petcd.server.metrics.registry import Metrics
+from petcd.server.observability.chart_samples import ChartSampler
+from petcd.server.observability.doctor import Doctor
+from petcd.server.observability.guest_notice import GuestNotice
+from petcd.server.observability.log import Logger
+from petcd.server.peers.network import PeerCalls
+from petcd.server.peers.peer_port import PeerPort
+from petcd.server.peers.peer_requests import STATUS_PATH
+from petcd.server.process.loop_and_clocks import Loop
+from petcd.server.tracing import Tracing
+from petcd.server.tracing.calls import traced
+from petcd.transport.call_meter import Sampler
+from petcd.transport.router import Router
+from petcd.wire import rpcs
+
+# How long a member waits for another member's status, and for its report of recent requests.
+STATUS_TIMEOUT_S = 1.0
+REPORT_TIMEOUT_S = 2.0
+
+
+class ClientServices:
+    """The v3 API (`router`), the v2 API (`v2`, None if disabled) and the console's methods.
+
+    The server must call the functions in `after_cycle` at the end of each Raft cycle.
+    """
+
+    def __init__(
+        self,
+        *,
+        engine: Engine,
+        config: ServerConfig,
+        loop: Loop,
+        wall_ns: Callable[[], int],
+        port: PeerPort,
+        calls: PeerCalls,
+        log: Logger,
+        metrics: Metrics,
+        audit: AuditLog | None,
+        tracing: Tracing | None,
+    ) -> None:
+        self._engine, self._config, self._loop = engine, config, loop
+        self._port, self._calls, self._metrics, self._audit = port, calls, metrics, audit
+        host, slow_s = engine.runtime, config.warning_unary_request_s
+        sampler = self._sampler = Sampler(slow_s) if config.request_accounting else None
+        tenants = self._tenants = self._tenant_limits()
+        gate = Gate(host, config.election_ms / 1000)
+        # A call passes the interceptors from top to bottom.
+        self._interceptors: list[Interceptor | None] = [
+            None if sampler is None else partial(sampled, sampler),
+            None if tracing is None else partial(traced, tracing),
+            gated,  # before any interceptor that decodes the request
+            None if audit is None else partial(audited, audit, engine.member.lessor.keys_if_any),
+            gate.intercept,  # learner, leader and permission checks
+            None if tenants is None else TenantGate(host, tenants).intercept,
+        ]
+        watches = WatchService(engine.hub, host)
+        self.queues = Queues(engine.hub, host)
+        observations = Observations(self.queues)
+        self._storage = StorageUsage(host, engine.opened.backend)
+        self._top = Top(
+            host=host, sampler=sampler, hub=engine.hub, streams=watches.streams, ask=self._ask_top
+        )
+        engine.peer_requests.report_traffic = self._top.serve_peer
+        self.router = self._v3(watches, observations)
+        self.after_cycle = [watches.refresh, observations.refresh, gate.refresh]
+        self.v2: PrefixHandler | None = None
+        if config.enable_v2:
+            self.v2 = v2 = self._v2_endpoints(wall_ns)
+            self.after_cycle += [v2.refresh, GuestNotice(engine.member.applier.users, log).check]
+            if audit is not None:
+                self.v2 = AuditedHandler(self.v2, audit)
+            if sampler is not None:
+                self.v2 = MeteredHandler(self.v2, sampler)
+        self._tick()
+
+    def _v3(self, watches: WatchService, observations: Observations) -> Router:
+        router = Router()
+        services = (KvService, LeaseService, ClusterService, MaintenanceService, LoginService)
+        for service in (*services, AuthService, HealthService):
+            service(self._engine.runtime).register(router)
+        watches.register(router)
+        LockService(self.queues).register(router)
+        ElectionService(self.queues, observations).register(router)
+        router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self._top.handler)
+        return intercepted(router, self._interceptors)
+
+    def _v2_endpoints(self, wall_ns: Callable[[], int]) -> V2Endpoints:
+        return V2Endpoints(
+            host=self._engine.runtime,
+            watchers=self._engine.change_listeners.v2,
+            listings=self._engine.change_listeners.listings,
+            clock_ns=wall_ns,
+            appends=self._port.network,
+            tenants=self._tenants,
+            with_certificates=self._config.client_tls.client_cert_auth,
+        )
+
+    def start_console(self, doctor: Doctor) -> Router:
+        """Start taking samples for the charts, and return the router of the console's methods."""
+        host, config = self._engine.runtime, self._config
+        samples = Samples(
+            host, self._loop.time, heartbeat_ms=config.heartbeat_ms, election_ms=config.election_ms
+        )
+        ChartSampler(
+            samples=samples,
+            engine=self._engine,
+            metrics=self._metrics,
+            peers=self._port.network.counters,
+            router=self.router,
+            loop=self._loop,
+        ).start()
+        router, lookups = Router(), Lookups(host)
+        router.serve(rpcs.USAGE, Usage=self._storage.handler)
+        router.serve(
+            rpcs.CONSOLE,
+            Children=lookups.children,
+            Search=lookups.search,
+            Members=OtherMembers(host, self._ask_status).show,
+            MoveLeader=partial(move_leader, host),
+            Samples=samples.show,
+            Top=self._top.handler,
+            AuditLog=AuditPage(host, None if self._audit is None else self._audit.read).show,
+        )
+        doctor.register(router)
+        return intercepted(router, self._interceptors)
+
+    def _tenant_limits(self) -> TenantLimits | None:
+        config = self._config
+        bytes_max, keys_max = (
+            {os.fsencode(prefix): most for prefix, most in by_prefix.items()}
+            for by_prefix in (config.prefix_bytes_limits, config.prefix_keys_limits)
+        )
+        if not (config.user_rate_limits or bytes_max or keys_max):
+            return None
+        settings = TenantSettings(config.user_rate_limits, bytes_max, keys_max)
+        limits = TenantLimits(settings, self._engine.runtime, self._loop)
+        if limits.usage.prefixes:
+            self._engine.runtime.filter_proposals(limits.propose)
+        self._metrics.add(lambda: tenant_families(limits))
+        return limits
+
+    def _ask_status(self, member_id: int, done: Respond) -> None:
+        self._calls.ask(member_id, STATUS_PATH, b"", STATUS_TIMEOUT_S, done)
+
+    def _ask_top(self, member_id: int, body: bytes, done: Respond) -> None:
+        self._calls.ask(member_id, TOP_PATH, body, REPORT_TIMEOUT_S, done)
+
+    def _tick(self) -> None:
+        self._storage.tick()
+        if self._sampler is not None:
+            self._sampler.restart()
+        self._loop.call_later(1.0, self._tick)

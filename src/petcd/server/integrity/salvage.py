@@ -1,0 +1,123 @@
+"""Says what a corrupt database has lost, and exports the rest as a snapshot file.
+
+The export omits the earlier revisions of a key that has a corrupt revision, because an earlier
+value would otherwise become the current one. That is possible only if the corrupt row still names
+its key. WAL entries that the database has not applied are omitted too, because a transaction could
+take the wrong branch on incomplete data.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from typing import Final, NamedTuple
+
+from petcd.base.buckets import CHUNK_ROWS, Row
+from petcd.base.steps import take_rows
+from petcd.core.cluster import MemberInfo
+from petcd.core.member.meta import CONSISTENT_INDEX, META
+from petcd.server.start.opening import DataUnusable
+from petcd.storage.backend import BUCKETS, KEY
+from petcd.storage.datadir import DataDir
+from petcd.storage.errors import BackendCorrupt, WalError
+from petcd.storage.lmdb.salvage import CorruptFile, Remains
+from petcd.storage.snapshots.file import LOCAL_KEYS, save_buckets
+from petcd.storage.wal.reader import read_wal, valid_snapshots
+from petcd.wire.varint import read_varint
+
+# Limits that keep an error message on one readable line.
+LOSSES_SHOWN_MAX: Final = 10
+NAME_BYTES_MAX: Final = 200
+
+
+class Hints(NamedTuple):
+    """The intact rows that a repair needs. `applied_index` is 0 if unknown."""
+
+    members: list[MemberInfo]
+    applied_index: int
+
+
+def read_hints(path: str) -> Hints:
+    """Return whatever the database at `path` still says about its cluster and its position."""
+    with suppress(BackendCorrupt, OSError, ValueError), closing(CorruptFile(path)) as file:
+        members = [MemberInfo.from_json(value) for _, value in file.rows(file.remains(b"members"))]
+        return Hints(members, _applied_index(file))
+    return Hints([], 0)
+
+
+def with_losses(error: BackendCorrupt) -> BackendCorrupt:
+    """Return `error` with the names of the lost keys added, if there are any."""
+    with suppress(BackendCorrupt, OSError), closing(CorruptFile(error.path)) as file:
+        if losses := [text for name in BUCKETS for text in _losses(file.remains(name))]:
+            if len(losses) > LOSSES_SHOWN_MAX:
+                losses[LOSSES_SHOWN_MAX:] = [f"and {len(losses) - LOSSES_SHOWN_MAX} more"]
+            return BackendCorrupt(error.path, f"{error.why}; lost: {', '.join(losses)}")
+    return error
+
+
+def salvage(data_dir: str, wal_dir: str, path: str) -> list[str]:
+    """Write a stopped member's intact rows to the snapshot file `path`, and describe the losses.
+
+    Raises DataUnusable, StorageError, OSError.
+    """
+    if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
+        raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
+    if os.path.lexists(path):
+        raise DataUnusable(f"{path} already exists and may be a better copy; choose another name")
+    with (
+        closing(DataDir(path=data_dir, wal_dir=wal_dir)) as directory,
+        closing(CorruptFile(directory.db_path)) as file,
+    ):
+        buckets = [file.remains(name) for name in sorted(BUCKETS)]
+        save_buckets(((each.bucket, _exported(file, each)) for each in buckets), path)
+        losses = [text for each in buckets for text in _losses(each)]
+        return losses + _unapplied(directory.wal_path, _applied_index(file))
+
+
+def _applied_index(file: CorruptFile) -> int:
+    return int.from_bytes(dict(file.rows(file.remains(META))).get(CONSISTENT_INDEX, b""), "big")
+
+
+def _unapplied(wal_dir: str, applied_index: int) -> list[str]:
+    try:
+        records = valid_snapshots(wal_dir)
+        start = (records[-1].index, records[-1].term) if records else (0, 0)
+        count = start[0] + len(read_wal(wal_dir, start).entries) - applied_index
+    except WalError as error:
+        return [f"any writes that are only in the WAL ({error})"]
+    return [f"the last {count} WAL entries, which the database had not stored"] if count > 0 else []
+
+
+def _exported(file: CorruptFile, remains: Remains) -> Iterator[list[Row]]:
+    rows = file.rows(remains)
+    if remains.bucket == META:
+        rows = (row for row in rows if row[0] not in LOCAL_KEYS)
+    elif remains.bucket == KEY:
+        last_lost = {key: row for row, kv in remains.lost.items() if (key := _key_in(kv))}
+        rows = ((row, kv) for row, kv in rows if row > last_lost.get(_key_in(kv), b""))
+    while chunk := take_rows(rows, CHUNK_ROWS)[0]:
+        yield chunk
+
+
+def _key_in(kv: bytes) -> bytes:
+    """Return the first field of an encoded KeyValue whose other fields may be corrupt, or b""."""
+    with suppress(ValueError, IndexError):
+        length, start = read_varint(kv, 1)
+        # The create revision or nothing follows. A wrong length could put a value in the log.
+        if start + length == len(kv) or kv[start + length] == 0x10:
+            return kv[start : start + length]
+    return b""
+
+
+def _losses(remains: Remains) -> Iterator[str]:
+    for row, value in remains.lost.items():
+        if remains.bucket == KEY:
+            key, revision = _key_in(value), int.from_bytes(row[:8], "big")
+            yield f"{f'key {_quoted(key)}' if key else 'an unknown key'} at revision {revision}"
+        else:
+            yield f"row {_quoted(row)} of bucket {remains.bucket.decode()}"
+    if remains.unknown:
+        yield f"{remains.unknown} unknown rows of bucket {remains.bucket.decode()}"
+
+
+def _quoted(name: bytes) -> str:
+    return repr(name[:NAME_BYTES_MAX])[1:]

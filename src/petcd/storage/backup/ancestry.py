@@ -1,0 +1,187 @@
+"""Decides which files form one history, and which history a command means. No clock takes part.
+
+    run        the files that one writer wrote without interruption; one history by construction
+    branch     the runs of a timeline that are shown to be one history
+    lineage    a branch, the branch that it was restored from, and so on
+
+A run joins a branch only on evidence: a run of the branch continues it, or both have the same rows
+where the run ends (see `samples`). A timeline has several branches if, for example, a cloned member
+wrote to it. Format 1 files have no runs, and are trusted unless their rows contradict a branch.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from petcd.storage.backup.catalog import Timeline, read_timeline, require_catalog
+from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.errors import Ambiguous, BackupError, Candidate, CorruptFile
+from petcd.storage.backup.names import WATCH_WRITER, BackupFile, parse_name
+from petcd.storage.backup.reading import read_start
+from petcd.storage.backup.records import Origin, Run
+from petcd.storage.backup.samples import read_sample
+
+# How often to list a directory again when files vanish because a writer merges or expires them.
+LISTINGS_MAX: Final = 5
+
+
+def choose_lineage(directory: str, keys: Keys | None, label: str = "") -> list[Timeline]:
+    """Return the current branch followed by its ancestors, or only the branch that `label` names.
+
+    Raises Ambiguous unless all other branches are ancestors of one branch, and have not changed
+    since they were restored from. Also raises BackupError and OSError.
+    """
+    branches = read_branches(directory, keys, label)
+    heads = [one for one in branches if not any(_replaces(child, one) for child in branches)]
+    if len(heads) != 1:
+        raise Ambiguous(
+            f"{directory} has several histories, and none of them continues all the others",
+            [Candidate(one.label) for one in heads or branches],
+        )
+    return heads + [one for one in reversed(branches) if one is not heads[0]]
+
+
+def read_branches(directory: str, keys: Keys | None, label: str = "") -> list[Timeline]:
+    """Return all branches, or the branches that `label` names. Raises BackupError, OSError."""
+    name, _, run = label.partition("@")
+    timelines = require_catalog(directory, name)
+    branches = [branch for timeline in timelines for branch in branches_of(timeline, keys)]
+    if len(branches) > 1 and not run:  # Without the right key, all runs seem unrelated.
+        _check_keys(branches, keys)
+    chosen = [one for one in branches if not run or run in one.whole_runs]
+    if not chosen:
+        labels = ", ".join(one.label for one in branches)
+        raise BackupError(f"{directory} has no timeline {label}; did you mean one of {labels}?")
+    return chosen
+
+
+def _check_keys(branches: list[Timeline], keys: Keys | None) -> None:
+    for branch in branches:
+        if branch.last_file is not None:
+            with suppress(CorruptFile, FileNotFoundError):
+                read_start(branch.path(branch.last_file), keys)
+
+
+def branches_of(timeline: Timeline, keys: Keys | None) -> list[Timeline]:
+    """Split a timeline into one or more branches, the longest first. Raises OSError."""
+    for _ in range(LISTINGS_MAX - 1):
+        with suppress(FileNotFoundError):
+            return _Runs(timeline, keys).branches()
+        timeline = read_timeline(timeline.directory, timeline.name)
+    return _Runs(timeline, keys).branches()
+
+
+def origin_of(branch: Timeline) -> Origin | None:
+    """Return where the cluster of a branch was restored from, if that is known."""
+    return next(filter(None, (Origin.parse(run.origin) for run in branch.runs.values())), None)
+
+
+def _replaces(child: Timeline, parent: Timeline) -> bool:
+    origin = origin_of(child)
+    if origin is None or origin.timeline != parent.name or child.name == parent.name:
+        return False
+    is_parent = origin.run in parent.whole_runs if origin.run else not parent.fork
+    return is_parent and parent.last_revision <= origin.last_revision
+
+
+class _Runs:
+    """The runs of one timeline."""
+
+    def __init__(self, timeline: Timeline, keys: Keys | None) -> None:
+        self._timeline, self._keys = timeline, keys
+        self._files = timeline.by_run()
+        self._runs = {run: self._read_run(files) for run, files in self._files.items()}
+        self._parents = {run: parse_name(one.parent) for run, one in self._runs.items()}
+        self._order = sorted(self._files, key=lambda run: self._files[run][-1].end, reverse=True)
+
+    def branches(self) -> list[Timeline]:
+        found: dict[str, Timeline] = {}
+        for tip in self._order:
+            if not any(tip in branch.whole_runs for branch in found.values()):
+                branch = self._grow(tip)
+                found = {run: one for run, one in found.items() if run not in branch.whole_runs}
+                found[tip] = branch
+        if len(found) > 1:
+            return [replace(branch, fork=tip) for tip, branch in found.items()]
+        return list(found.values()) or [self._timeline]
+
+    def _read_run(self, files: list[BackupFile]) -> Run:
+        for file in files:
+            with suppress(BackupError):
+                return read_start(self._timeline.path(file), self._keys).run
+        return Run()
+
+    def _grow(self, tip: str) -> Timeline:
+        """Return the branch of everything that is shown to precede the end of the run `tip`."""
+        taken, before = {tip: self._files[tip]}, None
+        index_max = taken[tip][-1].end.index
+        while taken != before:
+            before = dict(taken)
+            for run in self._order:
+                link = self._link(run, taken)
+                for files in (self._files[run], _until(self._files[run], link)):
+                    if not files or taken.get(run) == files:
+                        break
+                    if files[-1].end.index <= index_max and self._belongs(files, link, taken):
+                        taken[run] = files
+                        break
+        return self._branch(taken)
+
+    def _link(self, run: str, taken: dict[str, list[BackupFile]]) -> BackupFile | None:
+        """Return the last file of `run` that one of the `taken` runs continues."""
+        links = [link for one in taken if (link := self._parents[one]) and link.run == run]
+        return max(links, key=lambda link: link.end, default=None)
+
+    def _belongs(
+        self, files: list[BackupFile], link: BackupFile | None, taken: dict[str, list[BackupFile]]
+    ) -> bool:
+        last, timeline = files[-1], self._timeline
+        others = [file for run, some in taken.items() if run != last.run for file in some]
+        theirs = read_sample(timeline, others, last.end.position, self._keys)
+        if link is not None and link.end.index >= last.end.index and not theirs.rows:
+            return True  # After an ordinary restart, there is no overlap to compare.
+        ours = read_sample(timeline, files, last.end.position, self._keys)
+        if ours.contradiction(theirs):
+            return False
+        if ours.ends_in(theirs) or (link is not None and link.end.revision >= last.end.revision):
+            return True
+        is_empty = last.end.revision <= 1 and last.writer != WATCH_WRITER
+        is_format_1 = last.is_format_1 or any(file.is_format_1 for file in others)
+        return is_empty or is_format_1 or self._adds_no_keys(files, taken)
+
+    def _adds_no_keys(self, files: list[BackupFile], taken: dict[str, list[BackupFile]]) -> bool:
+        """Return whether a run has no rows to compare, and continues no other branch."""
+        if any(file.is_snapshot or file.start.revision < file.end.revision for file in files):
+            return False
+        parent = self._parents[files[0].run]
+        if parent is None or parent.run not in self._files:
+            return True
+        return parent.run in taken and taken[parent.run][-1].end.index >= parent.end.index
+
+    def _branch(self, taken: dict[str, list[BackupFile]]) -> Timeline:
+        files = sorted((one for some in taken.values() for one in some), key=BackupFile.order)
+        whole = frozenset(run for run in taken if taken[run] == self._files[run])
+        # A marker of a run without files may belong to any branch.
+        foreign = self._files.keys() - whole
+        return replace(
+            self._timeline,
+            snapshots=[file for file in files if file.is_snapshot],
+            segments=[file for file in files if not file.is_snapshot],
+            latest=[file for file in self._timeline.latest if file.run not in foreign],
+            alive=[file for file in self._timeline.alive if file.run not in foreign],
+            runs={run: self._runs[run] for run in taken},
+            whole_runs=whole,
+        )
+
+
+def _until(files: list[BackupFile], last: BackupFile | None) -> list[BackupFile]:
+    """Return a run's files up to `last`. A merged segment that contains `last` is shortened."""
+    if last is None:
+        return []
+    return [
+        file if file.end.index <= last.end.index else file._replace(end=last.end)
+        for file in files
+        if file.end.index <= last.end.index or file.start.index < last.end.index
+    ]

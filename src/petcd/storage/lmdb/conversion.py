@@ -1,0 +1,50 @@
+"""Converts a locked data directory between format 1 and format 2, which adds checksums.
+
+::
+
+    to format 2     write the new database -> write the format file -> rename the database
+    to format 1     write the new database -> rename the database -> write the format file
+
+Each step is atomic and synced. The format file says 2 whenever the database has checksums, and this
+release recognizes a database's layout by its contents. A crash at any point therefore leaves a
+directory that this release opens, and that older releases either reject or read correctly.
+"""
+
+import os
+from contextlib import closing
+
+from petcd.storage.backend import BUCKETS
+from petcd.storage.data_format import write_format
+from petcd.storage.datadir import DataDir
+from petcd.storage.errors import CopyFailed, StorageFailed
+from petcd.storage.lmdb.backend import CONVERTED, LmdbBackend, write_database
+
+
+def add_checksums(directory: DataDir, backend: LmdbBackend) -> None:
+    """Convert the directory, whose database is open as `backend`, to format 2 if necessary.
+
+    Pending writes are kept. Raises StorageError, OSError.
+    """
+    copy = None if backend.has_checksums else _write_copy(backend, checksums=True)
+    write_format(directory.member_path)
+    if copy is not None:
+        backend.switch_to(copy)()
+
+
+def remove_checksums(directory: DataDir, backend: LmdbBackend) -> None:
+    """Verify all rows and convert the directory to format 1. Raises StorageError, OSError."""
+    if backend.has_checksums:
+        backend.switch_to(_write_copy(backend, checksums=False))()
+    write_format(directory.member_path, 1)
+
+
+def _write_copy(backend: LmdbBackend, *, checksums: bool) -> str:
+    path = backend.path + CONVERTED
+    with closing(backend.snapshot_view()) as view:
+        buckets = ((name, view.scan_chunks(name, b"", None)) for name in BUCKETS)
+        try:
+            write_database(path, buckets, checksums=checksums)
+        except StorageFailed as error:
+            advice = f"changing the format needs space for a copy in {os.path.dirname(path)}"
+            raise CopyFailed(path, f"{error.why}; {advice}") from error
+    return path

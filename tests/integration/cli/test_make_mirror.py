@@ -1,0 +1,61 @@
+"""`etcdctl make-mirror` where no cluster is needed to see it."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from petcd.client import methods
+from petcd.client.blocking.channel import Channel
+from petcd.client.errors import NO_LEADER
+from petcd.tools import ToolError
+from petcd.tools.mirror import Mirror
+from petcd.wire.header import ResponseHeader
+from petcd.wire.watch import WatchRequest, WatchResponse
+
+
+def test_a_quiet_watch_goes_on_over_lost_leaders_and_compactions(serve) -> None:
+    """Behind what the source has said of its progress."""
+    asked: list[int] = []
+
+    def watch(call) -> None:
+        def on_message(body: bytes) -> None:
+            request = WatchRequest.decode(body).create_request
+            asked.append(request.start_revision)
+            call.send(WatchResponse(created=True).encode())
+            if len(asked) > 1:
+                call.send(WatchResponse(canceled=True, cancel_reason="enough").encode())
+                return
+            if request.progress_notify:
+                call.send(WatchResponse(header=ResponseHeader(revision=8)).encode())
+            call.finish(14, NO_LEADER)
+
+        call.on_message = on_message
+
+    channel = Channel(endpoints=[serve().stream(methods.WATCH, watch).start().endpoint])
+    with pytest.raises(ToolError, match="enough"):
+        Mirror(channel, 1, prefix=b"", new_prefix=b"").follow(channel, 3)
+    channel.close()
+    assert asked == [3, 9]
+
+
+SHOWING = """
+import sys
+from types import SimpleNamespace
+from petcd.cli.ctl import make_mirror
+from petcd.cli.ctl.console import Console
+make_mirror.PROGRESS_S = 0
+streams = [stream.buffer for stream in (sys.stdin, sys.stdout, sys.stderr)]
+make_mirror._show_progress(SimpleNamespace(console=Console(*streams)), SimpleNamespace(total=1))
+"""
+
+
+def test_a_mirror_ends_without_a_word_when_nobody_reads_its_progress() -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    ended = subprocess.run(
+        [sys.executable, "-c", SHOWING], stdout=writer, stderr=subprocess.PIPE, check=False
+    )
+    os.close(writer)
+    assert (ended.returncode, ended.stderr) == (141, b"")

@@ -1,0 +1,373 @@
+"""`petcd recover` on the data of whole members that run on loopback, in this process."""
+
+import asyncio
+import errno
+import http.server
+import itertools
+import os
+import re
+import shutil
+import socket
+import threading
+from pathlib import Path
+
+import pytest
+from member_content import ask, describe, fill
+from petcd_commands import run_petcd
+
+from petcd.client import methods
+from petcd.client.errors import ClientError
+from petcd.core.cluster import MemberInfo
+from petcd.core.member.apply import ALARM, PUT
+from petcd.core.member.meta import load_applied
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
+from petcd.server.start.opening import wal_start
+from petcd.storage.backup.records import ORIGIN_KEY, Mark, Origin
+from petcd.storage.backup.timeline_names import member_stem
+from petcd.storage.backup.writing import TimelineWriter
+from petcd.storage.datadir import RECOVERING, DataDir
+from petcd.storage.errors import DataDirUnusable
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.wal.log import Wal
+from petcd.tools.recover import peers
+from petcd.tools.recover.survivor import REVISION_BUMP
+from petcd.transport.tls.contexts import ClientTls, TlsSettings
+from petcd.wire import kv, maintenance
+from petcd.wire.cluster import MemberListRequest, MemberListResponse
+from petcd.wire.fast.hot import internal_request
+from tests.support.server_cluster import ServerCluster
+
+pytestmark = pytest.mark.slow
+
+
+class Site:
+    """A cluster whose members have all stopped, after applying the same entries."""
+
+    def __init__(self, directory: Path, names: str, capsys, *, is_wal_separate=False) -> None:
+        self.directory = directory
+        self.cluster = ServerCluster(str(directory), names)
+        self._capsys = capsys
+        self.wal_flags = ("--wal-dir", str(directory / "wal")) if is_wal_separate else ()
+        self.start(*names)
+        self.before = self.ask("a", lambda call: (fill(call, 2), describe(call))[1])
+        self.timeline_id = self.cluster.engine("a").member.timeline_id
+        self.ids = {name: self.cluster.engine(name).member.id for name in names}
+        for name in names:
+            self.ask(name, describe)
+        for name in sorted(names, key=lambda name: name == self.cluster.leader()):
+            self.cluster.stop(name)
+
+    def start(self, *names):
+        wal_dir = {"wal_dir": self.wal_flags[1]} if self.wal_flags else {}
+        servers = [self.cluster.make(n, **(wal_dir if n == "a" else {})) for n in names]
+        self.cluster.run(gather(servers), 60)
+
+    def ask(self, name, question):
+        return ask(self.cluster.servers[name].client_addresses[0][1], question)
+
+    def recover(self, name, *flags):
+        """Returns the exit code and all output."""
+        words = ["recover", "--data-dir", str(self.directory / name), *self.wal_flags, *flags]
+        code = run_petcd(words)
+        captured = self._capsys.readouterr()
+        return code, captured.out + captured.err
+
+    def append(self, name, *payloads, later_terms=0):
+        """Appends entries to a member's WAL without committing them."""
+        member = self.directory / name / "member"
+        backend = LmdbBackend(str(member / "snap/db"))
+        start, (_, term) = wal_start(backend, str(member / "wal")), load_applied(backend)
+        backend.close()
+        wal, _ = Wal.open(str(member / "wal"), start, background=False)
+        term += 100 + later_terms  # beyond any election during the shutdown
+        numbered = enumerate(payloads, wal.last_index + 1)
+        wal.save(None, [Entry(kind, term, index, data) for index, (kind, data) in numbered])
+        wal.sync()
+        wal.close()
+
+    def files(self, path):
+        """Returns the contents of the database and WAL files below `path`."""
+        found = (p for p in sorted(path.rglob("*")) if p.name == "db" or p.suffix == ".wal")
+        return [(p.name, p.read_bytes()) for p in found if p.is_file()]
+
+    def check_recovered(self, name="a", more_revisions=0):
+        self.start(name)
+        after = self.ask(name, state)
+        assert after["revision"] == self.before["revision"] + more_revisions + REVISION_BUMP
+        assert after["cluster"] != self.before["cluster"]
+        assert after["members"] == [name]
+        assert after["keys"] == self.before["keys"][0] + more_revisions
+        return after
+
+
+async def gather(servers):
+    await asyncio.gather(*(server.start() for server in servers))
+
+
+def state(call):
+    members = call(methods.MEMBER_LIST, MemberListRequest(), MemberListResponse)
+    found = call(methods.RANGE, kv.RangeRequest(key=b"\0", range_end=b"\0"), kv.RangeResponse)
+    return {
+        "cluster": f"{found.header.cluster_id:x}",
+        "members": [member.name for member in members.members],
+        "revision": found.header.revision,
+        "keys": found.count,
+    }
+
+
+def put(key):
+    return EntryType.NORMAL, internal_request(9, PUT, kv.PutRequest(key=key, value=b"v").encode())
+
+
+@pytest.fixture
+def make(tmp_path, capsys):
+    sites = []
+
+    def make(names="abc", **options):
+        sites.append(Site(tmp_path, names, capsys, **options))
+        return sites[0]
+
+    yield make
+    for site in sites:
+        site.cluster.close()
+
+
+def test_a_backup_that_is_more_recent_or_unreadable_stops_the_recovery(make):
+    site = make()
+    directory, name = site.directory / "backups", member_stem(site.timeline_id)
+    flag, revision = f"--backup-dir={directory}", site.before["revision"]
+
+    def back_up(index, revision):
+        file = writer.snapshot()
+        file.mark(Mark(index, revision, 1))
+        file.finish()
+
+    assert "cannot compare this member with its backup" in site.recover("a", flag)[1]
+    directory.mkdir()
+    writer = TimelineWriter(str(directory), timeline=name, writer="b")
+    back_up(1, revision)
+    assert "has nothing more recent" in site.recover("a", flag, "--dry-run")[1]
+    back_up(2, revision + 1)
+    original = site.files(site.directory / "a")
+    code, output = site.recover("a", flag)
+    assert code == 1 and f"petcd backup restore {directory} --timeline {name}" in output
+    assert site.files(site.directory / "a") == original
+    assert site.recover("a", flag, "--ignore-backup")[0] == 0
+    site.check_recovered()
+    origin = site.cluster.engine("a").opened.backend.get(b"cluster", ORIGIN_KEY)
+    assert origin == Origin(name, "", revision, revision).encode()
+
+
+def test_the_survivor_becomes_a_new_cluster_and_its_files_are_kept(make):
+    site = make()
+    original = site.files(site.directory / "a")
+    code, output = site.recover("a", "--dry-run")
+    assert code == 0 and "nothing was changed" in output
+    assert "the logs of b, c were not compared" in output
+    assert site.files(site.directory / "a") == original
+    code, output = site.recover("a")
+    assert code == 0 and "wipe their data" in output
+    assert f"any writes after revision {site.before['revision']}," in output
+    [copy] = (site.directory / "a").glob("member.before-recover-*")
+    assert site.files(copy) == original and str(copy) in output
+    assert "1 of its 1 voting members survived" in site.recover("a")[1]
+    assert f"as cluster {site.check_recovered()['cluster']}." in output
+    assert site.cluster.engine("a").member.timeline_id not in (0, site.timeline_id)
+    old = kv.RangeRequest(key=b"key/10", revision=site.before["revision"])
+    with pytest.raises(ClientError, match="has been compacted"):
+        site.cluster.call("a", methods.RANGE, old, kv.RangeResponse)
+
+
+def test_uncommitted_entries_are_kept_even_between_membership_changes(make):
+    site = make()
+    added = MemberInfo(77, ("http://127.0.0.1:1",), is_learner=True)
+    changes = (
+        ConfChange(ConfChangeType.ADD_LEARNER_NODE, 77, added.to_json(), 2),
+        ConfChange(ConfChangeType.REMOVE_NODE, site.ids["a"], b"", 4),
+        ConfChange(ConfChangeType.REMOVE_NODE, 77, b"", 6),
+    )
+    first, second, third = map(encode_conf_change, changes)
+    site.append("a", put(b"x"), first, put(b"y"), second, third, put(b"z"))
+    code, output = site.recover("a")
+    assert code == 0 and re.search(r"committed: [67]\)", output), output
+    site.check_recovered(more_revisions=3)
+
+
+def test_the_last_term_decides_before_the_index(make):
+    site = make("abcde")
+    site.append("a", put(b"1"), put(b"2"), put(b"3"))
+    site.append("b", put(b"4"), later_terms=50)
+    of_a, of_b = (
+        re.search(r"--survivor (\S+) there", site.recover(name, "--dry-run")[1])[1] for name in "ab"
+    )
+    code, output = site.recover("a", "--survivor", of_b)
+    assert code == 1 and "b has a more recent log" in output
+    code, output = site.recover("b", "--survivor", of_a, "--survivor", "c=1/1")
+    assert code == 1 and "3 of its 5 voting members survived (a, b, c)" in output
+    assert site.recover("b", "--survivor", of_a)[0] == 0
+    site.check_recovered("b", 1)
+
+
+def test_only_the_alarms_of_the_lost_members_are_cleared(make):
+    site = make()
+    kinds = {"a": maintenance.AlarmType.NOSPACE, "b": maintenance.AlarmType.CORRUPT}
+    for name, kind in kinds.items():
+        request = maintenance.AlarmRequest(action=1, memberID=site.ids[name], alarm=kind)
+        site.append("a", (EntryType.NORMAL, internal_request(8, ALARM, request.encode())))
+    assert site.recover("a")[0] == 0
+    site.start("a")
+    alarms = site.cluster.engine("a").member.alarms
+    assert alarms.nospace and not alarms.corrupt
+
+
+def test_a_second_recovery_of_the_old_cluster_is_rejected(make):
+    site = make()
+    assert site.recover("a")[0] == 0
+    site.start("a")
+    assert "stop this member first" in site.recover("a")[1]
+    code, output = site.recover("b")
+    assert code == 1 and "may be an earlier recovery" in output and "--lost a" in output
+    assert site.recover("b", "--lost", "a", "--dry-run")[0] == 0
+
+
+def test_a_member_that_cannot_be_compared_is_not_assumed_lost(make):
+    site = make("abcde")
+    members = ",".join(
+        MemberInfo(site.ids[name], (url,), name).to_json().decode()
+        for name, url in site.cluster.peer_urls.items()
+    )
+
+    class OlderMember(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = f"[{members}]".encode()
+            self.send_response(200 if self.path == "/members" else 404)
+            self.send_header("X-Etcd-Cluster-ID", site.before["cluster"])
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    port = int(site.cluster.peer_urls["b"].rpartition(":")[2])
+    with http.server.ThreadingHTTPServer(("127.0.0.1", port), OlderMember) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            code, output = site.recover("a", "--lost", "b")
+        finally:
+            server.shutdown()
+    assert code == 1 and "b is running, but its version cannot report" in output
+
+
+class Killed(BaseException):
+    """Ends the command. All later file operations fail too, so that it cannot clean up."""
+
+
+@pytest.mark.parametrize(
+    ("is_wal_separate", "is_killed"), [(False, True), (True, True), (True, False)]
+)
+def test_a_failure_at_any_file_operation_loses_nothing(
+    make, monkeypatch, is_wal_separate, is_killed
+):
+    site = make("ab", is_wal_separate=is_wal_separate)
+    data, wal, saved = (site.directory / name for name in ("a", "wal", "saved"))
+    places = [data, wal] if is_wal_separate else [data]
+    for place in places:
+        for spare in place.rglob("*.tmp"):
+            spare.unlink()
+        shutil.copytree(place, saved / place.name)
+    original = sorted(file for place in places for file in site.files(place))
+    resumed = 0
+    for failing in itertools.count():
+        with monkeypatch.context() as patches:
+            calls = fail_file_operations(patches, data, failing, is_killed)
+            try:
+                code, output = site.recover("a")
+            except Killed:
+                code, output = 1, "No space left"
+        if next(calls) <= failing:
+            break
+        assert code == 0 or "No space left" in output, output
+        if not (data / "member").exists():
+            resumed += 1
+            with pytest.raises(DataDirUnusable, match="`petcd recover` was interrupted"):
+                DataDir(path=str(data))
+        code, output = site.recover("a")
+        assert code == 0 or "1 of its 1 voting" in output, (failing, output)
+        [copy] = (p for p in data.glob("member.before-recover-*") if p.suffix != ".wal")
+        assert sorted(site.files(copy) + site.files(Path(f"{copy}.wal"))) == original, failing
+        site.check_recovered()
+        site.cluster.stop("a")
+        for place in places:
+            shutil.rmtree(place)
+            shutil.copytree(saved / place.name, place)
+    assert resumed >= 2 and failing > 10
+
+
+def fail_file_operations(patches, data, failing, is_killed):
+    """Fails the file operation with the number `failing`, and returns the counter of operations.
+
+    Counting starts when the command has created its working directory in `data`.
+    """
+    calls = itertools.count()
+
+    def wrap(real):
+        def operation(*args, **options):
+            number = next(calls) if (data / RECOVERING).exists() else -1
+            if is_killed and number >= failing:
+                raise Killed
+            if number == failing:
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            return real(*args, **options)
+
+        return operation
+
+    for name in ("rename", "replace", "unlink", "rmdir", "symlink", "fsync"):
+        patches.setattr(os, name, wrap(getattr(os, name)))
+    return calls
+
+
+def test_too_little_disk_space_is_reported_before_anything_is_written(make, monkeypatch):
+    site = make("ab")
+    usage = shutil.disk_usage(site.directory)._replace(free=1 << 20)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
+    code, output = site.recover("a")
+    assert code == 1 and "copy the data directory to a larger disk" in output
+    assert os.listdir(site.directory / "a") == ["member"]
+
+
+def test_a_wal_behind_a_symbolic_link_stays_on_its_disk(make):
+    site = make("ab")
+    link, wal = site.directory / "a/member/wal", site.directory / "other-disk"
+    link.rename(wal)
+    link.symlink_to(wal)
+    assert site.recover("a")[0] == 0
+    assert link.resolve() == wal
+    site.check_recovered()
+
+
+def test_wrong_input_is_named_and_changes_nothing(make):
+    site = make("ab", is_wal_separate=True)
+    data = site.directory / "a"
+    original = site.files(site.directory)
+    assert site.recover("a", "--survivor", "b=12")[1].count("expected NAME=TERM/INDEX") == 1
+    assert "the other members are: b" in site.recover("a", "--survivor", "z=1/2")[1]
+    assert "conflicts with the configuration file" in site.recover("a", "--config-file", "f")[1]
+    assert "no member data in" in site.recover("missing")[1]
+    assert not (site.directory / "missing").exists()
+    wal_flags, site.wal_flags = site.wal_flags, ()
+    assert "pass the member's --wal-dir" in site.recover("a")[1]
+    assert site.files(site.directory) == original
+    site.wal_flags = wal_flags
+    os.truncate(data / "member/snap/db", 5000)
+    code, output = site.recover("a")
+    assert code == 1 and "cannot read the database" in output
+    assert os.listdir(data) == ["member"]
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_a_frozen_member_is_not_assumed_lost(scheme, monkeypatch):
+    monkeypatch.setattr(peers, "TIMEOUT_S", 1.0)
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        member = MemberInfo(2, (f"{scheme}://127.0.0.1:{frozen.getsockname()[1]}",))
+        tls = ClientTls(TlsSettings(), print, verify=False)
+        [peer] = asyncio.run(peers.query_peers([member], local_id=1, cluster_id=3, tls=tls))
+    assert peer.state is peers.State.UNKNOWN and "accepts connections" in peer.problem

@@ -1,0 +1,30 @@
+"""Simulated members find corruption in rows that no client reads, and hand over leadership."""
+
+import pytest
+
+from sim.cluster import SCRUB_S, leader_of
+from sim.options import Options
+from sim.world import World
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_a_leader_finds_a_missing_cold_row_and_resigns(seed: int) -> None:
+    world = World(Options(seed=seed, members=3, features="none"))
+    for slot in world.slots:
+        slot.checks_integrity = True
+    world._start()
+    for client in world.clients:
+        client.stop()
+    world.schedule.run(now_s := 5.0)
+    leader = leader_of(world.slots)
+    assert leader is not None and leader.engine is not None
+    assert leader.engine.scrub.age_s < 3 * SCRUB_S
+    leader.disk.had_corrupt_row = True
+    leader.disk.store.buckets[b"members"].popitem()
+    while not leader.is_lost:
+        world.schedule.run(now_s := now_s + 0.01)
+        assert now_s < 5.0 + 3 * SCRUB_S
+    # The member's port does not refuse connections, so only a handover is this fast.
+    assert leader.power_lost
+    world.schedule.run(now_s + leader.config.election_ms / 2000)
+    assert leader_of(world.slots) not in (None, leader)

@@ -1,0 +1,180 @@
+"""The judge of users and their rights: what may be done when, and what is found."""
+
+import pytest
+
+from sim.check import history as h
+from sim.check.invariants import Broken
+from sim.check.rights import check
+from sim.check.user_model import NO_USERS, Need, Users, needs_of
+from sim.check.user_record import Moment, UsersRecord
+from sim.check.user_records import READ, READWRITE, WRITE, UserChange
+
+pytestmark = pytest.mark.slow
+
+ANN, STRANGER, ROOT = 1, 2, 3
+HOLDS_A = Users(True, {"ann": frozenset({"r"})}, {"r": {(b"a", b"b"): READWRITE}})
+HOLDS_NOTHING = HOLDS_A._replace(ranges_of={"r": {}})
+GRANT = UserChange("grant", "", "r", b"a", b"b", READWRITE)
+REVOKE = UserChange("revoke", "", "r", b"a", b"b")
+
+
+def record_of(*moments: Moment) -> UsersRecord:
+    """Member 1 had each of these as soon as it began."""
+    record = UsersRecord()
+    record.user_of = {ANN: "ann", STRANGER: "", ROOT: "root"}
+    for revision, moment in enumerate(moments, 2):
+        record._moments[revision, True] = moment
+        record._seen[1].append((moment.began_s, (revision, True)))
+    return record
+
+
+def taken_away() -> UsersRecord:
+    """Ann's right ends at 5 s, when the keys were at revision 10."""
+    return record_of(Moment(1, 0.0, HOLDS_A), Moment(10, 5.0, HOLDS_NOTHING))
+
+
+def done(client: int, call_s: float, request: object, response: object, revision: int):
+    return h.Operation(client, 1, 1, call_s, request, call_s + 0.1, response, revision)
+
+
+def put_event(revision: int, client: int = ANN, key: bytes = b"a") -> h.Event:
+    return h.Event("put", h.KeyValue(key, b"%d-1" % client, revision, revision, 1))
+
+
+def laws(operations=(), watchers=(), changes=None, record=None) -> list[str]:
+    """What is found, without the requests that founded all this."""
+    found = check(operations, watchers, changes, record or taken_away())
+    return [each.law for each in found if each.law != "users changed otherwise than asked"]
+
+
+def test_rights_may_be_pieced_together_but_have_no_gaps() -> None:
+    ranges = {(b"a", b"c"): READ, (b"c", b""): READWRITE, (b"c\0", b"\0"): READ}
+    users = Users(True, {"ann": frozenset({"r"}), "root": frozenset({"root"})}, {"r": ranges})
+    assert users.allow("ann", [Need(READ, b"b", b"\0")])
+    assert not users.allow("ann", [Need(READ, b"a", b"\0"), Need(WRITE, b"b")])
+    assert not users.allow("ann", [Need(READ, b"A", b"b")])
+    assert users.allow("root", [Need(WRITE, b"x")])
+    assert not users.allow("", [])
+    assert users._replace(is_on=False).allow("", [Need(WRITE, b"x")])
+
+
+def test_nested_requests_previous_pairs_and_leases_have_needs() -> None:
+    inner = h.Txn((h.Compare(b"c", "version", "equal", 0),), (), (h.Delete(b"d", b"e", True),))
+    request = h.Txn((), (h.Put(b"a", b"", 7, prev_kv=True), inner))
+    assert set(needs_of(request, lambda lease: [b"of %d" % lease])) == {
+        Need(WRITE, b"a"),
+        Need(READ, b"a"),
+        Need(WRITE, b"of 7"),
+        Need(READ, b"c"),
+        Need(WRITE, b"d", b"e"),
+        Need(READ, b"d", b"e"),
+    }
+
+
+def test_a_write_counts_by_its_revision_whoever_heard_of_it() -> None:
+    put = done(ANN, 4.9, h.Put(b"a", b"1-1"), h.PutResponse(), 10)
+    assert laws([put], changes={10: [put_event(10)]}) == []
+    assert "somebody wrote what he may not" in laws(changes={11: [put_event(11)]})
+
+
+def test_who_ends_a_lease_needs_a_right_to_its_keys() -> None:
+    hung = h.Event("put", h.KeyValue(b"x", b"3-1", 2, 2, 1, 7))
+    gone = h.Event("delete", h.KeyValue(b"x", b"", 0, 3, 0))
+    revoke = done(ANN, 1.0, h.Revoke(7), h.Done(), 3)
+    roles = {**HOLDS_A.roles_of, "root": frozenset({"root"})}
+    record = record_of(Moment(1, 0.0, HOLDS_A._replace(roles_of=roles)))
+    found = laws([revoke], changes={2: [hung], 3: [gone]}, record=record)
+    assert found == ["somebody wrote what he may not"]
+    by_root = done(ROOT, 0.5, h.Delete(b"x"), h.DeleteResponse(1), 3)
+    unanswered = h.Operation(ROOT, 1, 1, 0.5, h.Delete(b"x"))
+    for other in (by_root, unanswered):
+        assert laws([other, revoke], changes={2: [hung], 3: [gone]}, record=record) == []
+
+
+def test_a_read_may_belong_to_rights_of_its_time_only() -> None:
+    answer = h.RangeResponse((), 0)
+    assert laws([done(ANN, 4.9, h.Range(b"a"), answer, 10)]) == []
+    stale = h.Range(b"a", serializable=True)
+    assert laws([done(ANN, 6.0, stale, answer, 10)]) == []
+    assert laws([done(ANN, 6.0, h.Range(b"a"), answer, 10)]) == ["somebody read what he may not"]
+    assert laws([done(ANN, 6.0, stale, answer, 11)]) == ["somebody read what he may not"]
+
+
+def test_strangers_and_those_who_are_not_root_may_not_manage() -> None:
+    grant = done(STRANGER, 1.0, h.Grant(0, 5), h.LeaseResponse(1, 5), 2)
+    disarm = done(ANN, 1.0, h.Disarm(1), h.AlarmsResponse(()), 2)
+    assert laws([grant, disarm]) == ["somebody did what he may not"] * 2
+
+
+def test_nobody_is_refused_what_he_may() -> None:
+    refused = h.Refused(h.DENIED)
+    assert laws([done(ANN, 1.0, h.Range(b"a"), refused, 0)]) == ["somebody was refused what he may"]
+    assert laws([done(ANN, 4.95, h.Range(b"a"), refused, 0)]) == []
+
+
+@pytest.mark.parametrize(
+    ("sent_s", "found"), [(5.9, []), (6.1, ["a watch went on without its right"])]
+)
+def test_a_watch_may_go_on_for_a_second(sent_s: float, found: list[str]) -> None:
+    watcher = h.Watcher(1, ANN, 1, 1, h.Watch(b"a"))
+    watcher.messages = [h.Message("events", 9.0, 11, (put_event(11),), sent_s=sent_s)]
+    assert laws(watchers=[watcher]) == found
+
+
+def test_users_change_as_they_were_asked_to() -> None:
+    record = UsersRecord()
+    record.user_of = {ROOT: "root"}
+    role = UserChange("add role", role="r")
+    record._moments[2, False] = Moment(1, 1.0, NO_USERS.after(role))
+    add = done(ROOT, 0.95, role, h.Done(), 1)
+    grant = done(ROOT, 2.0, GRANT, h.Done(), 1)
+    assert check([add], (), None, record) == []
+    assert [each.law for each in check([], (), None, record)] == [
+        "users changed otherwise than asked"
+    ]
+    assert [each.law for each in check([add, grant], (), None, record)] == [
+        "a change of users was lost"
+    ]
+
+
+def test_what_was_taken_away_is_gone() -> None:
+    granted = HOLDS_NOTHING.after(GRANT)
+    assert granted == HOLDS_A
+    assert granted.after(REVOKE) == HOLDS_NOTHING
+    assert HOLDS_NOTHING.after(REVOKE) is None
+
+
+def test_a_change_begins_at_the_member_that_has_it_first_whoever_tells_first() -> None:
+    class Store:
+        revision, enabled = 2, True
+        user_names = role_names = lambda self: []
+
+    record = UsersRecord()
+    record.changed(1, 1.2, Store(), 5)  # it is held up until then
+    record.changed(2, 1.1, Store(), 5)
+    assert [moment.began_s for moment in record.moments()] == [0.0, 1.1]
+
+
+def test_members_must_agree_on_users() -> None:
+    class Store:
+        revision, enabled = 2, False
+
+        def __init__(self, *names: str) -> None:
+            self._names = names
+
+        def user_names(self) -> list[str]:
+            return list(self._names)
+
+        def user_roles(self, name: str) -> list[str]:
+            return []
+
+        def role_names(self) -> list[str]:
+            return []
+
+    record = UsersRecord()
+    record.changed(1, 1.0, Store("ann"), 5)
+    record.changed(2, 1.1, Store("ann"), 5)
+    with pytest.raises(Broken, match="members have different users"):
+        record.changed(3, 1.2, Store("ann"), 6)
+    with pytest.raises(Broken, match="members have different users"):
+        record.look(3, 1.2, Store("bob"))

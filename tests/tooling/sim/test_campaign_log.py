@@ -1,0 +1,75 @@
+"""A campaign's log holds what was run, and a campaign goes on where its log ends."""
+
+from pathlib import Path
+
+import pytest
+
+from sim.__main__ import main
+from sim.campaign import Outcome
+from sim.campaign_log import AnotherCampaign, CampaignLog, Row
+from sim.options import Options
+
+pytestmark = pytest.mark.slow
+
+WORLDS = [Options(seed=seed, duration_s=9.0) for seed in range(11, 131)]  # 50, 50 and 20
+
+
+def outcome(seed: int, failure: str = "", undecided: bool = False) -> Outcome:
+    options = Options(seed=seed, duration_s=9.0)
+    faults = {"kill": 2, "split": 1}
+    return Outcome(options, failure, [], "", 36.0, 1.0, 100, 110, 60, undecided, faults, 0)
+
+
+@pytest.fixture
+def path(tmp_path: Path) -> Path:
+    return tmp_path / "campaign.md"
+
+
+def test_a_slice_is_written_once_it_is_complete(path: Path) -> None:
+    log = CampaignLog(path, WORLDS, "abc")
+    for seed in reversed(range(12, 61)):
+        log.add(outcome(seed, undecided=seed in (20, 30)))
+    assert not path.exists()
+    log.add(outcome(11, failure="a stale read"))
+    assert log.rows == [Row(11, 60, "abc", 0.5, 5_000, 3_000, 150, (20, 30), (11,))]
+    row = "| 11 to 60 | abc | 0.50 | 5,000 | 3,000 | 150 | 20, 30 | 11 |"
+    assert row in path.read_text().splitlines()
+    assert "50 of 120 worlds, 0.5 simulated hours" in path.read_text()
+    assert "2 histories undecided, 1 violations." in path.read_text()
+
+
+def test_what_is_in_the_log_is_not_run_again(path: Path) -> None:
+    first = CampaignLog(path, WORLDS, "abc")
+    for seed in [*range(61, 111), 11]:  # the second slice, and one world of the first
+        first.add(outcome(seed))
+    second = CampaignLog(path, WORLDS, "def")
+    assert [options.seed for options in second.left()] == [*range(11, 61), *range(111, 131)]
+    for options in second.left():
+        second.add(outcome(options.seed))
+    third = CampaignLog(path, WORLDS, "xyz")
+    assert third.left() == [] and third.rows == second.rows
+    rows = [(row.first, row.last, row.commit) for row in third.rows]
+    assert rows == [(11, 60, "def"), (61, 110, "abc"), (111, 130, "def")]
+
+
+def test_the_log_of_other_worlds_is_left_alone(path: Path) -> None:
+    log = CampaignLog(path, WORLDS, "abc")
+    for options in WORLDS:
+        log.add(outcome(options.seed))
+    before = path.read_text()
+    with pytest.raises(AnotherCampaign, match="is not the log of"):
+        CampaignLog(path, WORLDS[1:], "abc")
+    assert path.read_text() == before
+
+
+def test_a_campaign_goes_on_from_the_command_line(
+    path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    words = ["--seeds", "2", "--duration-s", "3", "--no-faults", "--log", str(path)]
+    assert main(words) == 0
+    assert "2 of 2 worlds" in capsys.readouterr().out
+    written = path.read_text()
+    assert main(words) == 0  # at once: nothing is left to run
+    assert "2 of 2 worlds" in capsys.readouterr().out and path.read_text() == written
+    assert main([*words, "--seed", "5"]) == 2
+    assert "use another file" in capsys.readouterr().err

@@ -1,0 +1,37 @@
+"""Simulation runs under the conditions of the test kit."""
+
+import pytest
+
+from sim.campaign import command_of, run_seed
+from sim.check.history import Put
+from sim.options import Options
+from sim.world import World
+from testkit.conditions import ClientLink, draw_conditions
+
+pytestmark = pytest.mark.slow
+
+SHORT = Options(members=3, duration_s=15.0, features="conditions")
+
+
+@pytest.mark.parametrize("link", ClientLink)
+def test_the_invariants_hold_under_conditions_and_faults(link: ClientLink) -> None:
+    seed = next(seed for seed in range(1, 100) if draw_conditions(seed).client_link is link)
+    options = SHORT._replace(seed=seed)
+    assert run_seed(options).failure == "", command_of(options)
+
+
+def test_puts_wait_for_the_sync_and_the_current_round_trip() -> None:
+    conditions = draw_conditions(21)
+    assert (conditions.round_trip_s, conditions.later_round_trip_s) == (0.04, 0.4)
+    assert conditions.sync_s == 0.02
+    world = World(SHORT._replace(seed=21, faults=False))
+    world.run()
+
+    def fastest_s(from_s: float, to_s: float) -> float:
+        puts = [op for op in world.history.operations if isinstance(op.request, Put)]
+        return min(p.return_s - p.call_s for p in puts if p.revision and from_s < p.call_s < to_s)
+
+    change_s, end_s = SHORT.duration_s * conditions.change_share, SHORT.duration_s
+    assert 0.06 <= fastest_s(0, change_s) < 0.4
+    assert fastest_s(change_s, end_s - 1) >= 0.42
+    assert fastest_s(end_s, end_s + 10) < 0.02

@@ -1,0 +1,118 @@
+"""The reference pages list exactly the RPCs, flags and commands that the code has.
+
+Their tables are generated from their declarations. To regenerate them:
+
+    PETCD_REWRITE=1 ./dev test -n0 tests/tooling/test_compatibility_table.py
+"""
+
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+from petcd.cli.ctl.table import ROOT as ETCDCTL
+from petcd.cli.ctl2.table import ROOT as SET_2
+from petcd.cli.framework.commands import Entry, Group
+from petcd.cli.petcd_commands import ROOT as PETCD
+from petcd.cli.utl.table import ROOT as ETCDUTL
+from petcd.server.config.flag import Flag, Support
+from petcd.server.config.flag_table import SECTIONS
+from petcd.wire.rpcs import RPCS
+
+REFERENCE = Path(__file__).resolve().parents[2] / "docs" / "reference"
+SUPPORT_LABELS = {
+    Support.USED: "Note:",
+    Support.NO_EFFECT: "**Accepted and ignored:**",
+    Support.REFUSED: "**Not supported:**",
+}
+
+
+def cell(text: str) -> str:
+    """Convert help text to a Markdown table cell, with flag names in code spans."""
+    parts = text.split("`")
+    for index in range(0, len(parts), 2):
+        escaped = re.sub(r"([*|\[])", r"\\\1", parts[index]).replace("<", "&lt;")
+        parts[index] = re.sub(r"(?<![\w-])--[a-z][a-z0-9-]*", r"`\g<0>`", escaped)
+    return "`".join(parts)
+
+
+def flag_row(flag: Flag) -> str:
+    description = cell(flag.help)
+    if flag.note:
+        description += f" {SUPPORT_LABELS[flag.support]} {cell(flag.note)}."
+    if flag.yaml_path != (flag.name,):
+        description += f" YAML key: `{'.'.join(flag.yaml_path)}`."
+    default = f"`{flag.default}`" if flag.default else ""
+    return f"| `--{flag.name}` | {default} | {description} |"
+
+
+def flag_tables() -> list[str]:
+    lines = []
+    for title, flags in SECTIONS:
+        lines += ["", f"## {title}", "", "| Flag | Default | Description |", "| --- | --- | --- |"]
+        lines += map(flag_row, flags)
+    return lines[1:]
+
+
+def command_rows(group: Group, path: tuple[str, ...] = ()) -> list[str]:
+    rows = []
+    for child in group.entries:
+        below = (*path, child.name)
+        if isinstance(child, Entry):
+            rows.append(f"| `{' '.join(below)}` | {cell(child.summary)} |")
+        else:
+            rows += command_rows(child, below)
+    return rows
+
+
+def command_table(root: Group) -> list[str]:
+    return ["| Command | Description |", "| --- | --- |", *sorted(command_rows(root))]
+
+
+def rpc_table() -> list[str]:
+    rows = [
+        ["RPC", "Effect", "Access", "Rate limit", "Namespace", "Audit", "Learner", "JSON routes"],
+        ["---"] * 8,
+    ]
+    for rpc in RPCS.values():
+        rules = (rpc.effect, rpc.access, rpc.rate_limit, rpc.namespacing, rpc.audit, rpc.served_by)
+        routes = ", ".join(f"`{route}`" for route in rpc.routes)
+        rows.append([f"`{rpc.path.decode()}`", *(rule.value for rule in rules), routes])
+    return [f"| {' | '.join(row)} |" for row in rows]
+
+
+GENERATED = {
+    "rpcs": ("compatibility.md", rpc_table()),
+    "flags": ("flags.md", flag_tables()),
+    "petcd": ("commands.md", command_table(PETCD)),
+    "commands": ("commands.md", command_table(ETCDCTL)),
+    "commands-2": ("commands.md", command_table(SET_2)),
+    "etcdutl": ("commands.md", command_table(ETCDUTL)),
+}
+
+
+@pytest.mark.parametrize("marker", GENERATED)
+def test_a_generated_table_is_current(marker: str) -> None:
+    name, lines = GENERATED[marker]
+    page = REFERENCE / name
+    begin, end = f"<!-- {marker}:begin -->", f"<!-- {marker}:end -->"
+    before, rest = page.read_text().split(begin)
+    current, after = rest.split(end)
+    expected = "\n\n" + "\n".join(lines) + "\n\n"
+    if os.environ.get("PETCD_REWRITE"):
+        page.write_text(before + begin + expected + end + after)
+    else:
+        assert current == expected, "regenerate the table as this module's docstring describes"
+
+
+def test_help_text_is_escaped_for_markdown() -> None:
+    assert cell("<a>|* with --b-c, `--d`") == r"&lt;a>\|\* with `--b-c`, `--d`"
+
+
+def test_every_peer_route_of_petcd_is_listed() -> None:
+    sources = (REFERENCE.parents[1] / "src" / "petcd").rglob("*.py")
+    declared = re.compile(r'_PATH(?:: Final)? = "(/petcd/[\w/-]+)"')
+    routes = {route for source in sources for route in declared.findall(source.read_text())}
+    page = (REFERENCE / "compatibility.md").read_text()
+    assert routes == set(re.findall(r"`(/petcd/[\w/-]+)`", page))

@@ -1,0 +1,30 @@
+"""Finds constructs that cause hangs or memory leaks, and that ruff and mypy accept."""
+
+import ast
+from pathlib import Path
+
+from petcd.tools.compiling.hot_modules import hot_paths
+
+ROOT = Path(__file__).resolve().parents[2]
+PACKAGES = ("src", "bench", "sim", "faults", "testkit", "package", "tools", "devtools")
+
+
+def test_no_wait_swallows_a_cancellation() -> None:
+    """In Python 3.11, `asyncio.wait_for` loses a cancellation that arrives together with the
+    result. Use `asyncio.timeout` instead."""
+    files = [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
+    assert not [path for path in files if "asyncio.wait_for(" in path.read_text()]
+
+
+def test_compiled_modules_have_no_nested_functions() -> None:
+    """mypyc turns a nested `def` into a reference cycle that holds the enclosing variables. Use a
+    lambda or `functools.partial` instead."""
+    found = [
+        f"{path}:{inner.lineno}"
+        for path in hot_paths(str(ROOT / "src" / "petcd"))
+        for outer in ast.walk(ast.parse(Path(path).read_text()))
+        if isinstance(outer, ast.FunctionDef)
+        for inner in ast.walk(outer)
+        if isinstance(inner, ast.FunctionDef) and inner is not outer
+    ]
+    assert not found

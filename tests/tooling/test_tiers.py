@@ -1,0 +1,110 @@
+"""The rules that assign tests to phases and etcd versions, and what a missing tool does."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import etcd_versions
+import external_tools
+import pytest
+import tiers
+
+from testkit import etcd_releases
+
+TESTS = Path(__file__).resolve().parents[1]
+FILES = [path.relative_to(TESTS).as_posix() for path in TESTS.rglob("test_*.py")]
+
+
+def pytest_output(*arguments: str, **variables: str) -> str:
+    env = {name: value for name, value in os.environ.items() if name != "CI"} | variables
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-rs", *arguments]
+    done = subprocess.run(command, cwd=TESTS.parent, env=env, capture_output=True, text=True)
+    return done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("path", "phases"),
+    [
+        ("unit/new_package/test_new.py", "fast"),
+        ("unit/client/test_new.py", "fast wheel"),
+        ("integration/cli/test_new.py", "fast wheel"),
+        ("integration/server/test_new.py", "fast"),
+        ("tooling/test_new.py", "fast"),
+        ("smoke/test_new.py", "fast wheel"),
+        ("fuzz/test_new.py", "slow"),
+        ("simulation/test_seeded_bugs.py", "seeded-bugs"),
+        ("robustness/test_new.py", "wheel"),
+        ("new_directory/test_new.py", "wheel"),
+        ("conformance/test_new.py", "wheel etcd-3.7"),
+    ],
+)
+def test_the_directory_decides_the_phases_of_a_new_file(path: str, phases: str) -> None:
+    assert tiers.phases_of(path) == set(phases.split())
+
+
+def test_a_long_unit_test_moves_to_the_slow_tier() -> None:
+    assert tiers.phases_of("unit/mvcc/test_new.py", {"slow"}) == {"slow"}
+    assert tiers.may_run("unit/mvcc/test_new.py", "slow")
+
+
+def test_a_file_marker_chooses_the_phase_without_an_import() -> None:
+    source = "pytestmark = [\n    pytest.mark.wheel_only,\n]\n@pytest.mark.slow\ndef test(): ..."
+    assert tiers.file_markers(source) == {"wheel_only"}
+    assert tiers.phases_of("integration/server/test_new.py", {"wheel_only"}) == {"wheel"}
+
+
+def test_a_phase_omits_only_files_that_the_wheel_phase_runs_completely() -> None:
+    left = {path for path in FILES if tiers.is_left_to_wheel(path, "fast")}
+    assert "unit/cli/test_etcdctl.py" in left and "smoke/test_apis.py" not in left
+    assert all("wheel" in tiers.phases_of(path, {"slow"}) for path in left)
+    assert not any(tiers.is_left_to_wheel(path, "wheel") for path in FILES)
+
+
+def test_every_entry_in_the_tier_lists_matches_a_file() -> None:
+    assert set(tiers.LONG_FIRST) <= set(FILES)
+    assert all((TESTS / "integration" / each).is_dir() for each in tiers.PUBLIC_PACKAGES)
+
+
+@pytest.mark.parametrize("table", [etcd_versions.NEEDS_OLD, etcd_versions.NEWER_ETCD_DIFFERS])
+def test_every_known_difference_names_a_test_and_a_reason(table: dict[str, str]) -> None:
+    for entry, reason in table.items():
+        file, _, name = entry.partition("::")
+        source = (TESTS / "conformance" / file).read_text()
+        assert reason and f"def {name.partition('[')[0]}" in source, entry
+
+
+@pytest.mark.parametrize("series", etcd_releases.SERIES)
+def test_each_go_module_pins_a_release_of_its_series(series: str) -> None:
+    assert re.fullmatch(rf"{series}\.\d+", etcd_releases.pinned_version(series))
+
+
+@pytest.mark.parametrize(
+    ("ci", "outcome"), [("", pytest.skip.Exception), ("true", pytest.fail.Exception)]
+)
+def test_without_go_a_test_is_skipped_but_fails_in_ci(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, ci: str, outcome: type[BaseException]
+) -> None:
+    for name, value in {"CI": ci, "PATH": tmp_path, "XDG_CACHE_HOME": tmp_path}.items():
+        monkeypatch.setenv(name, str(value))
+    either = (pytest.skip.Exception, pytest.fail.Exception)
+    with pytest.raises(either, match="Go is not installed") as raised:
+        external_tools.etcd_release("3.7")
+    assert raised.type is outcome
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("option", "series"), [("-q", "3.5"), ("--phase=etcd-3.7", "3.7")])
+def test_a_conformance_test_asks_for_the_etcd_of_its_phase(
+    tmp_path: Path, option: str, series: str
+) -> None:
+    without_go = {"PATH": str(tmp_path), "XDG_CACHE_HOME": str(tmp_path)}
+    output = pytest_output(option, "tests/conformance/test_client.py", **without_go)
+    assert f"Go is not installed, and etcd {series} is built from source" in output
+
+
+@pytest.mark.slow
+def test_a_wheel_phase_rejects_the_checkout() -> None:
+    output = pytest_output("--installed-wheel", "tests/smoke")
+    assert "expected the installed compiled wheel" in output

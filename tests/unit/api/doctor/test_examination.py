@@ -1,0 +1,170 @@
+"""The examination's handling of races and missing facts, with a scripted source.
+
+`tests/conformance/test_doctor.py` causes each finding on a real cluster.
+"""
+
+import asyncio
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from petcd_commands import run_petcd
+
+from petcd.api.doctor import examination, pages
+from petcd.api.doctor.checks import CHECKS, Options
+from petcd.api.doctor.survey import KeyHash, Survey, Surveyed
+from petcd.api.doctor.texts import FINDINGS
+from petcd.cli import doctor as command
+from petcd.wire.cluster import Member
+from petcd.wire.doctor import DoctorResponse, MemberFacts, ScrubFacts
+from petcd.wire.header import ResponseHeader
+from petcd.wire.maintenance import StatusResponse
+
+ROOT = Path(__file__).resolve().parents[4]
+Hashes = Callable[[int, int], KeyHash | None]
+
+
+def status(index: int) -> StatusResponse:
+    header = ResponseHeader(revision=index)
+    return StatusResponse(
+        header=header, leader=1, raftTerm=2, raftIndex=index, raftAppliedIndex=index
+    )
+
+
+class Scripted:
+    """Members 1 to 3 report the indexes `first`, and `later` when they are asked again."""
+
+    def __init__(self, first: list[int | None], later: list[int], hashes: Hashes) -> None:
+        self.members = [
+            Surveyed(Member(ID=n, name=f"m{n}"), index and MemberFacts(status=status(index)))
+            for n, index in enumerate(first, 1)
+        ]
+        self.later, self.hashes = later, hashes
+        self.is_read_served = False
+
+    async def survey(self) -> Survey:
+        return Survey(self.members)
+
+    async def status(self, each: Surveyed) -> StatusResponse:
+        return status(self.later[each.member.ID - 1])
+
+    async def confirm_quorum(self) -> bool:
+        return self.is_read_served
+
+    async def has_auth(self) -> None:
+        return None
+
+    async def hash(self, each: Surveyed, revision: int) -> KeyHash | None:
+        return self.hashes(each.member.ID, revision)
+
+
+def equal(member_id: int, revision: int) -> KeyHash:
+    return KeyHash(revision, 0, 7)
+
+
+@pytest.fixture(autouse=True)
+def no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(examination, "CATCH_UP_S", 0)
+
+
+def report_of(source: Scripted) -> DoctorResponse:
+    return asyncio.run(examination.examine(source, Options(compares_hashes=True)))
+
+
+def codes(report: DoctorResponse) -> list[str]:
+    return [each.code for each in report.findings]
+
+
+def test_a_member_that_merely_responded_earlier_does_not_lag() -> None:
+    assert codes(report_of(Scripted([9000, 9000, 10], [20_000, 20_000, 9500], equal))) == []
+    report = report_of(Scripted([9000, 9000, 10], [20_000, 20_000, 10], equal))
+    assert codes(report) == ["no_failure_tolerance", "member_lagging"]
+
+
+def test_members_that_only_the_command_cannot_reach_are_not_a_lost_quorum() -> None:
+    source = Scripted([5, None, None], [5], equal)
+    assert "no_quorum" in codes(report_of(source))
+    source.is_read_served = True
+    assert report_of(source).status == "warning"
+
+
+def test_hashes_with_different_compaction_points_are_never_compared() -> None:
+    report = report_of(Scripted([5] * 3, [5] * 3, lambda n, revision: KeyHash(5, n, n)))
+    assert codes(report) == [] and "hashes" not in report.passed
+    assert report.unchecked[-1].reason == "no_common_revision"
+
+
+def test_a_mismatch_counts_only_if_it_repeats() -> None:
+    values = iter([1, 1, 2, 3, 3, 3])
+    once = report_of(Scripted([5] * 3, [5] * 3, lambda n, revision: KeyHash(5, 0, next(values))))
+    assert "hashes" in once.passed
+    always = report_of(Scripted([5] * 3, [5] * 3, lambda n, revision: KeyHash(5, 0, n)))
+    assert always.findings[0].problem.endswith("m1, m2, m3.")
+
+
+def test_a_member_behind_the_compaction_point_does_not_hide_a_mismatch_of_the_others() -> None:
+    def hashes(member_id: int, revision: int) -> KeyHash | None:
+        if revision == 0:  # The members are still writing.
+            return KeyHash(900 + member_id, 800, 0)
+        return KeyHash(revision, 800, member_id) if member_id < 3 and revision > 800 else None
+
+    assert "hash_mismatch" in codes(report_of(Scripted([900, 900, 5], [900, 900, 5], hashes)))
+
+
+@pytest.mark.parametrize(
+    ("age_h", "interval_h", "is_late"), [(29, 6, False), (31, 6, True), (25, 0, True)]
+)
+def test_a_scrub_that_is_a_day_late_is_reported(age_h: int, interval_h: int, is_late: bool) -> None:
+    source = Scripted([5] * 3, [5] * 3, equal)
+    source.members[0].facts.scrub = ScrubFacts(age_s=age_h * 3600, interval_s=interval_h * 3600)
+    report = report_of(source)
+    assert ("scrub_overdue" in codes(report)) == is_late
+    assert f"{age_h * 60}m" in "".join(command._lines(report))
+
+
+def test_a_check_without_facts_does_not_pass() -> None:
+    passed = set(report_of(Scripted([5] * 3, [5] * 3, equal)).passed)
+    assert not passed & {"disk", "network", "quota", "auth", "versions", "backups"}
+
+
+def test_member_names_cannot_control_the_terminal() -> None:
+    source = Scripted([5, 5, None], [5] * 3, equal)
+    source.members[2].member.name = "\x1b[2J{member}\n"
+    text = "".join(command._lines(report_of(source)))
+    assert "\x1b" not in text and "Member \\x1b[2J{member}\\n does not respond" in text
+
+
+def test_malformed_metrics_are_ignored_and_a_histogram_gives_a_lower_bound() -> None:
+    name = "etcd_disk_wal_fsync_duration_seconds_bucket"
+    buckets = (("0.1", 80), ("0.2", 85), ("0.4", 99), ("x", 1), ("+Inf", 100))
+    text = "".join(f'{name}{{le="{top}"}} {count}\n' for top, count in buckets)
+    text += 'etcd_server_id{server_id="no"} 1\npetcd_auth_enabled NaN\n'
+    variables = pages.Page('{"cmdline": ["etcd", "-heartbeat-interval", "250"]}')
+    facts = pages.facts_of(pages.Page("<html>"), pages.Metrics(text), variables)
+    assert facts == MemberFacts(heartbeat_ms=250, election_ms=1000, sync_us=200_000)
+    assert pages.status_of(pages.Metrics(text)) is None
+
+
+@pytest.mark.parametrize(
+    ("word", "problem"),
+    [
+        ("--skip=disc", "unknown check 'disc'; choose from quorum,"),
+        ("-wyaml", "--write-out must be simple or json"),
+        ("--max-backup-age=0s", "all durations must be positive"),
+        ("--cacert=missing.pem", "missing.pem"),
+        ("extra", "unexpected argument"),
+    ],
+)
+def test_invalid_arguments_are_explained(
+    word: str, problem: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    assert run_petcd(["doctor", "--endpoints=unixs:missing.sock", word]) == 2
+    assert problem in capfd.readouterr().err
+
+
+def test_every_finding_is_documented_and_caused_on_a_real_cluster() -> None:
+    page = (ROOT / "docs/operating/doctor.md").read_text()
+    assert {*FINDINGS, *CHECKS} <= set(re.findall(r"`(\w+)`", page))
+    tests = (ROOT / "tests/conformance/test_doctor.py").read_text()
+    assert FINDINGS.keys() <= set(re.findall(r'"(\w+)"', tests))

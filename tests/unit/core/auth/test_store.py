@@ -1,0 +1,140 @@
+"""Users and roles: what changes the revision, and what is refused while authentication is on.
+
+Random changes are compared with the real etcd in `tests/conformance/`.
+"""
+
+import pytest
+
+from petcd.core.auth import AuthStore
+from petcd.core.auth import errors as e
+from petcd.storage.memory import MemoryBackend
+from petcd.wire.auth import (
+    AuthRoleGrantPermissionRequest,
+    AuthUserAddRequest,
+    AuthUserChangePasswordRequest,
+    Permission,
+    PermissionType,
+    UserAddOptions,
+)
+
+HASHED = "aGFzaA=="  # "hash"
+
+
+@pytest.fixture
+def store() -> AuthStore:
+    found = AuthStore(MemoryBackend(), lambda password: b"hash of " + password.encode())
+    found.add_user(AuthUserAddRequest(name="root", hashedPassword=HASHED))
+    found.grant_role("root", "root")
+    found.add_role("readers")
+    found.add_user(AuthUserAddRequest(name="ann", hashedPassword=HASHED))
+    found.grant_role("ann", "readers")
+    return found
+
+
+def grant(store: AuthStore, kind: PermissionType, key: bytes, end: bytes = b"") -> None:
+    permission = Permission(permType=kind, key=key, range_end=end)
+    store.grant_permission(AuthRoleGrantPermissionRequest(name="readers", perm=permission))
+
+
+def test_everything_is_there_after_a_restart(store: AuthStore) -> None:
+    grant(store, PermissionType.READ, b"a")
+    store.enable()
+    again = AuthStore(store._backend, str.encode)
+    assert (again.enabled, again.revision) == (True, store.revision)
+    assert again.user_names() == ["ann", "root"] and again.user_roles("ann") == ["readers"]
+    assert again.permissions("ann", again.revision).may_read(b"a")
+
+
+def test_rights_follow_a_change_at_once_and_older_checks_are_refused(store: AuthStore) -> None:
+    store.enable()
+    before = store.revision
+    assert not store.permissions("ann", before).may_read(b"a")
+    grant(store, PermissionType.READ, b"a", b"c")
+    with pytest.raises(e.OldRevision):
+        store.permissions("ann", before)
+    permissions = store.permissions("ann", store.revision)
+    assert permissions.may_read(b"a", b"c") and not permissions.may_write(b"a")
+    store.revoke_role("ann", "readers")
+    assert not store.permissions("ann", store.revision).may_read(b"a")
+
+
+def test_nobody_has_no_rights(store: AuthStore) -> None:
+    store.enable()
+    with pytest.raises(e.UserNameEmpty):
+        store.permissions("", store.revision)
+    with pytest.raises(e.PermissionDenied):
+        store.permissions("eve", store.revision)
+
+
+@pytest.mark.parametrize("skips", [False, True])
+def test_a_name_that_starts_with_0xff_is_treated_as_the_other_members_treat_it(
+    store: AuthStore, skips: bool
+) -> None:
+    grant(store, PermissionType.READ, b"a")
+    store.add_user(AuthUserAddRequest(name="\udcff", hashedPassword=HASHED))
+    store.grant_role("\udcff", "readers")
+    assert store.permissions("\udcff", store.revision).may_read(b"a")
+    store.skips_last_users = lambda: skips
+    assert store.permissions("\udcff", store.revision).may_read(b"a") != skips
+    assert ("\udcff" in store.user_names()) != skips
+    list(store.delete_role_steps("readers"))
+    user = store.user("\udcff")
+    assert user is not None and user.roles == ["readers"] * skips
+    store.grant_role("\udcff", "root")
+    assert store.permissions("\udcff", store.revision).may_read(b"a")
+
+
+def test_names_that_no_user_has_leave_nothing_behind(store: AuthStore) -> None:
+    """Certificates may have any number of them."""
+    assert store.is_root("root") and not store.is_root("eve")
+    assert list(store._permissions) == ["root"]
+
+
+def test_while_it_is_on_somebody_can_manage_users(store: AuthStore) -> None:
+    store.enable()
+    for change in (
+        lambda: store.delete_user("root"),
+        lambda: store.revoke_role("root", "root"),
+        lambda: store.delete_role("root"),
+    ):
+        with pytest.raises(e.InvalidManagement):
+            change()
+
+
+def test_a_user_without_password_gets_none(store: AuthStore) -> None:
+    options = UserAddOptions(no_password=True)
+    store.add_user(AuthUserAddRequest(name="cn", hashedPassword=HASHED, options=options))
+    store.change_password(AuthUserChangePasswordRequest(name="cn", hashedPassword=HASHED))
+    user = store.user("cn")
+    assert user is not None and user.password == b""
+
+
+def test_passwords_in_clear_come_from_old_members_only_and_are_hashed(store: AuthStore) -> None:
+    store.change_password(AuthUserChangePasswordRequest(name="ann", password="p"))
+    user = store.user("ann")
+    assert user is not None and user.password == b"hash of p"
+
+
+def test_the_first_permission_on_a_key_is_the_one_that_a_grant_changes(store: AuthStore) -> None:
+    """As members of etcd do it; what they keep must be equal."""
+    grant(store, PermissionType.READ, b"a", b"c")
+    grant(store, PermissionType.READ, b"a", b"b")
+    grant(store, PermissionType.WRITE, b"a", b"c")
+    assert [one.permType for one in store.role_permissions("readers")] == [1, 0]
+    grant(store, PermissionType.READWRITE, b"a", b"b")
+    assert len(store.role_permissions("readers")) == 3
+
+
+@pytest.mark.parametrize("end", [b"a", b"A"])
+def test_a_permission_on_nothing_is_refused(store: AuthStore, end: bytes) -> None:
+    with pytest.raises(e.InvalidManagement):
+        grant(store, PermissionType.READ, b"a", end)
+
+
+def test_an_entry_with_neither_password_nor_hash_stores_no_hash(store: AuthStore) -> None:
+    """An etcd member proposes this entry for a change to the empty password."""
+    revision = store.revision
+    store.change_password(AuthUserChangePasswordRequest(name="ann"))
+    store.add_user(AuthUserAddRequest(name="bob"))
+    assert store.password_hash("ann") == store.password_hash("bob") == b""
+    assert store.revision == revision + 2
