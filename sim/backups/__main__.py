@@ -5,7 +5,7 @@ import sys
 import time
 from collections import Counter
 
-from sim.backups.bugs import BUGS
+from sim.backups.bugs import BUGS, REVEALED_BY
 from sim.backups.checks import run_seed
 from sim.backups.history import Violation
 from sim.bugs.switch import applied
@@ -37,15 +37,20 @@ def main() -> int:
 
 
 def _finds(name: str, seeds: range) -> bool:
+    only = REVEALED_BY.get(name, "")
     with applied([BUGS[name]]):
         for seed in seeds:
             try:
-                run_seed(seed)
+                run_seed(seed, only)
             except Violation as error:
-                print(f"found with seed {seed}: {name}: {error}", flush=True)
-                return True
-    print(f"NOT FOUND: {name}")
-    return False
+                failure = error
+                break
+        else:
+            print(f"NOT FOUND: {name}")
+            return False
+    run_seed(seed, only)  # The history must pass without the bug.
+    print(f"found with seed {seed}: {name}: {failure}", flush=True)
+    return True
 
 
 if __name__ == "__main__":

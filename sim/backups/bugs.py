@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 from petcd.server.backup.continuity import AuthChecksum
-from petcd.storage.backup import ancestry
-from petcd.storage.backup.catalog import Timeline
+from petcd.storage.backup import ancestry, moments
+from petcd.storage.backup.catalog import Timeline, read_catalog
 from petcd.storage.backup.clock import WallClock
+from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.retention import expire
 from petcd.storage.backup.writing import TimelineWriter
+from petcd.tools.backup_agent import loop
 from sim.bugs.switch import Patch
 
 
 def _newer(child: Timeline, parent: Timeline) -> bool:
     return bool(child.end and parent.end and child.end.time_ms > parent.end.time_ms)
+
+
+def _expire_all(self: Housekeeper, writer: TimelineWriter) -> None:
+    for timeline in read_catalog(writer.directory):
+        for branch in ancestry.branches_of(timeline, writer.keys):
+            expire(branch, writer.keys, age_ms=self._age_ms, count=self._count)
 
 
 BUGS = {
@@ -27,4 +36,16 @@ BUGS = {
         TimelineWriter, "mark_alive", lambda self, mark: None
     ),
     "changes of users are overlooked": Patch(AuthChecksum, "value", property(lambda self: 0)),
+    "the agent continues any cluster": Patch(loop, "divergence", lambda source, history: ""),
+    "times before a clock step are trusted": Patch(moments, "_shifts_ms", lambda branch: {}),
+    "a broken chain goes unnoticed": Patch(Housekeeper, "is_broken", lambda self, index: False),
+    "retention covers other clusters": Patch(Housekeeper, "_expire", _expire_all),
+}
+# The search for these bugs uses only the disturbance that reveals them, which takes fewer seeds.
+REVEALED_BY = {
+    "all runs of a timeline are trusted": "clone",
+    "changes of users are overlooked": "outage",
+    "the agent continues any cluster": "wipe",
+    "a broken chain goes unnoticed": "damage",
+    "retention covers other clusters": "other_cluster",
 }

@@ -32,13 +32,13 @@ _SCRATCH = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
 Match = tuple[Cluster, State]
 
 
-def run_seed(seed: int) -> Counter[str]:
+def run_seed(seed: int, only: str = "") -> Counter[str]:
     """Generate and check one history, and return what was counted. Raises Violation."""
     random, clock, counts = Random(seed), Clock(), Counter[str]()
     with tempfile.TemporaryDirectory(dir=_SCRATCH) as root, virtual(clock, Random(seed)):
         history = History(root, random, clock)
         try:
-            history.play()
+            history.play(only)
             used = sorted({writer.directory for writer in history.writers})
             # The remote copy also has the files that the writers have merged or expired.
             for directory in [*used, history.copy(random.choice(("merged", "remote")), 1)]:

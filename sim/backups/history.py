@@ -45,10 +45,12 @@ class History:
         for directory in self.directories:
             os.mkdir(directory)
 
-    def play(self) -> None:
-        """Generate the history, and leave its last writers running."""
+    def play(self, only: str = "") -> None:
+        """Generate the history, and leave its last writers running.
+
+        With `only`, the history has three disturbances of that kind and no others.
+        """
         random = self.random
-        self._add(self._new_cluster(1, State(self.clock.now_ms)))
         events: list[Callable[[], None]] = random.choices(
             [self._restart, self._idle, self._idle, self._compact], k=4
         )
@@ -65,7 +67,10 @@ class History:
             self._damage,
         ]
         chosen = random.choices(faults, k=random.randrange(4))
+        if only:
+            chosen = [getattr(self, f"_{only}")] * 3
         self.disturbances = [fault.__name__[1:] for fault in chosen]
+        self._add(self._new_cluster(1, State(self.clock.now_ms)))
         for event in random.sample(events + chosen, len(events + chosen)):
             self._work(random.randint(1, 8))
             event()
@@ -129,6 +134,8 @@ class History:
         writer = (AgentWriter if self.is_agent else MemberWriter)(
             cluster, name, directory, self.keys, self.clock
         )
+        if "damage" in self.disturbances:  # A scheduled snapshot would hide a missing repair.
+            writer.snapshot_interval_s = 86_400
         for other in list(self.running):
             if self.is_agent and other.directory == directory:  # The command locks its directory.
                 self._stop(other)

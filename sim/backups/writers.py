@@ -37,7 +37,6 @@ from petcd.wire.maintenance import StatusResponse
 from petcd.wire.watch import WatchResponse
 from sim.backups.model import Cluster, State
 
-SNAPSHOT_INTERVAL_S = 100
 RETENTION_S = 200
 
 
@@ -75,6 +74,8 @@ def virtual(clock: Clock, random: Random) -> Iterator[None]:
 
 class Writer:
     """One process that writes a backup. `runs` has the clock error of each of its runs."""
+
+    snapshot_interval_s = 100
 
     def __init__(
         self, cluster: Cluster, name: str, directory: str, keys: Keys | None, clock: Clock
@@ -130,7 +131,7 @@ class MemberWriter(Writer):
             directory=BackupDirectory(self.directory),
             writer=self.name,
             keys=self.keys,
-            snapshot_interval_s=SNAPSHOT_INTERVAL_S,
+            snapshot_interval_s=self.snapshot_interval_s,
             clock=WallClock(),
             housekeeper=self.housekeeper,
             log=cast(Any, _Quiet()),
@@ -198,7 +199,7 @@ class AgentWriter(Writer):
             directory=self.directory,
             scratch=self.directory,
             keys=self.keys,
-            snapshot_interval_s=SNAPSHOT_INTERVAL_S,
+            snapshot_interval_s=self.snapshot_interval_s,
             hash_interval_s=1e9,
             finished=self.finished,
         )
