@@ -57,6 +57,7 @@ usage: ./dev test [--slow | --all | --compiled] [PATH ...] [PYTEST OPTIONS]
   --slow            the slow tier: tests marked slow, then the installed compiled wheel with
                     etcd 3.5 and 3.7; needs a C compiler, and uses Go, Node.js and Chromium
   --all             both tiers
+  --extended        with a tier: also the long variants that CI omits
   --compiled        only the slow tier's tests of the installed compiled wheel with etcd 3.5
   PATH ...          these tests from the source, whatever their tier; with --compiled, on the wheel
   --etcd=SERIES     with PATH: compare with etcd 3.5.1, 3.5, 3.6 or 3.7

@@ -28,6 +28,7 @@ STDERR = pytest.StashKey[int]()
 def pytest_addoption(parser):
     group = parser.getgroup("petcd tests")
     group.addoption("--phase", choices=tiers.PHASES, help="run only this phase of ./dev test")
+    group.addoption("--extended", action="store_true", help="include the tests in tiers.EXTENDED")
     group.addoption(
         "--etcd", choices=etcd_versions.CHOICES, help="the etcd that conformance tests compare with"
     )
@@ -100,6 +101,9 @@ def etcd_of(item) -> str:
 
 
 def is_in_phase(item, phase: str) -> bool:
+    omitted = () if item.config.option.extended else tiers.EXTENDED.get(phase, ())
+    if f"{relative(item.path)}::{item.name}".startswith(omitted):
+        return False
     if phase == tiers.ETCD_3_7:
         return etcd_of(item) == "3.7"
     uses_hypothesis = getattr(item.obj, "is_hypothesis_test", False)

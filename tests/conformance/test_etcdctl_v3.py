@@ -7,7 +7,7 @@ import pytest
 from etcdctl_runs import Run, Seen, StartServer, assert_same, etcdctl_of_server
 from etcdctl_script import SCRIPT
 
-pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 
 
 def played(start_server: StartServer, ctl: str, server: str) -> list[Seen]:

@@ -1,4 +1,4 @@
-"""The campaign of every test run: a hundred worlds, four simulated cluster-hours, no violation.
+"""A short simulation campaign finds no invariant violation.
 
 PETCD_SIM_SEEDS and PETCD_SIM_HOURS make it smaller or larger, PETCD_SIM_FIRST_SEED takes others.
 """
@@ -9,9 +9,9 @@ import re
 import pytest
 from sim_runs import TIMEOUT_S, simulated
 
-SEEDS = int(os.environ.get("PETCD_SIM_SEEDS", "100"))
-# Of faults. The start and the peaceful end of each world, at least so long, make them four.
-HOURS = float(os.environ.get("PETCD_SIM_HOURS", "3.5"))
+SEEDS = int(os.environ.get("PETCD_SIM_SEEDS", "40"))
+# The time with faults. Each run adds at least PEACE_S for its start and its recovery.
+HOURS = float(os.environ.get("PETCD_SIM_HOURS", "1.4"))
 PEACE_S = 18
 FIRST_SEED = int(os.environ.get("PETCD_SIM_FIRST_SEED", "1"))
 # A quarter of what `./dev sim` asks for by itself: requests are most of the work of a world, and

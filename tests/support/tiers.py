@@ -53,6 +53,16 @@ LONG_FIRST = (
     "robustness/test_kill.py",
 )
 
+# Long tests whose scenario also runs with another version or in another phase. To keep CI short, a
+# phase runs the tests whose IDs start with these prefixes only with `--extended`.
+EXTENDED = {
+    WHEEL: (
+        "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
+        "conformance/test_article.py::test_on_three_members[flags",
+    ),
+    ETCD_3_7: ("conformance/test_article.py::test_on_three_members",),
+}
+
 
 def phases_of(path: str, markers: Set[str] = frozenset()) -> set[str]:
     """Returns the phases that run a test with these markers in the file `path`."""

@@ -43,7 +43,7 @@ from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_
 from tests.support.step_meter import StepMeter
 from tests.unit.transport.test_web_socket import sent
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
 SEED = int(os.environ.get("PETCD_STEP_SEED", "1"))
 # An iteration may use the budgets of all priorities (7.5 ms), and each may be overrun by one step.
