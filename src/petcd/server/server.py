@@ -137,6 +137,7 @@ class Server:
         log.info("starting an etcd server", **describe(opened, config))
         membership = opened.member.membership
         identity = Metadata(NodeID=membership.local_id, ClusterID=membership.cluster_id)
+        identity.restored_checksum = opened.restored_checksum
         port = self._peer_port = PeerPort(
             config=config,
             identity=identity,

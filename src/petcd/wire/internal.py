@@ -30,7 +30,7 @@ from petcd.wire.auth import (
     AuthUserListRequest,
     AuthUserRevokeRoleRequest,
 )
-from petcd.wire.codec import ALWAYS, INT64, RAW_STRING, UINT64, Message, field
+from petcd.wire.codec import ALWAYS, INT64, OPTIONAL, RAW_STRING, UINT64, Message, field
 from petcd.wire.kv import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -126,10 +126,14 @@ class InternalRaftRequest(Message):
 
 
 class Metadata(Message):
-    """The metadata record of each WAL file: the member and cluster that the WAL belongs to."""
+    """The metadata record of each WAL file: the member and cluster that the WAL belongs to.
+
+    `restored_checksum` is a petcd extension: a checksum of the data that a restore gave the member.
+    """
 
     NodeID: int = field(1, UINT64, ALWAYS)
     ClusterID: int = field(2, UINT64, ALWAYS)
+    restored_checksum: int | None = field(100, UINT64, OPTIONAL)
 
 
 class StoredLease(Message):

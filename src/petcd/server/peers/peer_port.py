@@ -111,6 +111,7 @@ class PeerPort:
                 identity.ClusterID,
                 config.initial_advertise_peer_urls,
                 self._server_version,
+                identity.restored_checksum,
             ),
             events=IgnoredPeerEvents(),
             log=log,

@@ -81,6 +81,7 @@ class Opened:
             with the leader's, the reason for the failure. Otherwise "".
         forced: What --force-new-cluster removed, or None if the flag is not set.
         wants_vote: The member runs with --join, and added itself in order to become a voter.
+        restored_checksum: See `Metadata`.
     """
 
     member: Member
@@ -93,6 +94,7 @@ class Opened:
     unrepaired: str = ""
     forced: ForcedChanges | None = None
     wants_vote: bool = False
+    restored_checksum: int | None = None
 
 
 class Opening:
@@ -192,7 +194,10 @@ class Opening:
         initial_members = members(identity) if is_new else ()
         if initial_members:
             bootstrap(member, initial_members)
-        return Opened(member, wal, backend, quota, start[0], is_new, forced=forced)
+        checksum = identity.restored_checksum
+        return Opened(
+            member, wal, backend, quota, start[0], is_new, forced=forced, restored_checksum=checksum
+        )
 
     def _assemble(
         self, backend: Backend, storage: MemoryStorage, identity: Metadata

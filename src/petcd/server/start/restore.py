@@ -90,15 +90,16 @@ def restore_buckets(
 ) -> tuple[Metadata, list[MemberInfo]]:
     """Create a member's data directory from `buckets`, and return its identity and all members.
 
-    With `binds_state`, the ID of a cluster with several members also depends on the data, so that
-    members with different data reject each other. `snapshot restore` must derive etcd's ID instead.
+    The identity includes a checksum of the data, by which members with different data reject each
+    other. With `binds_state`, the cluster ID also depends on that checksum. `snapshot restore` must
+    derive etcd's cluster ID instead.
 
     Raises the errors of `check_target` and `write_member_dir`.
     """
     members = check_target(config)
     ids, identity = [member.id for member in members], identity_of(config, members)
-    if binds_state and len(members) > 1:
-        buckets = _binding(buckets, identity)
+    if len(members) > 1:
+        buckets = _binding(buckets, identity, binds_state)
     write_member_dir(
         config.data_dir,
         config.wal_dir,
@@ -110,8 +111,8 @@ def restore_buckets(
     return identity, members
 
 
-def _binding(buckets: Iterator[Bucket], identity: Metadata) -> Iterator[Bucket]:
-    """Yield `buckets`, and then mix their checksum into the cluster ID, which is written last."""
+def _binding(buckets: Iterator[Bucket], identity: Metadata, binds_state: bool) -> Iterator[Bucket]:
+    """Yield `buckets`, and then add their checksum to `identity`, which is written last."""
     checksum = 0
 
     def summed(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
@@ -122,8 +123,10 @@ def _binding(buckets: Iterator[Bucket], identity: Metadata) -> Iterator[Bucket]:
 
     for name, chunks in buckets:
         yield name, summed(chunks) if name in (KEY_BUCKET, *STATE_BUCKETS) else chunks
-    seed = f"{identity.ClusterID}/{checksum}".encode()
-    identity.ClusterID = int.from_bytes(hashlib.sha256(seed).digest()[:8])
+    identity.restored_checksum = checksum
+    if binds_state:
+        seed = f"{identity.ClusterID}/{checksum}".encode()
+        identity.ClusterID = int.from_bytes(hashlib.sha256(seed).digest()[:8])
 
 
 @contextmanager

@@ -36,6 +36,15 @@ class ClusterIdMismatch(PeerError):
         super().__init__("cluster ID mismatch")
 
 
+class RestoredDifferently(PeerError):
+    """The peer has this cluster's ID, but was restored from other data."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the members were restored from different data; restore all members from one snapshot"
+        )
+
+
 class MemberRemoved(PeerError):
     """A peer reports that this member was permanently removed from the cluster."""
 

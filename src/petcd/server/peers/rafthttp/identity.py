@@ -6,6 +6,7 @@
     X-Etcd-Cluster-ID      must equal the receiver's cluster ID
     X-PeerURLs             the sender's peer URLs
     X-Raft-To              the intended receiver's member ID (streams only)
+    X-Petcd-Restored       the checksum of the restored data; must be equal if both members have one
 
 IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
 """
@@ -18,7 +19,11 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from petcd.core.cluster import format_id
-from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, IncompatibleVersion
+from petcd.server.peers.rafthttp.errors import (
+    ClusterIdMismatch,
+    IncompatibleVersion,
+    RestoredDifferently,
+)
 from petcd.transport.http import Header
 from petcd.version import ETCD_VERSION
 
@@ -26,6 +31,7 @@ CLUSTER_ID = b"x-etcd-cluster-id"
 """The header that carries the cluster ID in requests and responses."""
 MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
+_RESTORED = b"x-petcd-restored"
 _DEFAULT_VERSION = b"2.0.0"
 _VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
@@ -47,6 +53,7 @@ class Identity:
     cluster_id: int
     peer_urls: Sequence[str] = ()
     version: Callable[[], str] = lambda: ETCD_VERSION
+    restored_checksum: int | None = None
 
     def headers(self, to: int | None = None) -> list[Header]:
         """Return the headers that identify this member in a request to a peer.
@@ -63,6 +70,8 @@ class Identity:
             headers.append((b"x-raft-to", format_id(to).encode()))
         if self.peer_urls:
             headers.append((b"x-peerurls", ",".join(self.peer_urls).encode()))
+        if self.restored_checksum is not None:
+            headers.append((_RESTORED, b"%x" % self.restored_checksum))
         return headers
 
     def check(self, other: Headers) -> None:
@@ -70,7 +79,7 @@ class Identity:
 
         `other` holds the request's headers. Raises `IncompatibleVersion` if the version of either
         member is too old for the other member, and `ClusterIdMismatch` if the cluster ID is missing
-        or differs from this cluster's ID.
+        or differs from this cluster's ID. Also raises `RestoredDifferently`.
         """
         theirs = _major_minor(other.header(b"x-server-version"))
         their_minimum = _major_minor(other.header(b"x-min-cluster-version"))
@@ -79,6 +88,9 @@ class Identity:
             raise IncompatibleVersion
         if other.header(CLUSTER_ID) != format_id(self.cluster_id).encode():
             raise ClusterIdMismatch
+        checksum = self.restored_checksum
+        if checksum is not None and other.header(_RESTORED) not in (None, b"%x" % checksum):
+            raise RestoredDifferently
 
 
 def names_other_cluster(headers: Headers, cluster_id: int) -> bool:

@@ -34,8 +34,8 @@ from petcd.core.cluster.membership import MemberInfo
 from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, Timeouts
 from petcd.server.peers.rafthttp.errors import (
     ClusterIdMismatch,
-    IncompatibleVersion,
     MalformedPeerData,
+    PeerError,
 )
 from petcd.server.peers.rafthttp.http_errors import (
     send_error,
@@ -144,7 +144,7 @@ class PortHandler:
         """Return the reason why the sender is incompatible with this member, or None."""
         try:
             self._context.identity.check(request)
-        except (IncompatibleVersion, ClusterIdMismatch) as error:
+        except PeerError as error:
             self._context.log.warn(
                 "rejected request from incompatible peer",
                 error=str(error),
