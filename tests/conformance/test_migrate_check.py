@@ -73,6 +73,8 @@ def test_a_healthy_cluster_gets_its_steps_and_a_stopped_member_blocks(series: st
         code, out = check(first, "--user=root:secret", "--member", first.name)
         assert code == 0 and "BLOCKER" not in out and "secret" not in out
         assert out.count("$ petcd server --take-over") == 3 and "ETCDCTL_USER=root" in out
+        assert "add --auto-compaction-retention=0 and --enable-v2=false to FLAGS" in out
+        assert "a role named guest" in out and "remove --take-over, --join" in out
         assert f"Rollback to etcd {series}" in out
         assert all(f"member remove {member_id} " in out for member_id in ids)
         for fact in ("the same hash", "enabled; users", "and 1 keys", "the migration needs up to"):

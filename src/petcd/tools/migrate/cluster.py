@@ -10,6 +10,7 @@ from petcd.core.cluster.versions import NEWEST
 from petcd.server.config.checks import reject_unsupported
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.feature_gates import apply_gates
+from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.membership.old_members import PATCH_MIN, checks_permissions
 from petcd.server.start.versions import MEMBER_VERSION_MIN
@@ -20,6 +21,11 @@ NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}
 """The first releases that reject a put in a nested transaction during a NOSPACE alarm."""
 TXN_DEPTH_MAX: Final = 149
 QUOTA_WARNING_RATIO: Final = 0.8
+ETCD_DEFAULTS: Final = {
+    "auto-compaction-retention": ("0", "deletes older key history"),
+    "enable-v2": ("false", "gives anonymous v2 clients the permissions of a role named guest"),
+}
+"""The flags whose defaults differ: etcd's default, and the effect of petcd's default."""
 
 
 class Level(Enum):
@@ -55,6 +61,12 @@ def check_cluster(survey: Survey, *, is_in_place: bool) -> Iterator[Finding]:
     yield from _versions(survey, is_in_place)
     yield from _authentication(survey)
     yield from _size(survey)
+    for name, (value, effect) in ETCD_DEFAULTS.items():
+        text = (
+            f"petcd's default is --{name}={FLAGS[name].default}, which {effect}. To keep etcd's "
+            f"default, set --{name}={value} on every member, including members that join later"
+        )
+        yield Finding(Level.WARNING, "defaults", text)
 
 
 def _health(survey: Survey) -> Iterator[Finding]:
