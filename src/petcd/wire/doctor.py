@@ -42,6 +42,12 @@ class ScrubFacts(Message):
     interval_s: int = field(2, INT64)
 
 
+class ConnectedPeers(Message):
+    """The members to which a member has a working peer connection."""
+
+    IDs: list[int] = field(1, UINT64, REPEATED)
+
+
 class MemberFacts(Message):
     """What one member reveals about itself. A field is absent or zero if it is unknown.
 
@@ -61,6 +67,7 @@ class MemberFacts(Message):
     has_auth: bool = field(10, BOOL)
     is_complete: bool = field(11, BOOL)
     scrub: ScrubFacts | None = field(12, ScrubFacts)
+    connected: ConnectedPeers | None = field(13, ConnectedPeers)
 
 
 class DoctorRequest(Message):

@@ -103,6 +103,9 @@ def _check_quorum(survey: Survey, _: Options) -> Results:
     if not survey.is_listed and not _responding(survey):
         reasons = "; ".join(f"{each.name}: {each.error}" for each in survey.members)
         yield _finding("cluster_unreachable", CRITICAL, reason=reasons)
+    elif len(survey.clusters) > 1:
+        listed = (f"{each:x} ({', '.join(urls)})" for each, urls in survey.clusters.items())
+        yield _finding("different_clusters", CRITICAL, clusters="; ".join(listed))
     elif survey.has_quorum:
         if not survey.failure_tolerance:
             healthy = survey.count_voters(HEALTHY)
@@ -125,6 +128,8 @@ def _check_members(survey: Survey, _: Options) -> Results:
             yield _finding("member_not_started", WARNING, each)
         elif health == NO_LEADER and survey.has_quorum:
             yield _finding("member_without_leader", WARNING, each)
+    for each, peer in survey.broken_links:
+        yield _finding("link_broken", WARNING, each, peer=peer.name)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
         yield unchecked("no_leader")
 

@@ -110,15 +110,20 @@ class ClientSource:
             self._add(endpoint)
         for visit in self._visits:  # A visit may append further visits.
             await visit
+        clusters: dict[int, list[str]] = {}
+        for endpoint in self._endpoints:
+            facts = self._contacts[endpoint.address].facts
+            if facts and facts.status and (header := facts.status.header) and header.cluster_id:
+                clusters.setdefault(header.cluster_id, []).append(endpoint.text)
         if self._members:
-            return Survey([self._surveyed(member) for member in self._members])
+            return Survey([self._surveyed(member) for member in self._members], clusters=clusters)
         if self._rejection is not None:
             raise self._rejection
         found = [
             Surveyed(Member(ID=each.member_id, name=each.endpoint.text), each.facts, each.error)
             for each in self._contacts.values()
         ]
-        return Survey(found, is_listed=False)
+        return Survey(found, is_listed=False, clusters=clusters)
 
     def _surveyed(self, member: Member) -> Surveyed:
         if (contact := self.contact_of(member.ID)) is not None:

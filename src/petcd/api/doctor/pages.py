@@ -18,7 +18,14 @@ from typing import Any, NamedTuple
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.tls import ClientTls
-from petcd.wire.doctor import BackupFacts, CertificateExpiry, MemberFacts, RoundTrip, ScrubFacts
+from petcd.wire.doctor import (
+    BackupFacts,
+    CertificateExpiry,
+    ConnectedPeers,
+    MemberFacts,
+    RoundTrip,
+    ScrubFacts,
+)
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -153,6 +160,10 @@ def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
         for peer, time_s in trips.items()
         if _MEMBER_ID.fullmatch(peer)
     ]
+    if metrics.all("etcd_server_id"):  # etcd has no sample for a peer that never connected.
+        links = metrics.all("etcd_network_active_peers")
+        peers = [labels.get("Remote", "") for labels, is_active in links if is_active]
+        facts.connected = ConnectedPeers(IDs=[int(p, 16) for p in peers if _MEMBER_ID.fullmatch(p)])
     return facts
 
 

@@ -1,6 +1,7 @@
 """The facts that the checks examine, and the interface that supplies the facts."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import combinations
 from typing import NamedTuple, Protocol
 
 from petcd.wire.cluster import Member
@@ -32,6 +33,11 @@ class Surveyed:
         """The member's status, or None if the member did not reveal it."""
         return None if self.facts is None else self.facts.status
 
+    def is_disconnected_from(self, peer: "Surveyed") -> bool:
+        """Return whether this member reports its peer connections, and has none to `peer`."""
+        connected = None if self.facts is None else self.facts.connected
+        return connected is not None and peer.member.ID not in connected.IDs
+
 
 class KeyHash(NamedTuple):
     """A hash of the key history. Two hashes are comparable only if both revisions are equal."""
@@ -52,6 +58,7 @@ class Survey:
         is_quorum_confirmed: Whether a linearizable read succeeded.
         has_auth: Whether authentication is enabled, or None if that is unknown.
         hashes: Comparable hashes of the voters, or the reason why there are none.
+        clusters: The user's endpoints that reported a cluster ID, grouped by that ID.
     """
 
     members: list[Surveyed]
@@ -60,6 +67,7 @@ class Survey:
     is_quorum_confirmed: bool = False
     has_auth: bool | None = None
     hashes: dict[Surveyed, KeyHash] | str = "not_requested"
+    clusters: dict[int, list[str]] = field(default_factory=dict)
 
     @property
     def voters(self) -> list[Surveyed]:
@@ -91,9 +99,29 @@ class Survey:
         return self.is_quorum_confirmed or (self.leader is not None and following >= self.quorum)
 
     @property
+    def broken_links(self) -> list[tuple[Surveyed, Surveyed]]:
+        """The pairs of healthy voters in which either voter is disconnected from the other."""
+        pairs = combinations([each for each in self.voters if self.health(each) == HEALTHY], 2)
+        return [(a, b) for a, b in pairs if a.is_disconnected_from(b) or b.is_disconnected_from(a)]
+
+    @property
     def failure_tolerance(self) -> int:
-        """How many more voters can fail before the cluster loses its quorum."""
-        return max(0, self.count_voters(HEALTHY) - self.quorum) if self.has_quorum else 0
+        """How many voters, whichever they are, can fail and leave a fully connected majority.
+
+        One voter that reaches a majority is not enough: its log may be too old to win an election.
+        """
+        if not self.has_quorum or len(self.clusters) > 1:
+            return 0
+        healthy = [each for each in self.voters if self.health(each) == HEALTHY]
+        spare = max(0, len(healthy) - self.quorum)
+        if broken := self.broken_links:
+            groups = map(set, combinations(healthy, self.quorum))
+            majorities = [group for group in groups if not any(map(group.issuperset, broken))]
+            for count in range(spare):
+                for failed in combinations(healthy, count + 1):
+                    if not any(group.isdisjoint(failed) for group in majorities):
+                        return count
+        return spare
 
     def count_voters(self, *healths: str) -> int:
         """Return the number of voters whose health is one of `healths`."""

@@ -25,6 +25,16 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Repair the unhealthy members first. If the cluster has fewer than three voters, add "
         "members.",
     ),
+    "different_clusters": (
+        "The endpoints belong to different clusters: {clusters}. This report covers only one.",
+        "Check --endpoints. If these members should form one cluster, stop the clients, and save a "
+        "snapshot of each cluster before you replace any member.",
+    ),
+    "link_broken": (
+        "Members {member} and {peer} have no working peer connection to each other.",
+        "Check both members' peer URLs, firewall rules and peer certificates before you stop any "
+        "member.",
+    ),
     "member_unreachable": (
         "Member {member} does not respond ({reason}).",
         "Check the member's process, log and network. If the member is lost for good, replace it.",

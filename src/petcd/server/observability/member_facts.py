@@ -18,7 +18,7 @@ from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.certificates import PeerTls
 from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings
 from petcd.version import PETCD_VERSION
-from petcd.wire.doctor import CertificateExpiry, MemberFacts, RoundTrip, ScrubFacts
+from petcd.wire.doctor import CertificateExpiry, ConnectedPeers, MemberFacts, RoundTrip, ScrubFacts
 
 if TYPE_CHECKING:
     from petcd.server.backup.service import BackupService
@@ -95,6 +95,8 @@ class OwnFacts:
         engine, backup = self._engine, self._backup()
         backup_text = "" if backup is None else text_of(backup.families()).decode()
         status, sync_s = status_message(engine.runtime), engine.leadership.measure_sync_s()
+        ids = [each.id for each in engine.member.membership.members()]
+        connected = [each for each in ids if self._network.active_since_s(each) is not None]
         return MemberFacts(
             status=status,
             petcd_version=PETCD_VERSION,
@@ -113,6 +115,7 @@ class OwnFacts:
             scrub=ScrubFacts(
                 age_s=round(engine.scrub.age_s), interval_s=round(self._config.scrub_interval_s)
             ),
+            connected=ConnectedPeers(IDs=connected),
         )
 
     def families(self) -> list[Family]:

@@ -17,7 +17,7 @@ from petcd.api.doctor.survey import KeyHash, Survey, Surveyed
 from petcd.api.doctor.texts import FINDINGS
 from petcd.cli import doctor as command
 from petcd.wire.cluster import Member
-from petcd.wire.doctor import DoctorResponse, MemberFacts, ScrubFacts
+from petcd.wire.doctor import ConnectedPeers, DoctorResponse, MemberFacts, ScrubFacts
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -93,6 +93,27 @@ def test_hashes_with_different_compaction_points_are_never_compared() -> None:
     report = report_of(Scripted([5] * 3, [5] * 3, lambda n, revision: KeyHash(5, n, n)))
     assert codes(report) == [] and "hashes" not in report.passed
     assert report.unchecked[-1].reason == "no_common_revision"
+
+
+@pytest.mark.parametrize(
+    ("size", "broken", "tolerance"),
+    [
+        (3, [], 1),
+        (3, [(2, 3)], 0),
+        (3, [(3, 2)], 0),
+        (5, [], 2),
+        (5, [(2, 3)], 1),
+        (5, [(2, 3), (4, 5)], 0),
+    ],
+)
+def test_broken_links_reduce_the_tolerance(size: int, broken: list, tolerance: int) -> None:
+    source = Scripted([5] * size, [5] * size, equal)
+    for n, each in enumerate(source.members, 1):
+        peers = [peer for peer in range(1, size + 1) if (n, peer) not in broken]
+        each.facts.connected = ConnectedPeers(IDs=peers)
+    report = report_of(source)
+    assert report.failure_tolerance == tolerance
+    assert codes(report).count("link_broken") == len(broken)
 
 
 def test_a_mismatch_counts_only_if_it_repeats() -> None:

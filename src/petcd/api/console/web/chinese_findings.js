@@ -6,6 +6,8 @@ export const FINDINGS = {
   no_quorum: ["集群未达到法定人数:{voters} 个投票成员中有 {responding} 个响应,需要 {needed} 个。写入和线性一致性读取会失败。", "请启动或重新连接无法访问的成员。如果它们已永久丢失,请在幸存的成员上运行 `petcd recover`。"],
   no_leader: ["集群没有可用的领导者。写入、登录和线性一致性读取会失败。", "选举需要几秒钟。如果问题持续存在,请确认多数成员正在运行,且能访问彼此的成员间地址。"],
   no_failure_tolerance: ["集群无法容忍任何成员故障(健康的投票成员:{healthy} / {voters})。", "请先修复不健康的成员。如果投票成员少于三个,请添加成员。"],
+  different_clusters: ["这些端点属于不同的集群:{clusters}。本报告只涵盖其中一个。", "请检查 --endpoints。如果这些成员本应属于同一个集群,请先停止客户端并保存每个集群的快照,再替换成员。"],
+  link_broken: ["成员 {member} 与 {peer} 之间没有可用的连接。", "停止任何成员之前,请先检查这两个成员的成员间地址、防火墙规则和成员间证书。"],
   member_unreachable: ["成员 {member} 没有响应({reason})。", "请检查该成员的进程、日志和网络。如果该成员已永久丢失,请替换它。"],
   member_not_started: ["成员 {member} 已加入集群,但从未启动。", "请启动该成员,或使用 `etcdctl member remove {member}` 将其移除。"],
   member_without_leader: ["成员 {member} 未连接到领导者,只能提供过时的数据。", "请检查该成员与其他成员间地址之间的网络和 TLS 设置。"],
