@@ -313,6 +313,8 @@ class Port:
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """See `petcd.server.peers.network.PeerCalls`."""
         is_over = False

@@ -212,7 +212,7 @@ class Port:
     def send_snapshot(self, message, snapshot, size_bytes):
         self._net.post_snapshot(self._name, message, snapshot)
 
-    def ask(self, member_id, target, body, timeout_s, done):
+    def ask(self, member_id, target, body, timeout_s, done, token=b""):
         """A request to the peer port, there and back."""
         self._net.ask(self._name, member_id, target, body, done)
 

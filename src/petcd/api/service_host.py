@@ -131,8 +131,10 @@ class MemberChanges(Protocol):
         """Change the peer URLs of a member."""
         ...
 
-    def promote(self, member_id: int, finish: Done[ContextT, Members], context: ContextT) -> None:
-        """Promote a learner to a voter."""
+    def promote(
+        self, member_id: int, finish: Done[ContextT, Members], context: ContextT, token: bytes = b""
+    ) -> None:
+        """Promote a learner to a voter. An etcd leader requires the caller's `token`."""
         ...
 
     def move_leader(self, to: int, finish: Done[ContextT, None], context: ContextT) -> None:

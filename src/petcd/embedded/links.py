@@ -101,10 +101,12 @@ class Link:
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """Send a request to a peer. If the peer is unreachable, call `done` with status 0."""
         if self._links.connect(self._id, member_id):
-            self._port.ask(member_id, target, body, timeout_s, done)
+            self._port.ask(member_id, target, body, timeout_s, done, token=token)
         else:
             self._loop.call_soon(done, 0, b"")
 

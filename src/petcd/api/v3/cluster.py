@@ -3,6 +3,7 @@
 from petcd.api.errors import INVALID_ARGUMENT, status_of
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.api.service_host import Host
+from petcd.api.v3.credentials import token_of
 from petcd.api.v3.header import header_message
 from petcd.core.cluster import MemberInfo
 from petcd.transport.http2.call import Call
@@ -140,7 +141,7 @@ class ClusterService:
             call.fail(*status_of(error))
             return
         context = (call, MemberPromoteResponse)
-        self._host.member_changes.promote(request.ID, self._respond, context)
+        self._host.member_changes.promote(request.ID, self._respond, context, token_of(call) or b"")
 
     def _respond(self, context: tuple[Call, _ResponseType], outcome: object) -> None:
         """Send a response of the given type with the member list, or fail the call.

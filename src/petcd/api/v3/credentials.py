@@ -21,6 +21,14 @@ _BEARER: Final = b"Bearer "
 _BY_GATEWAY: Final = b"grpcgateway-"
 
 
+def token_of(call: Call) -> bytes | None:
+    """Return the token in a call's metadata, or None if there is none."""
+    token = call.head.first(b"token")
+    if token is None:
+        token = call.head.first(b"authorization")
+    return None if token is None else token.removeprefix(_BEARER)
+
+
 class Credentials:
     """Identifies callers. `with_certificates` is the value of --client-cert-auth."""
 
@@ -31,13 +39,9 @@ class Credentials:
     def identify(self, call: Call) -> Identity | None:
         """Return the user of a call, or None if it has no credentials. Raises InvalidToken."""
         head = call.head
-        token = head.first(b"token")
-        if token is None:
-            token = head.first(b"authorization")
+        token = token_of(call)
         if token is not None:
-            return self._host.logins.identity(
-                token.removeprefix(_BEARER).decode("utf-8", "replace")
-            )
+            return self._host.logins.identity(token.decode("utf-8", "replace"))
         if not self._with_certificates:
             return None
         name = call.engine.common_name

@@ -273,7 +273,9 @@ class MemberChanges:
 
     # -- promotion ----------------------------------------------------------------------------
 
-    def promote(self, member_id: int, finish: Done[ContextT, Members], context: ContextT) -> None:
+    def promote(
+        self, member_id: int, finish: Done[ContextT, Members], context: ContextT, token: bytes = b""
+    ) -> None:
         """Promote a learner to a voter, via the leader. The outcome is the list of all members."""
 
         def counted(context: ContextT, outcome: Members | Exception) -> None:
@@ -288,7 +290,7 @@ class MemberChanges:
             self.promote_as_leader(member_id, counted, context)
         else:
             until_s = self._loop.time() + self._timeout_s
-            self._promote_elsewhere(member_id, until_s, counted, context)
+            self._promote_elsewhere(member_id, token, until_s, counted, context)
 
     def promote_as_leader(
         self, member_id: int, finish: Done[ContextT, Members], context: ContextT
@@ -327,7 +329,12 @@ class MemberChanges:
         return None
 
     def _promote_elsewhere(
-        self, member_id: int, until_s: float, finish: Done[ContextT, Members], context: ContextT
+        self,
+        member_id: int,
+        token: bytes,
+        until_s: float,
+        finish: Done[ContextT, Members],
+        context: ContextT,
     ) -> None:
         """Forward a promotion to the leader, retrying until the deadline `until_s`."""
         left_s = until_s - self._loop.time()
@@ -347,12 +354,14 @@ class MemberChanges:
 
         def again() -> None:
             self._loop.call_later(
-                RETRY_S, self._promote_elsewhere, member_id, until_s, finish, context
+                RETRY_S, self._promote_elsewhere, member_id, token, until_s, finish, context
             )
 
         leader_id = self._member.leader_id
         if leader_id:
-            self._calls.ask(leader_id, f"{PROMOTE_PATH}{member_id}", b"", left_s, answered)
+            self._calls.ask(
+                leader_id, f"{PROMOTE_PATH}{member_id}", b"", left_s, answered, token=token
+            )
         else:
             again()
 

@@ -51,10 +51,13 @@ class PeerCalls(Protocol):
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """Send a POST request to a member and call `done(HTTP status, body)` on the loop.
 
         Status 0 means that no response arrived. The request may or may not have been executed.
+        `token` is the authentication token of the client whose request is forwarded.
         """
         ...
 
@@ -69,6 +72,8 @@ class NoCalls:
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """Report that no response arrived."""
         done(0, b"")

@@ -194,12 +194,14 @@ class PeerPort:
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """Send a POST request to a member and call `done(HTTP status, body)`.
 
         Status 0 means that no response arrived.
         """
-        self._begin(self._ask(member_id, target, body, timeout_s, done))
+        self._begin(self._ask(member_id, target, body, timeout_s, done, token=token))
 
     async def _ask(
         self,
@@ -208,6 +210,8 @@ class PeerPort:
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """Send a request to a member. If `IDLE_CONNECTIONS_MAX` requests to that member are already
         in flight, first wait for one of them to finish.
@@ -220,14 +224,14 @@ class PeerPort:
         answer: Response | None = None
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s), limit:
-                answer = await self._fetch(member_id, target, body, timeout_s)
+                answer = await self._fetch(member_id, target, body, timeout_s, token)
         if answer is None:
             done(0, b"")
         else:
             done(answer.status, answer.body)
 
     async def _fetch(
-        self, member_id: int, target: str, body: bytes, timeout_s: float
+        self, member_id: int, target: str, body: bytes, timeout_s: float, token: bytes
     ) -> Response | None:
         """Try each of a member's peer URLs, and return a response verified to be from this cluster.
 
@@ -239,6 +243,8 @@ class PeerPort:
         engine = self._engine
         member = engine.member.membership.get(member_id) if engine is not None else None
         headers = [_PROTOBUF] if body else []
+        if token and all(0x20 < byte < 0x7F for byte in token):  # A line break would add headers.
+            headers.append((b"Authorization", token))
         for url in member.peer_urls if member is not None else ():
             try:
                 answer = await self._members.fetch(
