@@ -382,6 +382,23 @@ class TestPlainCluster:
         monkeypatch.undo()
         finding(own_route(faulty.leader), "slow_network", heartbeat="100ms")
 
+    def test_a_broken_link_between_followers_uses_up_the_failure_tolerance(
+        self, faulty: Faulty, background: Background
+    ) -> None:
+        for link in faulty.cluster.network.both(faulty.follower.name, faulty.other.name):
+            link.cut = True
+        background.call(faulty.cluster.network.changed)
+        for ask in faulty.both():
+            report = finding(
+                ask, "link_broken", member=faulty.follower.name, peer=faulty.other.name
+            )
+            assert not report.get("failure_tolerance")
+
+    def test_an_endpoint_of_another_cluster_is_critical(self, faulty: Faulty) -> None:
+        with running(fresh_members(["petcd"])) as (foreign,):
+            ask = command(faulty.leader, "--skip=hashes", *flags_of(foreign))
+            assert not finding(ask, "different_clusters", "critical")["failure_tolerance"]
+
     def test_a_partitioned_member_is_named(self, faulty: Faulty, background: Background) -> None:
         name, network = faulty.follower.name, faulty.cluster.network
         for each in (faulty.leader, faulty.other):

@@ -160,7 +160,7 @@ def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
         for peer, time_s in trips.items()
         if _MEMBER_ID.fullmatch(peer)
     ]
-    if metrics.all("etcd_server_id"):  # etcd has no sample for a peer that never connected.
+    if status_of(metrics) is not None:  # etcd has no sample for a peer that never connected.
         links = metrics.all("etcd_network_active_peers")
         peers = [labels.get("Remote", "") for labels, is_active in links if is_active]
         facts.connected = ConnectedPeers(IDs=[int(p, 16) for p in peers if _MEMBER_ID.fullmatch(p)])
