@@ -158,6 +158,17 @@ def test_the_files_of_the_local_member_are_checked(
         assert code == 1 and "BLOCKER disk space" in out
 
 
+@pytest.mark.parametrize("series", ["3.5", "3.6", "3.7"])
+def test_an_etcd_leader_accepts_the_token_of_a_forwarded_promotion(series: str) -> None:
+    with running([etcd_kind(series), "petcd"]) as (leader, follower):
+        leader_id = ctl(leader, "endpoint status").split(", ")[1]
+        ctl(follower, f"--endpoints=127.0.0.1:{leader.port} move-leader {leader_id}")
+        enable_auth(follower)
+        words = [f"--endpoints=127.0.0.1:{follower.port}", "--user=root:secret"]
+        # The leader looks the member up only after it has accepted the token.
+        assert "member not found" in run(etcdctl, [*words, "member", "promote", "7"], {})[1]
+
+
 def test_a_petcd_cluster_needs_no_migration() -> None:
     with running(["petcd"]) as (member,):
         assert check(member)[1].endswith("All members already run petcd.")
