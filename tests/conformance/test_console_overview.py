@@ -240,3 +240,19 @@ def test_the_printed_command_starts_a_member_of_a_cluster_with_tls(
         assert " --client-cert-auth" in command and " --peer-client-cert-auth" in command
         with running(command, tmp_path / "log"):
             page.wait(f"/(Follower|Leader)\\s+Healthy/.test({row_of('m2')}?.innerText)")
+
+
+def test_lost_quorum_is_explained_to_a_visitor_who_cannot_log_in(page: Browser) -> None:
+    with petcd.Server(members=3) as cluster:
+        ctl = [sys.executable, "-m", "petcd.cli.etcdctl", f"--endpoints={cluster.endpoints[0]}"]
+        for line in ("user add root:secret", "auth enable"):
+            subprocess.run([*ctl, "--command-timeout=60s", *line.split()], check=True)
+        page.go(f"{cluster.endpoints[0]}/console/")
+        page.see("Log in", "dialog")
+        for name in cluster.members[1:]:
+            cluster.kill(name)
+        page.see("quorum is lost", ".banner")
+        page.run("location.reload()")
+        page.see("Unavailable until quorum is restored", "main")
+        page.see("petcd recover", ".banner")
+        assert "user name is empty" not in page.text() and "m2" not in page.text()

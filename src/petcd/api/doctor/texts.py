@@ -17,7 +17,9 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "no_leader": (
         "The cluster has no working leader. Writes, logins and linearizable reads fail.",
         "An election takes a few seconds. If the problem persists, check that a majority of the "
-        "members is running, and that the members can reach each other's peer URLs.",
+        "members is running, and that the members can reach each other's peer URLs. Without a "
+        "majority, quorum is lost: start the other members, or run `petcd recover` on a surviving "
+        "member if they are lost for good.",
     ),
     "no_failure_tolerance": (
         "The cluster cannot tolerate the failure of a member (healthy voters: {healthy} of "

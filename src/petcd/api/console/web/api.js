@@ -11,6 +11,7 @@ import { t } from "./words.js";
 const ROOT = new URL("../", import.meta.url);
 const UNAUTHENTICATED = /invalid auth token|user name is empty|revision of auth store is old|token is not valid/;
 const TIMEOUT_MS = 12000;
+const HEALTH_TIMEOUT_MS = 2000;
 
 export class ApiError extends Error {
   constructor(message, code = 0, status = 0) {
@@ -23,6 +24,9 @@ export class ApiError extends Error {
     return this.status === 0 || this.status >= 500 || this.status === 408;
   }
 }
+
+/** The request needs a login, which is impossible because the member has no leader. */
+export class NoQuorumError extends ApiError {}
 
 export const session = {
   get token() { return sessionStorage.getItem("token") ?? ""; },
@@ -95,6 +99,13 @@ function explain(message, isWrite = false) {
   return known ? `${plain}: ${hints[known]}` : plain;
 }
 
+/** Whether the anonymous health check reports that the member has no leader. */
+async function hasNoLeader() {
+  if (session.isStandalone) return false; // `petcd console` does not serve /health
+  const asked = fetch(new URL("health?exclude=NOSPACE", ROOT), { signal: AbortSignal.timeout(HEALTH_TIMEOUT_MS) });
+  return asked.then(async (response) => (await response.json()).reason === "RAFT NO LEADER").catch(() => false);
+}
+
 /** Send a request and return the parsed response. Throws ApiError. A request with `isBackground`
  * never prompts for a login. */
 export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS, isBackground = false } = {}) {
@@ -103,6 +114,9 @@ export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS, is
   const response = await reach(path, body, AbortSignal.any(limits));
   if (response.ok) return response.json();
   const error = await errorFrom(response, isChange(path, body));
+  if (UNAUTHENTICATED.test(error.message) && (await hasNoLeader())) {
+    throw new NoQuorumError(t("Unavailable until quorum is restored."), error.code, error.status);
+  }
   if (!isBackground && UNAUTHENTICATED.test(error.message) && (await hooks.needLogin(error.message))) {
     return call(path, body, { signal, timeoutMs });
   }

@@ -259,6 +259,8 @@ export const CHINESE = {
   degraded: "集群异常",
   "no quorum": "未达到法定人数",
   "The server of this console is not responding, so the data on this page may be outdated.": "此控制台的服务器没有响应,页面上的数据可能已过时。",
+  "Unavailable until quorum is restored.": "恢复法定人数之前不可用。",
+  "This member has no leader: quorum is lost, or the member is partitioned. Logins fail until a majority of the members is connected. Start or reconnect the other members. If they are lost for good, run `petcd recover` on a surviving member.": "该成员没有领导者:集群已失去法定人数,或该成员被网络隔离。多数成员恢复连接之前无法登录。请启动或重新连接其他成员。如果它们已永久丢失,请在幸存的成员上运行 `petcd recover`。",
   "a majority of the members is unreachable, so reads and writes fail until quorum is restored": "多数成员无法访问,在其恢复之前无法读写",
   "the cluster may have lost quorum; nothing was changed, so you can safely retry": "多数成员可能不可用;未做任何修改,可以放心重试",
   "Usage by prefix": "按前缀统计的用量",

@@ -1,7 +1,7 @@
 // The cluster's health, as `petcd doctor` reports it, and the banner that every page shows while the
 // cluster has no quorum, an unreachable member or an alarm.
 
-import { call, session } from "./api.js";
+import { call, NoQuorumError, session } from "./api.js";
 import { FINDINGS, REASONS } from "./chinese_findings.js";
 import { h } from "./dom.js";
 import { Poller, update } from "./refresh.js";
@@ -34,7 +34,7 @@ const poller = new Poller(async (isCurrent) => {
   const asked = call("console/api/doctor", {}, { timeoutMs: TIMEOUT_MS, isBackground: true });
   const [report, error] = await asked.then((found) => [found, null], (failure) => [null, failure]);
   if (!isCurrent()) return 0;
-  const urgent = report ? (report.findings ?? []).filter(({ code }) => IN_BANNER.test(code)) : error.status ? [] : [noServer()];
+  const urgent = report ? (report.findings ?? []).filter(({ code }) => IN_BANNER.test(code)) : findingsOf(error);
   // One slow response must not raise the banner, so a second request confirms a new problem.
   const isNew = urgent.some((one) => !health.urgent.some((old) => old.code === one.code && old.member_id === one.member_id));
   isConfirming = isNew && !isConfirming;
@@ -45,9 +45,15 @@ const poller = new Poller(async (isCurrent) => {
   return session.isStandalone ? STANDALONE_EVERY_MS : EVERY_MS;
 }, () => true);
 
-function noServer() {
+/** Return what the banner shows if the request for a report failed. */
+function findingsOf(error) {
+  if (error instanceof NoQuorumError) {
+    const problem = t("This member has no leader: quorum is lost, or the member is partitioned. Logins fail until a majority of the members is connected. Start or reconnect the other members. If they are lost for good, run `petcd recover` on a surviving member.");
+    return [{ code: "login_impossible", severity: "critical", problem }];
+  }
+  if (error.status) return [];
   const problem = t("The server of this console is not responding, so the data on this page may be outdated.");
-  return { code: "server_unreachable", severity: "critical", problem };
+  return [{ code: "server_unreachable", severity: "critical", problem }];
 }
 
 function drawBanner() {
