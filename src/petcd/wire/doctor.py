@@ -6,7 +6,18 @@ that the console receives as JSON.
 
 from __future__ import annotations
 
-from petcd.wire.codec import BOOL, INT64, OPTIONAL, REPEATED, STRING, UINT32, UINT64, Message, field
+from petcd.wire.codec import (
+    BOOL,
+    INT64,
+    OPTIONAL,
+    PACKED,
+    REPEATED,
+    STRING,
+    UINT32,
+    UINT64,
+    Message,
+    field,
+)
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -45,7 +56,7 @@ class ScrubFacts(Message):
 class ConnectedPeers(Message):
     """The members to which a member has a working peer connection."""
 
-    IDs: list[int] = field(1, UINT64, REPEATED)
+    IDs: list[int] = field(1, UINT64, PACKED)
 
 
 class MemberFacts(Message):
