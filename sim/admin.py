@@ -169,9 +169,14 @@ class Admin:
         return slot.runs == 1 and slot.run is not None and not slot.run.ready
 
     def let_a_member_die(self) -> bool:
-        """Destroy a host, and leave the removal of its member to the leader."""
-        if len(self._world.slots) <= MEMBERS_MIN or not self.lose_a_disk():
+        """Destroy a host, and leave the removal of its member to the leader.
+
+        If the cluster cannot shrink, a new host starts with `--join`.
+        """
+        if not self.lose_a_disk():
             return False
+        if len(self._world.slots) <= MEMBERS_MIN:
+            self._joiners.append(Joiner(self._world, self, self._random, f"m{self.next_number()}"))
         self._dead |= {slot.id for slot in self._world.slots if slot.is_lost}
         return True
 
@@ -306,7 +311,7 @@ class Admin:
 
     def _carry_out(self, membership: Membership) -> None:
         world = self._world
-        may_shrink = len(voters_of(membership)) > MEMBERS_MIN
+        may_shrink = len(voters_of(membership)) + len(self._joiners) > MEMBERS_MIN
         for slot in list(world.slots):
             if membership.is_removed(slot.id):
                 self._gone.add(slot.id)

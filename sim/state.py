@@ -111,6 +111,7 @@ class WorldState:
             auto_compaction_retention="0",
             quota_backend_bytes=self.features.quota_bytes,
             remove_dead_members_after_s=DEAD_AFTER_S if "member-died" in options.kinds else 0.0,
+            max_learners=1 + number % 2,  # applying an entry must not depend on a local flag
             auth=AuthConfig(BCRYPT_COST, TOKEN_TTL_S, None),
         )
         if self.features.priorities:

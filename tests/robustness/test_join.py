@@ -1,8 +1,11 @@
 """`--join` with real processes, mutual TLS and authentication."""
 
 import asyncio
+import itertools
 import shutil
 import subprocess
+import time
+from contextlib import suppress
 
 import pytest
 from certificates import Authority
@@ -12,7 +15,7 @@ from secure_members import AUTH, SecureMember
 from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
 from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
-from petcd.wire.kv import RangeResponse
+from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from testkit.clusters import call, serves
 from testkit.polling import async_wait_until
 from testkit.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
@@ -194,3 +197,52 @@ async def keep_a_learner(servers):
 @pytest.mark.timeout(300)
 def test_a_learner_that_an_operator_added_is_not_promoted(servers):
     asyncio.run(keep_a_learner(servers))
+
+
+async def replace_every_machine(tmp_path, servers):
+    authority = Authority(tmp_path)
+    members = [SecureMember("petcd", authority, f"m{n}") for n in range(1, 7)]
+    servers += members
+    urls = ",".join(f"https://127.0.0.1:{m.port}" for m in members)
+    for member in members:
+        member.initial_cluster = f"{member.name}={member.peer_url}"
+        member.flags += (f"--join={urls}", "--join-user=root", "--join-password=secret")
+        member.flags += ("--remove-dead-members-after=10s",)
+    live, acknowledged = members[:3], set()
+    subprocess.run([*live[0].command(), "--bootstrap-only"], check=True, timeout=TIMEOUT_S)
+    live[0].spawn()
+    await ready(live[0])
+    await enable_authentication(live[0])
+    live[1].spawn(), live[2].spawn()
+    await ready(*live)
+
+    async def write():
+        for number in itertools.count():
+            key = b"load/%d" % number
+            with suppress(Exception):  # only acknowledged writes must survive
+                await call(live[1], PUT, PutRequest(key=key).encode(), 5)
+                acknowledged.add(key)
+            await asyncio.sleep(0.05)
+
+    async def is_replaced():
+        return sorted(await listed(live[-1])) == [member.name for member in live]
+
+    writer = asyncio.create_task(write())
+    for new in members[3:]:
+        before = len(acknowledged)
+        live.pop(0).kill()
+        live.append(new)
+        new.spawn()
+        await ready(new)
+        await until(is_replaced, *live)
+        assert len(acknowledged) > before
+    writer.cancel()
+    everything = RangeRequest(key=b"load/", range_end=b"load0").encode()
+    for member in live:
+        stored = RangeResponse.decode(await call(member, RANGE, everything, TIMEOUT_S)).kvs
+        assert acknowledged <= {pair.key for pair in stored}
+
+
+@pytest.mark.timeout(900)
+def test_new_machines_replace_all_three_members_under_load(tmp_path, servers):
+    asyncio.run(replace_every_machine(tmp_path, servers))

@@ -29,6 +29,7 @@ from petcd.server.autopilot.gate import Gate
 from petcd.server.autopilot.joins import Joins
 from petcd.server.autopilot.leadership import Leadership
 from petcd.server.autopilot.promotion import Promotion
+from petcd.server.autopilot.reconciler import Reconciler
 from petcd.server.config.settings import ServerConfig
 from petcd.server.cycle.applying import Applying
 from petcd.server.cycle.change_listeners import ChangeListeners
@@ -366,7 +367,17 @@ class Engine:
             remove=self.member_changes.remove,
             log=self._log,
         )
+        self.reconciler = Reconciler(
+            member=self.member,
+            changes=self.member_changes,
+            gate=self.gate,
+            actions=self.actions,
+            calls=self._calls,
+            config=self._config,
+            log=self._log,
+        )
         self.joins = Joins(
+            reconciler=self.reconciler,
             member=self.member,
             changes=self.member_changes,
             gate=self.gate,
@@ -471,7 +482,7 @@ class Engine:
         self.cycles.tick()
         self.gate.log_change()
         self.leadership.tick()
-        self.joins.dead_members.tick()
+        self.reconciler.tick()
 
     def _assemble_timers(self) -> Timers:
         config = self._config

@@ -1,6 +1,6 @@
 """The rules for joining a cluster with `--join`, and for removing members that do not respond.
 
-`server.start.joining` runs these rules in the new member, and `server.autopilot.dead_members` runs
+`server.start.joining` runs these rules in the new member, and `cluster.reconciling` runs
 them in the leader. The functions here read no clock and keep no state.
 """
 
@@ -55,8 +55,3 @@ def are_others_a_quorum(
     voters = voters_of(members)
     others = sum(voter.id != removed_id and voter.id in responsive for voter in voters)
     return others >= quorum(len(voters))
-
-
-def may_shrink(members: Sequence[MemberInfo], removed: MemberInfo, voters_min: int) -> bool:
-    """Whether removing `removed` would keep at least `voters_min` voters, or remove no voter."""
-    return removed.is_learner or len(voters_of(members)) > voters_min

@@ -39,8 +39,11 @@ from petcd.core.cluster.ids import format_id
 #   start with the byte 0xff like other names.
 # * Level 4: in addition, the member serves the peer requests of automatic cluster operations (see
 #   `petcd.server.autopilot`). It applies log entries exactly as level 3 does.
-LEVEL = 4
+# * Level 5: in addition, the member probes its links for the leader, takes the learner limit from
+#   the entry that adds a learner, and records whether a removal was automatic.
+LEVEL = 5
 AUTOPILOT_LEVEL = 4
+RECONCILER_LEVEL = 5
 
 OPEN, WAITING, REFUSED = range(3)
 

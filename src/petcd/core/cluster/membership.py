@@ -20,7 +20,14 @@ from dataclasses import dataclass, replace
 
 from petcd.base.buckets import Buckets
 from petcd.core.cluster.ids import format_id
-from petcd.core.cluster.kinds import KIND_PREFIX, OPEN, kind_key, level_of, v2_writes
+from petcd.core.cluster.kinds import (
+    KIND_PREFIX,
+    OPEN,
+    RECONCILER_LEVEL,
+    kind_key,
+    level_of,
+    v2_writes,
+)
 from petcd.core.cluster.versions import (
     OLDEST,
     RELEASES,
@@ -36,6 +43,10 @@ CLUSTER = b"cluster"
 CLUSTER_VERSION_KEY = b"clusterVersion"
 DOWNGRADE_KEY = b"downgrade"
 REMOVED_VALUE = b"removed"
+REMOVED_AUTOMATICALLY = b"removed automatically"
+# Annotations of membership changes.
+LEARNERS_MAX = "maxLearners"
+AUTOMATIC = "automatic"
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +106,21 @@ def is_promotion(data: bytes) -> bool:
     return bool(json.loads(data).get("isPromote"))
 
 
+def annotated(body: bytes, name: str, value: int) -> bytes:
+    """Return the JSON `body` of a membership change with one more field, which etcd ignores."""
+    return json.dumps({**json.loads(body or b"{}"), name: value}, separators=(",", ":")).encode()
+
+
+def annotation(body: bytes, name: str) -> int | None:
+    """Return the field that `annotated` added to `body`, or None if there is none."""
+    try:
+        fields = json.loads(body)
+    except (ValueError, RecursionError):
+        return None
+    value = fields.get(name) if isinstance(fields, dict) else None
+    return value if isinstance(value, int) else None
+
+
 class ChangeRejected(Exception):
     """The state machine rejected a membership change that concerns `member_id`."""
 
@@ -139,7 +165,8 @@ class Membership:
     ) -> None:
         """Create an empty member list.
 
-        `learners_max` must be equal on all members, because it decides which changes are rejected.
+        `learners_max` is the limit that this member writes into its proposals. It also applies to
+        entries without a limit, which are proposed while a member has a feature level below 5.
         """
         self._backend = backend
         self.cluster_id = cluster_id
@@ -152,6 +179,8 @@ class Membership:
         # Whether every member is known to run petcd. This matters to the v2 API, because etcd
         # members store v2 data separately from v3 data and petcd members do not.
         self.is_all_petcd = True
+        # Whether every member is known to apply all log entries as this member does.
+        self.is_all_current = True
         # Whether any member is known to run etcd rather than petcd, judging by the attributes that
         # it published when it started.
         self.has_etcd = False
@@ -165,7 +194,7 @@ class Membership:
         self.changes = 0
         # How often other members have requested that this member publish its attributes again.
         self.publication_requests = 0
-        self._learners_max = learners_max
+        self.learners_max = learners_max
         self._members: dict[int, MemberInfo] = {}
         self._removed: set[int] = set()
         self._kinds: dict[int, str] = {}
@@ -212,6 +241,19 @@ class Membership:
         """Return whether `member_id` belongs to a member that has been removed from the cluster."""
         return member_id in self._removed
 
+    def was_removed_automatically(self, member_id: int) -> bool:
+        """Whether the reconciler removed `member_id`. False if an operator did, or if unknown."""
+        key = format_id(member_id).encode()
+        return self._backend.get(MEMBERS_REMOVED, key) == REMOVED_AUTOMATICALLY
+
+    def supports(self, level: int) -> bool:
+        """Whether every member that has started runs petcd with at least this feature level."""
+        return all(
+            level_of(self._kinds.get(member.id, "")) >= level
+            for member in self._members.values()
+            if member.client_urls or member.id in self._kinds
+        )
+
     @property
     def local(self) -> MemberInfo | None:
         """This member's own record, or None after its removal or before it has been added."""
@@ -225,6 +267,7 @@ class Membership:
         snapshot.
         """
         self.is_all_petcd = all(self._kinds.get(i) for i in self._members)
+        self.is_all_current = self.is_all_petcd and self.supports(RECONCILER_LEVEL)
         self.has_etcd = any(self._kinds.get(i) == "" for i in self._members)
         self.has_started_etcd = self.has_etcd or any(
             member.client_urls and member.id not in self._kinds for member in self._members.values()
@@ -239,14 +282,15 @@ class Membership:
 
     # -- checks -------------------------------------------------------------------------------
 
-    def check_add(self, member: MemberInfo) -> None:
-        """Raise ChangeRejected when the member cannot be added."""
+    def check_add(self, member: MemberInfo, learners_max: int | None = None) -> None:
+        """Raise ChangeRejected when the member cannot be added under its entry's learner limit."""
         self._check_not_removed(member.id)
         if member.id in self._members:
             raise MemberExists(member.id, "already a member")
         self._check_urls_free(member.peer_urls, member.id)
         learners = sum(known.is_learner for known in self._members.values())
-        if member.is_learner and learners >= self._learners_max:
+        limit = self.learners_max if learners_max is None else learners_max
+        if member.is_learner and learners >= limit:
             raise TooManyLearners(member.id, f"the learner limit ({learners}) has been reached")
 
     def check_promote(self, member_id: int) -> None:
@@ -297,7 +341,7 @@ class Membership:
         """Promote a learner to a voter."""
         self._put(replace(self._members[member_id], is_learner=False))
 
-    def remove(self, member_id: int) -> None:
+    def remove(self, member_id: int, is_automatic: bool = False) -> None:
         """Remove a member and permanently record its ID as removed."""
         key = format_id(member_id).encode()
         self._members.pop(member_id, None)
@@ -307,7 +351,9 @@ class Membership:
         self._update_kind_flags()
         self.changes += 1
         self._backend.delete(MEMBERS, key)
-        self._backend.put(MEMBERS_REMOVED, key, REMOVED_VALUE)
+        self._backend.put(
+            MEMBERS_REMOVED, key, REMOVED_AUTOMATICALLY if is_automatic else REMOVED_VALUE
+        )
 
     def update_peer_urls(self, member_id: int, peer_urls: Iterable[str]) -> None:
         """Change the peer URLs, and nothing else."""

@@ -5,6 +5,7 @@ the downgrade record.
 """
 
 from petcd.core.cluster import MemberInfo, Membership, is_promotion
+from petcd.core.cluster.membership import AUTOMATIC, LEARNERS_MAX, annotation
 from petcd.core.cluster.versions import Downgrade
 from petcd.core.member.publishing import PublishRequest
 from petcd.core.raft.types import ConfChange, ConfChangeType
@@ -15,7 +16,7 @@ def change_membership(membership: Membership, change: ConfChange) -> None:
     """Add, promote, update or remove the member that the change names. Raises ChangeRejected."""
     if change.type == ConfChangeType.REMOVE_NODE:
         membership.check_remove(change.node_id)
-        membership.remove(change.node_id)
+        membership.remove(change.node_id, bool(annotation(change.context, AUTOMATIC)))
         return
     member = MemberInfo.from_json(change.context)
     if change.type == ConfChangeType.UPDATE_NODE:
@@ -25,7 +26,7 @@ def change_membership(membership: Membership, change: ConfChange) -> None:
         membership.check_promote(member.id)
         membership.promote(member.id)
     else:
-        membership.check_add(member)
+        membership.check_add(member, annotation(change.context, LEARNERS_MAX))
         membership.add(member)
 
 

@@ -6,7 +6,7 @@ safety rules apply unchanged.
     gate           whether all members understand petcd's own peer requests
     actions        the log line and the metric of each automatic action
     joins          serves the MemberAdd requests of members that run with --join
-    dead_members   removes replaced members, and members that stay dead
+    reconciler     removes dead and replaced members, and approves promotions after probing `links`
     promotion      promotes this member after it has joined and caught up
     fast_failover  starts an election early when the leader is known to be down
     leadership     transfers leadership; `leader_choice` decides, from the `disk_health` and the

@@ -7,9 +7,9 @@ therefore still handle a member that does not respond, or that responds with sta
 
 from petcd.core.cluster import Membership, format_id
 from petcd.core.cluster.kinds import AUTOPILOT_LEVEL, level_of
+from petcd.core.cluster.reconciling import OFF
 from petcd.server.observability.log import LogLines
 
-OFF = "automatic cluster operations are off because some members run etcd or an older petcd"
 ON = "automatic cluster operations are on because all members support them"
 
 

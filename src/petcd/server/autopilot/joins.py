@@ -10,13 +10,14 @@ from collections.abc import Callable
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import ContextT, Done, Members
-from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster import MemberInfo, TooManyLearners, format_id
 from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.reconciling import OFF
 from petcd.core.member import Member
 from petcd.core.member.errors import NoLeader, RequestError, TimedOut
 from petcd.server.autopilot.actions import Actions
-from petcd.server.autopilot.dead_members import DeadMembers
-from petcd.server.autopilot.gate import OFF, Gate
+from petcd.server.autopilot.gate import Gate
+from petcd.server.autopilot.reconciler import Reconciler
 from petcd.server.config.settings import ServerConfig
 from petcd.server.membership.member_changes import MemberChanges
 from petcd.server.peers.network import PeerCalls
@@ -35,14 +36,13 @@ class Joins:
         *,
         member: Member,
         changes: MemberChanges,
+        reconciler: Reconciler,
         gate: Gate,
         actions: Actions,
         calls: PeerCalls,
         config: ServerConfig,
     ) -> None:
-        self.dead_members = DeadMembers(
-            member=member, changes=changes, gate=gate, actions=actions, config=config
-        )
+        self.reconciler = reconciler
         self._member = member
         self._changes = changes
         self._gate = gate
@@ -69,10 +69,14 @@ class Joins:
             finish(context, outcome)
 
         def add(rejection: Exception | None) -> None:
+            members, marked = self._member.membership.members(), request.wants_vote
+            learners = [m.id for m in members if m.is_learner and m.id != request.replaces]
             if rejection is not None:
                 finish(context, rejection)
+            elif learners and len(learners) >= self._changes.learner_limit(marked):
+                # Rejecting here keeps the joining member's retries out of the log.
+                finish(context, TooManyLearners(learners[0], "must be promoted or removed first"))
             else:
-                marked = request.wants_vote
                 self._changes.add(request.peerURLs, True, added, context, is_marked=marked)
 
         if not request.replaces:
@@ -86,7 +90,7 @@ class Joins:
 
     def _replace(self, request: JoinRequest, done: Callable[[Exception | None], None]) -> None:
         applicant = Applicant(request.name, tuple(request.peerURLs))
-        self.dead_members.replace(request.replaces, applicant, done)
+        self.reconciler.replace(request.replaces, applicant, done)
 
     def _ask_leader(self, request: JoinRequest, done: Callable[[Exception | None], None]) -> None:
         def responded(status: int, body: bytes) -> None:

@@ -24,7 +24,9 @@ from petcd.core.cluster import (
     member_id,
     promotion,
 )
-from petcd.core.cluster.joining import marked_for_promotion
+from petcd.core.cluster.joining import is_meant_to_vote, marked_for_promotion
+from petcd.core.cluster.kinds import RECONCILER_LEVEL
+from petcd.core.cluster.membership import AUTOMATIC, LEARNERS_MAX, annotated
 from petcd.core.cluster.quorum_check import (
     checked_with,
     may_add_voter,
@@ -96,6 +98,8 @@ class MemberChanges:
         self.moving: Callable[[int], None] = lambda to: None
         # Narrows the choice of the next leader.
         self.preferred: Callable[[list[int]], list[int]] = list
+        # Whether the reconciler allows the promotion of a learner.
+        self.approves_promotion: Callable[[int], bool] = lambda member_id: True
         self._proposals = proposals
         self._trigger = trigger
         self._member = member
@@ -135,6 +139,9 @@ class MemberChanges:
         )
 
         def why_not() -> Exception | None:
+            # A learner does not affect the quorum, and the reconciler checks its promotion.
+            if is_marked and self._membership.supports(RECONCILER_LEVEL):
+                return None
             return self._why_not_add(is_learner) if self._strict else None
 
         kind = ConfChangeType.ADD_LEARNER_NODE if is_learner else ConfChangeType.ADD_NODE
@@ -142,7 +149,17 @@ class MemberChanges:
         def applied(context: ContextT, outcome: Members | Exception) -> None:
             finish(context, outcome if isinstance(outcome, Exception) else (added, outcome))
 
-        self._propose(kind, added.id, added.to_json(), applied, context, why_not)
+        body = added.to_json()
+        if is_learner and self._membership.supports(RECONCILER_LEVEL):
+            body = annotated(body, LEARNERS_MAX, self.learner_limit(is_marked))
+        self._propose(kind, added.id, body, applied, context, why_not)
+
+    def learner_limit(self, wants_vote: bool) -> int:
+        """Return the learner limit for a new learner. Standby learners block no future voter."""
+        membership = self._membership
+        if not wants_vote or not membership.supports(RECONCILER_LEVEL):
+            return membership.learners_max
+        return membership.learners_max + sum(not is_meant_to_vote(m) for m in membership.members())
 
     def _why_not_add(self, is_learner: bool) -> Exception | None:
         members = self._membership.members()
@@ -182,6 +199,8 @@ class MemberChanges:
         `why_not` replaces the strict reconfiguration check, and runs even if that check is off.
         """
         body = checked_with(b"", self._membership.members())
+        if self._membership.supports(RECONCILER_LEVEL):
+            body = annotated(body, AUTOMATIC, 1)
         self._propose(ConfChangeType.REMOVE_NODE, member_id, body, finish, context, why_not)
 
     def _why_not_remove(self, member_id: int) -> Exception | None:
@@ -327,7 +346,7 @@ class MemberChanges:
             return LearnerNotReady()
         if self._strict and not may_promote(self._membership.members()):
             return NotEnoughStarted()
-        return None
+        return None if self.approves_promotion(member_id) else LearnerNotReady()
 
     def _promote_elsewhere(
         self,

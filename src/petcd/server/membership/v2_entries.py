@@ -12,6 +12,9 @@ Until a member has identified itself as petcd, the leader truncates each append 
 member before the first v2 entry. To Raft this looks like message loss, so Raft resends the omitted
 entries. A member that turns out to be etcd receives the v2 writes in a snapshot instead (see the
 `wal_truncation` module).
+
+A committed entry that carries a learner limit above 1 is withheld in the same way from etcd and
+from petcd before feature level 5. Their own `--max-learners` could make them reject the entry.
 """
 
 from __future__ import annotations
@@ -19,9 +22,12 @@ from __future__ import annotations
 from contextlib import suppress
 
 from petcd.core.cluster import Membership
+from petcd.core.cluster.kinds import RECONCILER_LEVEL, level_of
+from petcd.core.cluster.membership import LEARNERS_MAX, annotation
 from petcd.core.cluster.versions import Minor, major_minor
 from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET, V2
 from petcd.core.member.publishing import PublishRequest
+from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.storage import MemoryStorage
 from petcd.core.raft.types import Entry, EntryType, Message
 from petcd.wire.codec import DecodeError
@@ -38,7 +44,7 @@ class Withholding:
         # member can advance beyond this index only by receiving a snapshot.
         self.last_index = 0
         self._membership = membership
-        self._introduced: set[int] = set()
+        self._introduced: dict[int, str] = {}
 
     def hear(self, message: Message) -> None:
         """Check a proposal that a peer forwarded to the leader for a sign that the peer runs petcd.
@@ -52,7 +58,7 @@ class Withholding:
                 if entry.type == EntryType.NORMAL and field_number == CLUSTER_MEMBER_ATTR_SET:
                     request = PublishRequest.decode(body)
                     if request.member_ID == message.from_ and request.petcd_version:
-                        self._introduced.add(message.from_)
+                        self._introduced[message.from_] = request.petcd_version
             except DecodeError:
                 continue
 
@@ -63,15 +69,23 @@ class Withholding:
         modified in place, or None if the truncation removes all its entries.
         """
         kind = self._membership.kind_of(message.to)
-        if kind or message.to in self._introduced:
+        kind = kind or self._introduced.get(message.to, kind)
+        if kind and level_of(kind) >= RECONCILER_LEVEL:
             return message
         for number, entry in enumerate(message.entries):
-            if is_v2(entry):
+            if (not kind and is_v2(entry)) or (
+                entry.index <= message.commit and _has_raised_limit(entry)
+            ):
                 if kind is not None:
                     self.last_index = max(self.last_index, entry.index)
                 message.entries = message.entries[:number]
                 return message if number else None
         return message
+
+
+def _has_raised_limit(entry: Entry) -> bool:
+    change = None if entry.type == EntryType.NORMAL else decode_conf_change(entry)
+    return change is not None and (annotation(change.context, LEARNERS_MAX) or 0) > 1
 
 
 def last_v2_entry(log: MemoryStorage, applied_index: int) -> int:

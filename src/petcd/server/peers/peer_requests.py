@@ -4,6 +4,7 @@
     POST /leases                         renew a lease (leader only)
     POST /leases/internal                query a lease's remaining TTL (leader only)
     POST /petcd/replace                  remove the old ID of a joining member (leader only)
+    POST /petcd/links                    probe the links to other members, for the leader
     POST /petcd/status                   return the StatusResponse, for another member's console
     POST /petcd/top                      report the recent client requests, for `petcd top`
     POST /petcd/leadership               report to the leader whether this member could lead
@@ -19,6 +20,7 @@ from petcd.api.usage.top import TOP_PATH
 from petcd.server.autopilot.joins import REPLACE_PATH, Joins
 from petcd.server.autopilot.leadership import Leadership
 from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
+from petcd.server.autopilot.links import LINKS_PATH
 from petcd.server.lease_renewal import (
     RENEW_PATH,
     TIME_TO_LIVE_PATH,
@@ -35,7 +37,7 @@ Respond = Callable[[int, bytes], None]
 STATUS_PATH = "/petcd/status"
 PATHS = (
     *(PROMOTE_PATH, RENEW_PATH, TIME_TO_LIVE_PATH),
-    *(STATUS_PATH, LEADERSHIP_PATH, REPLACE_PATH, TOP_PATH),
+    *(STATUS_PATH, LEADERSHIP_PATH, LINKS_PATH, REPLACE_PATH, TOP_PATH),
 )
 _BAD_REQUEST = (400, b"error unmarshalling request\n")
 
@@ -78,6 +80,8 @@ class PeerRequests:
             self.report_traffic(body, respond)
         elif target == LEADERSHIP_PATH:
             self._report(body, respond)
+        elif target == LINKS_PATH:
+            self._joins.reconciler.links.serve(body, respond)
         elif target == REPLACE_PATH:
             self._joins.serve_replacement(body, respond)
         elif target.startswith(PROMOTE_PATH):

@@ -157,7 +157,9 @@ class Joining:
     async def _request(
         self, old: MemberInfo | None, record: JoinRecord, members: Sequence[MemberInfo]
     ) -> FirstStart:
-        learners = [m.name or format_id(m.id) for m in members if m.is_learner]
+        learners = [
+            m.name or format_id(m.id) for m in members if m.is_learner and is_meant_to_vote(m)
+        ]
         if old is None and len(learners) >= self._learners_max:
             raise _NotYet(
                 f"--max-learners is {self._learners_max}, so the learner {', '.join(learners)} "

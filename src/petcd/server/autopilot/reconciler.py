@@ -1,0 +1,184 @@
+"""Observes the cluster on the leader, and carries out the decisions of `cluster.reconciling`.
+
+Only the leader decides, because only the leader hears from every member. It measures a member's
+silence in heartbeat intervals of its current term. A new leader therefore starts counting from
+zero, and a leader that was suspended does not count the time of its suspension.
+
+Each step is an ordinary membership change. The leader drops the change if the voters have changed
+since the decision (see `cluster.quorum_check`). A promotion also needs the learner's request,
+because only the learner knows that it has applied the log (see `promotion`).
+"""
+
+from collections.abc import Callable
+
+from petcd.core.cluster import ChangeRejected, MemberInfo, format_id, reconciling
+from petcd.core.cluster.joining import Applicant, is_meant_to_vote
+from petcd.core.cluster.kinds import RECONCILER_LEVEL
+from petcd.core.cluster.reconciling import EXPIRE, PROMOTE, REMOVE, REPLACE, WAIT, Observed, Step
+from petcd.core.member import Member
+from petcd.core.member.errors import NotLeader
+from petcd.server.autopilot.actions import Actions
+from petcd.server.autopilot.gate import Gate
+from petcd.server.autopilot.links import Links
+from petcd.server.config.settings import ServerConfig
+from petcd.server.membership.member_changes import MemberChanges
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.network import PeerCalls
+
+_SURVEY_TICKS = 3
+_EXPLAIN_TICKS = 50  # a reason for waiting is logged once it has lasted this long
+
+
+class Reconciler:
+    """Removes dead and replaced members, and approves the promotion of joining members.
+
+    Attributes:
+        waiting: Why the membership has not reached its goal. Empty if it has, and on a follower.
+    """
+
+    def __init__(
+        self,
+        *,
+        member: Member,
+        changes: MemberChanges,
+        gate: Gate,
+        actions: Actions,
+        calls: PeerCalls,
+        config: ServerConfig,
+        log: LogLines,
+    ) -> None:
+        self.waiting = ""
+        self.links = Links(member.membership, calls, config.request_timeout_s / 2)
+        self._member = member
+        self._membership = member.membership
+        self._changes = changes
+        self._gate = gate
+        self._config = config
+        self._log = log
+        self._actions = {
+            REPLACE: actions.declare(REPLACE, "removed the old ID of a member"),
+            REMOVE: actions.declare(REMOVE, "removed a dead member"),
+            EXPIRE: actions.declare(EXPIRE, "removed the learner of an abandoned join"),
+        }
+        self._term = self._ticks = self._waiting_since = self._surveyed_changes = 0
+        # For each member: the ticks since its last response, or since the start of the term.
+        self._silent_ticks: dict[int, int] = {}
+        self._is_removing = False
+        changes.approves_promotion = self._approves_promotion
+
+    def tick(self) -> None:
+        """Observe the cluster and take the next step. Call this once per heartbeat."""
+        member = self._member
+        if not member.is_leader:
+            self.waiting = ""
+            return
+        if (member.term, self._membership.changes) != (self._term, self._surveyed_changes):
+            self.links.forget()
+        before = self._silent_ticks if member.term == self._term else {}
+        self._term, self._surveyed_changes = member.term, self._membership.changes
+        self._ticks += 1
+        # Raft clears `recent_active` once per election timeout, so the count errs on the low side.
+        self._silent_ticks = {
+            peer: 0 if progress.recent_active or peer == member.id else before.get(peer, 0) + 1
+            for peer, progress in member.node.raft.tracker.progress.items()
+        }
+        cluster = self._observe()
+        if cluster.links is not None and self._ticks % _SURVEY_TICKS == 0:
+            self._survey(cluster)
+        step = reconciling.decide(cluster)
+        self._explain(step)
+        if step is not None and step.action in self._actions and not self._is_removing:
+            self._is_removing = True
+            self._remove(step, reconciling.step_for, self._removal_ended)
+
+    def replace(
+        self, old_id: int, applicant: Applicant, done: Callable[[Exception | None], None]
+    ) -> None:
+        """Remove the member `old_id`, which has lost its data and is now `applicant`.
+
+        `done` is called with None once the removal is applied, or with the reason for the failure.
+        """
+
+        def plan(cluster: Observed, old: MemberInfo) -> Step:
+            limit = self._changes.learner_limit(is_meant_to_vote(old))
+            return reconciling.replacement(cluster, old, applicant, limit)
+
+        old = self._membership.get(old_id)
+        if old is None:
+            done(None if self._membership.is_removed(old_id) else NotLeader())
+        else:
+            self._remove(plan(self._observe(), old), plan, done)
+
+    def _observe(self) -> Observed:
+        config, members = self._config, self._membership.members()
+        tick_s = config.heartbeat_ms / 1000
+        return Observed(
+            members=members,
+            silent_s={m.id: self._silent_ticks.get(m.id, 0) * tick_s for m in members},
+            links=self.links.reached if self._membership.supports(RECONCILER_LEVEL) else None,
+            blockers=self._gate.blockers,
+            election_s=config.election_ms / 1000,
+            remove_after_s=config.remove_dead_members_after_s,
+            voters_min=config.min_cluster_size,
+        )
+
+    def _survey(self, cluster: Observed) -> None:
+        """Probe the links between the joining learners and the responsive voters."""
+        joining = [
+            m.id for m in cluster.members if m.is_learner and m.is_started and is_meant_to_vote(m)
+        ]
+        voters = [m.id for m in cluster.responsive_voters()] if joining else []
+        for sources, targets in ((joining, voters), (voters, joining)):
+            for source in sources:
+                self.links.survey(source, targets)
+
+    def _explain(self, step: Step | None) -> None:
+        waiting = f"{reconciling.label(step.member)}: {step.reason}" if step else ""
+        if waiting != self.waiting:
+            self.waiting, self._waiting_since = waiting, self._ticks
+        if waiting and self._ticks - self._waiting_since == _EXPLAIN_TICKS:
+            self._log.info("waiting to change the membership", reason=waiting)
+
+    def _approves_promotion(self, member_id: int) -> bool:
+        learner = self._membership.get(member_id)
+        if learner is None or not learner.is_learner:
+            return True  # applying the entry rejects the promotion, with etcd's error
+        step = reconciling.step_for(self._observe(), learner)
+        return step is None or (step.action == PROMOTE and self._member.term == self._term)
+
+    def _remove(
+        self,
+        step: Step,
+        plan: Callable[[Observed, MemberInfo], Step | None],
+        done: Callable[[Exception | None], None],
+    ) -> None:
+        """Propose the removal `step`, and retry for as long as `plan` still arrives at it."""
+        info = step.member
+        silent_s = self._observe().silent_s[info.id]
+
+        def why_not() -> Exception | None:
+            if not self._member.is_primary or self._member.term != self._term:
+                return NotLeader()
+            current = self._membership.get(info.id)
+            now = None if current is None else plan(self._observe(), current)
+            if now is None or now.action in (WAIT, PROMOTE):
+                return ChangeRejected(info.id, now.reason if now else "needs no removal")
+            return None
+
+        def removed(context: None, outcome: object) -> None:
+            if isinstance(outcome, Exception):
+                done(outcome)
+                return
+            self._actions[step.action].record(
+                step.reason,
+                member_id=format_id(info.id),
+                member_name=info.name,
+                peer_urls=list(info.peer_urls),
+                silent_for=f"{silent_s:.1f}s",
+            )
+            done(None)
+
+        self._changes.remove_checked(info.id, why_not, removed, None)
+
+    def _removal_ended(self, error: Exception | None) -> None:
+        self._is_removing = False

@@ -1,0 +1,138 @@
+"""The leader's reconciler and the learner limit, on production engines in simulated time."""
+
+from dataclasses import replace
+
+import pytest
+
+from petcd.core.cluster import TooManyLearners, kinds
+from petcd.server.autopilot.links import LINKS_PATH
+from petcd.wire.joining import JoinRequest
+
+
+def outcome_of(cluster, call, argument):
+    outcome = []
+    call(argument, lambda _, what: outcome.append(what), None)
+    cluster.run_until(lambda: outcome, 10.0)
+    return outcome[0]
+
+
+def leader(cluster):
+    return cluster[cluster.leader()].engine
+
+
+def join(cluster, name, *, wants_vote=True, replaces=0):
+    request = JoinRequest(
+        peerURLs=[f"http://{name}:2380"], name=name, wants_vote=wants_vote, replaces=replaces
+    )
+    outcome = outcome_of(cluster, leader(cluster).joins.join, request)
+    if not isinstance(outcome, Exception):
+        cluster.join(name, *outcome)
+        cluster.run(3.0)
+    return outcome
+
+
+def promote(cluster, name):
+    call = leader(cluster).member_changes.promote
+    return isinstance(outcome_of(cluster, call, cluster[name].id), list)
+
+
+def names(engine):
+    return sorted(member.name for member in engine.member.membership.members())
+
+
+@pytest.fixture
+def trio(in_memory_cluster):
+    cluster = in_memory_cluster("a", "b", "c", remove_dead_members_after_s=10.0)
+    cluster.run(8.0)
+    return cluster
+
+
+def test_a_new_machine_is_swapped_for_a_dead_voter(trio):
+    dead, other = trio.followers()
+    trio.stop(dead)
+    trio.run(3.0)
+    join(trio, "d")
+    assert not promote(trio, "d") and "unresponsive voter" in leader(trio).reconciler.waiting
+    trio.run(8.0)
+    assert promote(trio, "d")
+    trio.run(8.0)
+    assert dead not in names(leader(trio)) and not leader(trio).reconciler.waiting
+    outcome_of(trio, leader(trio).member_changes.remove, trio[other].id)
+    membership = leader(trio).member.membership
+    assert membership.was_removed_automatically(trio[dead].id)
+    assert membership.is_removed(trio[other].id)
+    assert not membership.was_removed_automatically(trio[other].id)
+
+
+@pytest.mark.parametrize("is_loopback", [False, True])
+@pytest.mark.parametrize("link", ["ad", "bd", "cd", "da", "db", "dc"])
+def test_one_broken_direction_prevents_a_promotion(trio, link, is_loopback):
+    ask = trio.net.ask
+
+    def broken(sender, to, target, body, done):
+        if target != LINKS_PATH or sender + trio.net.nodes[to].name != link:
+            ask(sender, to, target, body, done)
+        else:
+            ask(sender, trio[sender].id if is_loopback else 0, target, body, done)
+
+    trio.net.ask = broken
+    join(trio, "d")
+    assert not promote(trio, "d") and "has not reached" in leader(trio).reconciler.waiting
+    trio.net.ask = ask
+    trio.run(1.0)
+    assert promote(trio, "d")
+
+
+def test_a_standby_learner_blocks_no_replacement_and_is_never_removed(trio):
+    wiped = trio.followers()[0]
+    join(trio, "s", wants_vote=False)
+    trio.stop("s"), trio.stop(wiped)
+    trio.run(15.0)
+    join(trio, wiped, replaces=trio[wiped].id)
+    assert promote(trio, wiped) and names(leader(trio)) == ["a", "b", "c", "s"]
+
+
+def test_a_member_is_not_removed_if_its_replacement_would_be_rejected(trio):
+    wiped = trio.followers()[0]
+    join(trio, "d")
+    trio.stop(wiped)
+    trio.run(8.0)
+    assert "another learner" in str(join(trio, wiped, replaces=trio[wiped].id))
+    assert wiped in names(leader(trio))
+
+
+def test_an_abandoned_join_expires_without_dead_member_removal(in_memory_cluster):
+    cluster = in_memory_cluster("a")
+    cluster.run(1.0)
+    join(cluster, "d")
+    cluster.stop("d")
+    cluster.run(290.0)
+    assert isinstance(join(cluster, "e"), TooManyLearners)
+    cluster.run(15.0)
+    assert names(leader(cluster)) == ["a"]
+
+
+def test_members_with_different_learner_limits_agree(trio):
+    raised = trio[trio.followers()[0]]
+    trio.stop(raised.name)
+    raised.config = replace(raised.config, max_learners=2)
+    trio.start(raised.name)
+    trio.run(8.0)
+    join(trio, "s", wants_vote=False)
+    for engine, size in ((leader(trio), 4), (raised.engine, 5)):
+        engine.member_changes.add(["http://t:2380"], True, lambda *_: None, None)
+        trio.run(2.0)
+        assert {len(names(trio[name].engine)) for name in "abcs"} == {size}
+
+
+def test_an_older_member_gets_a_snapshot_in_place_of_an_entry_it_would_reject(trio, monkeypatch):
+    join(trio, "s", wants_vote=False)
+    join(trio, "d")
+    assert promote(trio, "d")
+    monkeypatch.setattr(kinds, "LEVEL", 4)
+    monkeypatch.setattr("petcd.core.member.membership_changes.annotation", lambda *_: None)
+    outcome_of(trio, leader(trio).member_changes.remove, trio["s"].id)
+    trio.stop("s")
+    join(trio, "old")
+    trio.run(5.0)
+    assert names(trio["old"].engine) == ["a", "b", "c", "d", "old"]
