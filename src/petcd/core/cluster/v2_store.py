@@ -59,13 +59,15 @@ class MemberRecords:
 
     def write(self, backend: Buckets) -> None:
         """Replace the membership in the backend with these records."""
+        causes = dict(backend.scan(MEMBERS_REMOVED, b"", None))
         for bucket in (MEMBERS, MEMBERS_REMOVED):
             for key, _ in list(backend.scan(bucket, b"", None)):
                 backend.delete(bucket, key)
         for member in self.members:
             backend.put(MEMBERS, format_id(member.id).encode(), member.to_json())
         for member_id in self.removed:
-            backend.put(MEMBERS_REMOVED, format_id(member_id).encode(), REMOVED_VALUE)
+            key = format_id(member_id).encode()
+            backend.put(MEMBERS_REMOVED, key, causes.get(key, REMOVED_VALUE))
         if self.version:
             backend.put(CLUSTER, CLUSTER_VERSION_KEY, self.version.encode())
         save_storage_version(backend, (backend.get(CLUSTER, CLUSTER_VERSION_KEY) or b"").decode())

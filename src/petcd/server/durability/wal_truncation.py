@@ -125,12 +125,15 @@ class WalTruncation:
         entry, and a second truncation is needed after the member has installed the first snapshot.
         """
         membership = self._member.membership
-        if membership.is_all_petcd:
+        if membership.is_all_current:
             return False
         if membership.changes == self._seen_changes and not self._is_stuck():
             return False
         self._seen_changes = membership.changes
-        self._v2_until = last_v2_entry(self._member.raft_storage, self._member.applied_index)
+        storage, applied = self._member.raft_storage, self._member.applied_index
+        self._v2_until = 0 if membership.is_all_petcd else last_v2_entry(storage, applied)
+        if storage.first_index() <= self._withholding.last_index <= applied:
+            self._v2_until = max(self._v2_until, self._withholding.last_index)
         return self._v2_until > 0
 
     def _has_higher_version(self) -> bool:

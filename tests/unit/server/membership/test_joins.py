@@ -46,7 +46,7 @@ def test_the_id_of_a_learner_shows_whether_the_learner_wants_to_vote(trio, wants
     added, _ = ask(trio, "a", "d", wants_vote=wants_vote)
     assert added.is_learner and is_meant_to_vote(added) == wants_vote
     assert count(trio, "a", "add-learner") == 1
-    assert isinstance(ask(trio, "a", "e"), TooManyLearners)
+    assert isinstance(ask(trio, "a", "e", wants_vote=wants_vote), TooManyLearners)
 
 
 def test_the_cluster_promotes_no_learner_by_itself(trio):
@@ -66,9 +66,6 @@ def test_an_old_id_is_removed_only_after_the_leader_has_not_heard_from_it(trio, 
     assert "must not have heard" in str(ask(trio, asked, wiped, replaces=old_id))
     trio.run(2.0)
     outcome = ask(trio, asked, wiped, replaces=old_id)
-    if not through_leader:  # the follower had not applied the removal yet
-        trio.run(0.2)
-        outcome = ask(trio, asked, wiped, replaces=old_id)
     added, members = outcome
     assert added.is_learner and old_id not in [member.id for member in members]
     assert count(trio, leader, "replace-member") == 1

@@ -130,7 +130,8 @@ def test_a_partial_match_is_an_error(other):
 
 
 def test_a_member_waits_for_a_free_learner_slot_and_logs_that_every_few_seconds():
-    cluster = Cluster(MemberInfo(5, ("http://other:2380",), "other", is_learner=True))
+    joining_id = marked_for_promotion(OLD_ID)
+    cluster = Cluster(MemberInfo(joining_id, ("http://other:2380",), "other", is_learner=True))
     with pytest.raises(GaveUp):
         cluster.add()
     assert not cluster.requests
