@@ -4,7 +4,6 @@ import asyncio
 import itertools
 import shutil
 import subprocess
-import time
 from contextlib import suppress
 
 import pytest
