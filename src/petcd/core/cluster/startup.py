@@ -1,0 +1,264 @@
+"""What a starting member does, given its own data and the reports of the other members.
+
+    no data, --bootstrap-expect   `decide_bootstrap`   BOOTSTRAP, JOIN or WAIT
+    no data, --bootstrap-only     `bootstrap_obstacle`
+    data                          `decide_identity`    RUN, REJOIN, WAIT, REMOVED or REFUSE
+
+Bootstrapping. Each empty data directory has a random nonce. Only the member with the lowest name
+proposes the initial members, and only after all of them have reported the same set of nonces. The
+others adopt a proposal that contains their nonce. All IDs are derived from the nonces, and a
+directory uses its nonce once. A wiped member therefore never regains an ID that may have voted, and
+two bootstraps never share a cluster ID.
+
+These functions do no I/O. `server.start.member_reports` fetches the reports.
+"""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from petcd.core.cluster.ids import format_id
+from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.membership import MemberInfo, Membership
+
+
+class Action(StrEnum):
+    """The next step of a starting member."""
+
+    WAIT = "wait"  # fetch new reports, and decide again
+    BOOTSTRAP = "bootstrap"  # create the data of an initial member
+    JOIN = "join"
+    RUN = "run"  # run with the stored ID
+    REJOIN = "rejoin"  # set the data aside, and join with a new ID
+    REMOVED = "removed"  # exit, because an operator removed the member
+    REFUSE = "refuse"  # exit, because running would do harm
+
+
+class Standing(StrEnum):
+    """What a member list says about the stored ID of a starting member."""
+
+    UNKNOWN = "unknown"
+    MEMBER = "member"
+    OTHER = "other member"  # the ID has another name and other peer URLs
+    REMOVED = "removed"
+    REMOVED_AUTOMATICALLY = "removed automatically"
+
+
+class Candidate(NamedTuple):
+    """A member without data that offers to be an initial member."""
+
+    name: str
+    peer_urls: tuple[str, ...]
+    nonce: str
+
+
+class Report(NamedTuple):
+    """One member's response to a starting member, the requester.
+
+    Attributes:
+        is_empty: The member has checked its data directory, and has never been in a cluster.
+        is_ready: The member serves clients. Also set for etcd and older petcd, which do not report.
+        candidate: Set if the member is empty and has --bootstrap-expect.
+        sees: The result of the member's latest `nonces_seen`.
+        initial: The initial members of the member's cluster, until all of them have started.
+        standing: The standing of the requester's stored ID.
+        lists_urls: The member list contains a peer URL of the requester.
+        acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
+    """
+
+    is_empty: bool = False
+    is_ready: bool = False
+    has_leader: bool = False
+    cluster_id: int = 0
+    member_id: int = 0
+    candidate: Candidate | None = None
+    sees: tuple[str, ...] = ()
+    initial: tuple[Candidate, ...] = ()
+    standing: Standing = Standing.UNKNOWN
+    lists_urls: bool = False
+    acknowledged: int = 0
+
+
+class Silence(NamedTuple):
+    """A URL gave no report. `is_absent`: its port is closed, or its host name does not resolve."""
+
+    why: str
+    is_absent: bool = False
+
+
+class Decision(NamedTuple):
+    """An action and its reason. `initial` lists the initial members for BOOTSTRAP."""
+
+    action: Action
+    reason: str = ""
+    initial: tuple[Candidate, ...] = ()
+
+
+Responses = Mapping[str, Report | Silence]
+"""The response of each URL."""
+
+
+# -- a member without data -------------------------------------------------------------------------
+
+
+def nonces_seen(expected: int, responses: Responses) -> tuple[str, ...]:
+    """Return the candidates' nonces if the --join URLs lead to exactly `expected` candidates."""
+    found = {r.candidate if isinstance(r, Report) else None for r in responses.values()}
+    if None in found or len(found) != expected:
+        return ()
+    return tuple(sorted(each.nonce for each in found if each is not None))
+
+
+def decide_bootstrap(own: Candidate, expected: int, responses: Responses) -> Decision:
+    """Decide for an empty member. `responses` covers all --join URLs, also the member's own."""
+    reports = [each for each in responses.values() if isinstance(each, Report)]
+    if len({report.cluster_id for report in reports} - {0}) <= 1:
+        for report in reports:
+            if own in report.initial:
+                return Decision(Action.BOOTSTRAP, initial=report.initial)
+    if any(report.is_ready for report in reports):
+        return Decision(Action.JOIN)
+    if obstacles := [f"{url} {why}" for url in responses if (why := _not_offered(responses[url]))]:
+        return Decision(Action.WAIT, "; ".join(obstacles))
+    found = sorted({report.candidate for report in reports if report.candidate is not None})
+    urls = [url for candidate in found for url in candidate.peer_urls]
+    seen = nonces_seen(expected, responses)
+    if len(found) != expected:
+        why = f"--bootstrap-expect is {expected}, but the --join URLs lead to {len(found)} members"
+    elif len({candidate.name for candidate in found}) < expected or len(set(urls)) < len(urls):
+        why = "each member needs its own --name and --initial-advertise-peer-urls"
+    elif others := [r.candidate.name for r in reports if r.candidate and r.sees != seen]:
+        why = (
+            f"{', '.join(others)} must reach the same members; "
+            "all members need the same --join and --bootstrap-expect"
+        )
+    elif own != found[0]:
+        why = f"{found[0].name} is about to bootstrap the cluster"
+    else:
+        return Decision(Action.BOOTSTRAP, initial=tuple(found))
+    return Decision(Action.WAIT, why)
+
+
+def _not_offered(response: Report | Silence) -> str:
+    if isinstance(response, Silence):
+        return f"does not respond ({response.why})"
+    if response.cluster_id:
+        return f"has data of the cluster {format_id(response.cluster_id)}, and is not ready"
+    if not response.is_empty:
+        return "is loading its data, or has been in a cluster before"
+    return "" if response.candidate else "runs without --bootstrap-expect"
+
+
+def bootstrap_token(initial: Sequence[Candidate]) -> str:
+    """Return the cluster token, from which the initial members derive their IDs."""
+    return "".join(candidate.nonce for candidate in initial)
+
+
+def bootstrap_obstacle(expected: int, responses: Responses) -> str:
+    """Return why --bootstrap-only must not create a cluster, or "".
+
+    The command usually runs before the other members start, so absent members are no obstacle. With
+    --bootstrap-expect (`expected`), only one member may be absent: the member that bootstraps.
+    """
+    for url, response in responses.items():
+        if isinstance(response, Report) and not response.is_empty:
+            return (
+                f"a cluster already exists at the --join URL {url}; start this member without "
+                "--bootstrap-only to join that cluster, or run `petcd recover` on a surviving "
+                "member if the cluster has lost its quorum"
+            )
+    silent = {url: each for url, each in responses.items() if isinstance(each, Silence)}
+    if not expected or len(silent) <= 1:
+        silent = {url: each for url, each in silent.items() if not each.is_absent}
+    if not silent:
+        return ""
+    listed = ", ".join(f"{url} ({each.why})" for url, each in silent.items())
+    return f"cannot rule out that a member has data at {listed}; start that member, and retry"
+
+
+# -- a member with data ----------------------------------------------------------------------------
+
+
+class Stored(NamedTuple):
+    """What a starting member finds in its data directory.
+
+    Attributes:
+        standing: The standing of `member_id` in the stored member list.
+        last_index: The index of the last entry in the Raft log.
+        is_alone: Neither the member list nor the Raft log names another member.
+    """
+
+    cluster_id: int
+    member_id: int
+    standing: Standing
+    last_index: int
+    is_alone: bool = False
+
+
+def standing_of(membership: Membership, member_id: int, applicant: Applicant) -> Standing:
+    """Return the standing of `member_id` for a process that has the flags of `applicant`."""
+    if membership.is_removed(member_id):
+        is_automatic = membership.was_removed_automatically(member_id)
+        return Standing.REMOVED_AUTOMATICALLY if is_automatic else Standing.REMOVED
+    member = membership.get(member_id)
+    if member is None:
+        return Standing.UNKNOWN
+    # As in etcd, a member may change its name or its peer URLs.
+    is_same = member.name == applicant.name or shares_url(member, applicant)
+    return Standing.MEMBER if is_same else Standing.OTHER
+
+
+def shares_url(member: MemberInfo, applicant: Applicant) -> bool:
+    """Whether `member` has one of the applicant's peer URLs."""
+    return not set(member.peer_urls).isdisjoint(applicant.peer_urls)
+
+
+def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -> Decision:
+    """Decide for a member with data. `reports` are from other processes, and `joins` is --join.
+
+    Missing reports never stop a member whose flags match its data, because a quorum may need it.
+    Data is set aside only while the cluster has a leader without this member.
+    """
+    own_id = format_id(stored.member_id)
+    ours = [report for report in reports if report.cluster_id == stored.cluster_id]
+    if joins and (why := _why_id_is_lost(stored, ours)):
+        if any(report.has_leader for report in ours):
+            return Decision(Action.REJOIN, why)
+        return Decision(Action.WAIT, f"{why}; no member of its cluster reports a leader")
+    if any(report.member_id == stored.member_id for report in ours):
+        return Decision(
+            Action.REFUSE,
+            f"the data directory is a copy: the member {own_id} is already running. To add a "
+            "member, give it its own --name and --initial-advertise-peer-urls, and --join",
+        )
+    if not joins:
+        return Decision(Action.RUN)
+    if Standing.REMOVED in (stored.standing, *(report.standing for report in ours)):
+        return Decision(Action.REMOVED)
+    if stored.is_alone and any(report.has_leader and report.lists_urls for report in reports):
+        return Decision(
+            Action.REFUSE,
+            "the data directory has another history than the cluster at the --join URLs, which "
+            "lists this member's peer URL: the data was bootstrapped or restored separately. Move "
+            "the data directory away to join that cluster, or stop that cluster to keep this data",
+        )
+    return Decision(Action.RUN)
+
+
+def _why_id_is_lost(stored: Stored, reports: Sequence[Report]) -> str:
+    """Return why this process needs a new member ID, or ""."""
+    own_id = format_id(stored.member_id)
+    standings = {stored.standing, *(report.standing for report in reports)}
+    # Any one list may predate a `member update`, so a single match proves the identity.
+    if Standing.OTHER in standings and Standing.MEMBER not in standings:
+        return f"the data belongs to the member {own_id}, which has another name and peer URL"
+    if Standing.REMOVED_AUTOMATICALLY in standings:
+        return f"the cluster has automatically removed the member {own_id}"
+    is_running = any(report.member_id == stored.member_id for report in reports)
+    acknowledged = max((report.acknowledged for report in reports), default=0)
+    if acknowledged > stored.last_index and not is_running and not stored.is_alone:
+        return (
+            f"the data is an outdated copy: its log ends at index {stored.last_index}, but the "
+            f"member {own_id} has acknowledged index {acknowledged}"
+        )
+    return ""

@@ -1,0 +1,131 @@
+"""The decisions of a starting member: bootstrapping, and checking its identity."""
+
+import itertools
+import random
+
+import pytest
+
+from petcd.core.cluster.startup import (
+    Action,
+    Candidate,
+    Report,
+    Silence,
+    Standing,
+    Stored,
+    bootstrap_obstacle,
+    decide_bootstrap,
+    decide_identity,
+    nonces_seen,
+)
+
+A, B, C = (Candidate(name, (f"http://{name}:2380",), name * 4) for name in "abc")
+CLOSED, TIMEOUT = Silence("connection refused", is_absent=True), Silence("timeout")
+EMPTY, LOADING, SURVIVOR = Report(is_empty=True), Report(), Report(cluster_id=7, member_id=2)
+LED = SURVIVOR._replace(has_leader=True, is_ready=True)
+
+
+def offers(*candidates):
+    sees = tuple(sorted(each.nonce for each in candidates))
+    return {f"u{n}": EMPTY._replace(candidate=c, sees=sees) for n, c in enumerate(candidates)}
+
+
+def test_only_the_lowest_name_proposes_the_initial_members():
+    actions = [decide_bootstrap(own, 3, offers(C, A, B)).action for own in (A, B, C)]
+    assert actions == [Action.BOOTSTRAP, Action.WAIT, Action.WAIT]
+
+
+@pytest.mark.parametrize(
+    "third", [CLOSED, TIMEOUT, EMPTY, LOADING, SURVIVOR, EMPTY._replace(candidate=C)]
+)
+def test_any_doubt_about_one_member_prevents_the_bootstrap(third):
+    assert decide_bootstrap(A, 3, {**offers(A, B, C), "u2": third}).action is Action.WAIT
+
+
+@pytest.mark.parametrize("third", [B, C._replace(name="b"), C._replace(peer_urls=B.peer_urls)])
+def test_the_initial_members_must_be_distinct(third):
+    assert decide_bootstrap(A, 3, offers(A, B, third)).action is Action.WAIT
+
+
+def test_a_wiped_initial_member_joins_instead_of_taking_its_old_id():
+    responses = {"u0": LED._replace(initial=(A, B, C)), "u1": CLOSED}
+    assert decide_bootstrap(C, 3, responses).initial == (A, B, C)
+    assert decide_bootstrap(C._replace(nonce="new"), 3, responses).action is Action.JOIN
+
+
+class Machine:
+    """Polls one URL per step, so that its responses are outdated when it decides."""
+
+    def __init__(self, name, nonce):
+        self.own = Candidate(name, (name,), str(nonce))
+        self.report, self.responses = EMPTY._replace(candidate=self.own), {}
+
+    def step(self, machines, rng, loss):
+        if missing := [name for name in machines if name not in self.responses]:
+            name = rng.choice(missing)
+            self.responses[name] = TIMEOUT if rng.random() < loss else machines[name].report
+        elif self.report.is_empty:
+            responses, self.responses = self.responses, {}
+            self.report = self.report._replace(sees=nonces_seen(len(machines), responses))
+            if initial := decide_bootstrap(self.own, len(machines), responses).initial:
+                self.report = Report(cluster_id=hash(initial), initial=initial)
+
+
+def test_delays_losses_and_wipes_never_leave_data_of_two_clusters():
+    for seed in range(300):
+        rng, nonces = random.Random(seed), itertools.count()
+        machines = {name: Machine(name, next(nonces)) for name in "abc"}
+        speeds = [rng.choice((1, 8)) for _ in machines]
+        for step in range(800):
+            (name,), has_faults = rng.choices("abc", speeds), step < 300
+            if has_faults and rng.random() < (0.3 if machines[name].report.initial else 0.005):
+                machines[name] = Machine(name, next(nonces))
+            machines[name].step(machines, rng, 0.05 * has_faults)
+            clusters = {each.report.cluster_id for each in machines.values()} - {0}
+            assert len(clusters) <= 1, seed
+        assert clusters, seed
+
+
+@pytest.mark.parametrize(
+    ("other", "is_allowed", "is_allowed_if_expected"),
+    [
+        (EMPTY, True, True),
+        (CLOSED, True, False),
+        *((other, False, False) for other in (TIMEOUT, LOADING, SURVIVOR, LED)),
+    ],
+)
+def test_bootstrap_only_needs_evidence_against_a_cluster(other, is_allowed, is_allowed_if_expected):
+    responses = {"own": CLOSED, "other": other}
+    assert (not bootstrap_obstacle(0, responses)) == is_allowed
+    assert (not bootstrap_obstacle(2, responses)) == is_allowed_if_expected
+
+
+OWN = Stored(cluster_id=7, member_id=1, standing=Standing.MEMBER, last_index=50)
+CLONE, ALONE = OWN._replace(standing=Standing.OTHER), OWN._replace(is_alone=True)
+EVICTED = LED._replace(standing=Standing.REMOVED_AUTOMATICALLY)
+
+
+@pytest.mark.parametrize(
+    ("stored", "reports", "action"),
+    [
+        (OWN, [], Action.RUN),
+        (OWN, [LED._replace(acknowledged=50, lists_urls=True)], Action.RUN),
+        (OWN, [LED._replace(acknowledged=51)], Action.REJOIN),
+        (OWN, [LED._replace(acknowledged=51), LED._replace(member_id=1)], Action.REFUSE),
+        (OWN, [EVICTED], Action.REJOIN),
+        (OWN, [EVICTED._replace(has_leader=False)], Action.WAIT),
+        (OWN, [EVICTED._replace(cluster_id=8)], Action.RUN),
+        (OWN, [LED._replace(standing=Standing.REMOVED)], Action.REMOVED),
+        (CLONE, [], Action.WAIT),
+        (CLONE, [LED._replace(cluster_id=8)], Action.WAIT),
+        (CLONE, [LED._replace(member_id=1)], Action.REJOIN),
+        (CLONE, [LED._replace(standing=Standing.MEMBER)], Action.RUN),
+        (ALONE, [LED._replace(lists_urls=True, acknowledged=51)], Action.REFUSE),
+        (ALONE, [LED._replace(lists_urls=True, cluster_id=8)], Action.REFUSE),
+        (ALONE, [SURVIVOR._replace(lists_urls=True)], Action.RUN),
+    ],
+)
+def test_a_member_with_data_checks_its_identity(stored, reports, action):
+    assert decide_identity(stored, reports, joins=True).action is action
+    is_running = any(report.member_id == stored.member_id for report in reports)
+    without_join = decide_identity(stored, reports, joins=False).action
+    assert without_join is (Action.REFUSE if is_running else Action.RUN)
