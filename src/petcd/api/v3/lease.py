@@ -70,6 +70,7 @@ class LeaseService:
             return
         while request.ID == 0:
             request.ID = host.next_request_id() & _POSITIVE_IDS
+        request.TTL = max(request.TTL, self._lessor.ttl_s_min)  # the leader's minimum may be lower
         propose_body(host, call, LEASE_GRANT, request.encode(), self._respond_grant, call)
 
     def _respond_grant(self, call: Call, outcome: object) -> None:

@@ -94,10 +94,14 @@ class _Lease:
     computed.
     """
 
-    __slots__ = ("checkpoint_due", "epoch", "expiry_s", "keys", "remaining_s", "ttl_s")
+    __slots__ = (
+        "checkpoint_due", "epoch", "expiry_s", "keys", "remaining_s", "stored_ttl_s", "ttl_s",
+    )  # fmt: skip
 
-    def __init__(self, ttl_s: int, remaining_s: int) -> None:
-        self.ttl_s = ttl_s
+    def __init__(self, ttl_s: int, remaining_s: int, ttl_s_min: int) -> None:
+        # The minimum follows from this member's election timeout, so it must not reach the backend.
+        self.stored_ttl_s = ttl_s
+        self.ttl_s = max(ttl_s, ttl_s_min)
         self.remaining_s = remaining_s  # the checkpointed remaining TTL, or 0 for none
         # True if `checkpoints_due` has selected this lease for a checkpoint of its remaining TTL,
         # and that checkpoint's Raft entry has not been applied yet.
@@ -148,7 +152,7 @@ class Lessor:
         self.with_detached_keys: set[int] = set()
         self.is_entry_open = False  # Whether a Raft entry is partly applied.
         self._backend = backend
-        self._ttl_s_min = ttl_s_min
+        self.ttl_s_min = ttl_s_min
         self._revoke_rate = revoke_rate
         self._retry_interval_s = retry_interval_s
         self._checkpoint_interval_s = checkpoint_interval_s
@@ -185,8 +189,7 @@ class Lessor:
         loaded = Lessor(backend=source)
         for count, (key, value) in enumerate(source.scan(BUCKET, b"", None), 1):
             stored = _decode(key, value)
-            ttl_s = max(stored.TTL, self._ttl_s_min)
-            loaded._leases[stored.ID] = _Lease(ttl_s, stored.RemainingTTL)
+            loaded._leases[stored.ID] = _Lease(stored.TTL, stored.RemainingTTL, self.ttl_s_min)
             if count % STEP_ROWS == 0:
                 yield
         return loaded
@@ -215,7 +218,7 @@ class Lessor:
             raise TtlTooLarge(ttl_s, TTL_S_MAX)
         if lease_id in self._leases:
             raise LeaseExists(lease_id)
-        lease = _Lease(max(ttl_s, self._ttl_s_min), 0)
+        lease = _Lease(ttl_s, 0, self.ttl_s_min)
         self._leases[lease_id] = lease
         self._persist(lease_id, lease)
         self.granted_total += 1
@@ -473,7 +476,7 @@ class Lessor:
         return lease
 
     def _persist(self, lease_id: int, lease: _Lease) -> None:
-        row = StoredLease(ID=lease_id, TTL=lease.ttl_s, RemainingTTL=lease.remaining_s)
+        row = StoredLease(ID=lease_id, TTL=lease.stored_ttl_s, RemainingTTL=lease.remaining_s)
         self._backend.put(BUCKET, _row_key(lease_id), row.encode())
 
     def _clear_expiries(self) -> None:

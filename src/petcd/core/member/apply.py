@@ -13,6 +13,8 @@ Invariants:
 
 * The result depends only on the entry and the replicated state, never on a clock, randomness or
   other local activity, so all members end up with the same data.
+* Local flags never change what is stored. The quota only turns the outcome of a write that has been
+  applied into NoSpace. The proposer then raises the alarm, with another entry.
 * Every entry advances the applied index, even if its request is rejected.
 * Data and the applied index share one backend buffer, so they are committed in one transaction.
   The backend cannot commit while an entry is unfinished, so a crash replays the whole entry.

@@ -467,3 +467,11 @@ def test_so_are_those_that_a_new_primary_has_not_looked_at(lessor):
     lessor.skip(60.0)
     assert lessor.expired(1000.0, 10) == []
     assert lessor.expired(1001.0, 10) == [7]
+
+
+def test_the_stored_lease_does_not_depend_on_the_members_minimum_ttl(backend):
+    lessor = Lessor(backend=backend, ttl_s_min=15)
+    assert lessor.grant(7, 3, 0.0) == 15
+    lessor.load()
+    lessor.checkpoint(7, 1, 0.0)
+    assert [StoredLease.decode(row).TTL for _, row in backend.scan(b"lease", b"", None)] == [3]
