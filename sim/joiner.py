@@ -122,6 +122,9 @@ class Attempt:
     async def check_peers(self, cluster_id: int, members: Sequence[MemberInfo]) -> None:
         """Do nothing: all simulated members have compatible versions."""
 
+    async def has_reconciler(self, cluster_id: int, members: Sequence[MemberInfo]) -> bool:
+        return True
+
     def _maybe_crash(self) -> None:
         if self._may_crash() and self._random.random() < CRASH_CHANCE:
             raise Crashed

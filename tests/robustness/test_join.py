@@ -179,6 +179,26 @@ def test_a_member_joins_and_backs_up_a_cluster_of_release_0_1_0(tmp_path, server
     asyncio.run(join_the_first_release(tmp_path, servers))
 
 
+async def join_beside_a_standby(servers, kind):
+    first, standby = Server(kind, name="m1"), Server("petcd", name="standby")
+    joiner = Server("petcd", f"--join=http://127.0.0.1:{first.port}", "--log-level=info", name="m2")
+    servers += [first, joiner]
+    standby.close()
+    first.spawn()
+    await ready(first)
+    request = MemberAddRequest(peerURLs=[standby.peer_url], isLearner=True)
+    await call(first, MEMBER_ADD, request.encode(), TIMEOUT_S)
+    joiner.spawn()
+    await (ready(joiner) if kind == "petcd" else logged(joiner, "promoted or removed first"))
+    assert "too many learner" not in log_of(joiner)
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("kind", ["petcd", "etcd"])
+def test_a_standby_learner_causes_no_rejected_member_add(servers, kind):
+    asyncio.run(join_beside_a_standby(servers, kind))
+
+
 async def keep_a_learner(servers):
     timers = ("--heartbeat-interval=50", "--election-timeout=500", "--log-level=info")
     first = Server("petcd", *timers, name="m1")

@@ -29,6 +29,8 @@ EXPIRE = "expire-join"
 OFF = "automatic cluster operations are off because some members run etcd or an older petcd"
 # A join is abandoned after this many election timeouts without a response from the learner.
 ABANDONED_TIMEOUTS = 300
+# At most this many joining learners are exempt from the learner limit, since each gets every entry.
+EXEMPT_LEARNERS_MAX = 8
 
 
 class Observed(NamedTuple):
@@ -38,17 +40,21 @@ class Observed(NamedTuple):
         silent_s: For each member, the time since its last response in this term.
         links: For each member, the members that it recently reached at their peer URLs. None if
             some member cannot report its links.
+        lagging: The members that have not replicated most of the log yet.
         blockers: The members that do not support automatic operations.
         remove_after_s: `--remove-dead-members-after`, or 0 if dead members are kept.
     """
 
     members: Sequence[MemberInfo]
+    leader_id: int
     silent_s: Mapping[int, float]
     links: Mapping[int, Collection[int]] | None
+    lagging: Collection[int]
     blockers: Collection[int]
     election_s: float
     remove_after_s: float
     voters_min: int
+    learners_max: int
 
     def responsive_voters(self) -> list[MemberInfo]:
         """Return the voters that have responded within the last election timeout."""
@@ -91,6 +97,29 @@ def step_for(cluster: Observed, member: MemberInfo) -> Step | None:
     else:
         step = Step(REMOVE, member, "the member has not responded for --remove-dead-members-after")
     return Step(WAIT, member, OFF) if cluster.blockers else _if_quorum_remains(cluster, step)
+
+
+def learner_limit(cluster: Observed, wants_vote: bool, old_id: int) -> int:
+    """Return the learner limit for the entry that adds a joining member in place of `old_id`.
+
+    `--max-learners` protects the leader from sending its data to many members at once, so a future
+    voter waits only for learners that are catching up. Any other learner may stay indefinitely, and
+    may itself be waiting for this voter.
+    """
+    if not wants_vote or cluster.links is None:
+        return cluster.learners_max
+    learners = [m for m in cluster.members if m.is_learner and m.id != old_id]
+    standbys = sum(not is_meant_to_vote(m) for m in learners)
+    idle = sum(is_meant_to_vote(m) and not _is_catching_up(cluster, m) for m in learners)
+    return cluster.learners_max + standbys + min(idle, EXEMPT_LEARNERS_MAX)
+
+
+def _is_catching_up(cluster: Observed, learner: MemberInfo) -> bool:
+    reached = (cluster.links or {}).get(cluster.leader_id)
+    if learner.is_started and reached is not None and learner.id not in reached:
+        return False  # the leader cannot send a snapshot to this learner
+    is_silent = cluster.silent_s[learner.id] >= REPLACE_TIMEOUTS * cluster.election_s
+    return learner.id in cluster.lagging and not is_silent
 
 
 def replacement(cluster: Observed, old: MemberInfo, applicant: Applicant, limit: int) -> Step:

@@ -2,8 +2,9 @@
 
     JoinRequest -> the leader removes the old ID, if the request names one -> add a learner
 
-Any voter serves the request, and forwards the removal to the leader's peer port. Nothing is retried
-here: the joining member repeats its request (see `server.start.joining`).
+Any voter serves the request. It forwards the request to the leader's peer port if an old ID must be
+removed, or if the cluster has other learners: the leader responds with the learner limit. Nothing
+is retried here: the joining member repeats its request (see `server.start.joining`).
 """
 
 from collections.abc import Callable
@@ -11,7 +12,7 @@ from collections.abc import Callable
 from petcd.api.errors import status_of
 from petcd.api.service_host import ContextT, Done, Members
 from petcd.core.cluster import MemberInfo, TooManyLearners, format_id
-from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.kinds import RECONCILER_LEVEL
 from petcd.core.cluster.reconciling import OFF
 from petcd.core.member import Member
 from petcd.core.member.errors import NoLeader, RequestError, TimedOut
@@ -68,36 +69,40 @@ class Joins:
                 )
             finish(context, outcome)
 
-        def add(rejection: Exception | None) -> None:
-            members, marked = self._member.membership.members(), request.wants_vote
-            learners = [m.id for m in members if m.is_learner and m.id != request.replaces]
-            if rejection is not None:
-                finish(context, rejection)
-            elif learners and len(learners) >= self._changes.learner_limit(marked):
-                # Rejecting here keeps the joining member's retries out of the log.
-                finish(context, TooManyLearners(learners[0], "must be promoted or removed first"))
-            else:
-                self._changes.add(request.peerURLs, True, added, context, is_marked=marked)
+        membership, marked = self._member.membership, request.wants_vote
 
-        if not request.replaces:
-            add(None)
+        def learners() -> list[int]:
+            return [m.id for m in membership.members() if m.is_learner and m.id != request.replaces]
+
+        def add(limit: int | Exception) -> None:
+            if isinstance(limit, Exception):
+                finish(context, limit)
+            elif (others := learners()) and len(others) >= limit:
+                # Rejecting here keeps the joining member's retries out of the log.
+                finish(context, TooManyLearners(others[0], "must be promoted or removed first"))
+            else:
+                urls = request.peerURLs
+                self._changes.add(urls, True, added, context, is_marked=marked, learners_max=limit)
+
+        may_exceed_limit = marked and learners() and membership.supports(RECONCILER_LEVEL)
+        if not request.replaces and not may_exceed_limit:
+            add(membership.learners_max)
         elif set(self._gate.blockers) - {request.replaces}:
             add(RequestError(OFF))
         elif self._member.is_leader:
-            self._replace(request, add)
+            self.reconciler.admit(request, add)
         else:
             self._ask_leader(request, add)
 
-    def _replace(self, request: JoinRequest, done: Callable[[Exception | None], None]) -> None:
-        applicant = Applicant(request.name, tuple(request.peerURLs))
-        self.reconciler.replace(request.replaces, applicant, done)
-
-    def _ask_leader(self, request: JoinRequest, done: Callable[[Exception | None], None]) -> None:
+    def _ask_leader(self, request: JoinRequest, done: Callable[[int | Exception], None]) -> None:
         def responded(status: int, body: bytes) -> None:
             if status == _REJECTED:
                 done(RequestError(body.decode("utf-8", "replace").strip()))
-            else:
-                done(None if status == 200 else TimedOut())
+            elif status != 200:
+                done(TimedOut())
+            else:  # petcd 0.2.0 responds without a limit
+                has_limit = body.isdigit() and len(body) < 10
+                done(int(body) if has_limit else self._member.membership.learners_max)
 
         leader_id = self._member.leader_id
         if not leader_id or leader_id == request.replaces:
@@ -106,17 +111,17 @@ class Joins:
             self._calls.ask(leader_id, REPLACE_PATH, request.encode(), self._timeout_s, responded)
 
     def serve_replacement(self, body: bytes, respond: Callable[[int, bytes], None]) -> None:
-        """Handle a removal that another member has forwarded to `REPLACE_PATH`."""
+        """Handle a request that another member has forwarded to `REPLACE_PATH`."""
         try:
             request = JoinRequest.decode(body)
         except DecodeError:
             respond(400, b"error unmarshalling request\n")
             return
 
-        def done(rejection: Exception | None) -> None:
-            if rejection is None:
-                respond(200, b"")
+        def done(limit: int | Exception) -> None:
+            if isinstance(limit, Exception):
+                respond(_REJECTED, f"{status_of(limit)[1]}\n".encode())
             else:
-                respond(_REJECTED, f"{status_of(rejection)[1]}\n".encode())
+                respond(200, b"%d" % limit)
 
-        self._replace(request, done)
+        self.reconciler.admit(request, done)

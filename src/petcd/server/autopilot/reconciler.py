@@ -24,6 +24,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.membership.member_changes import MemberChanges
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.network import PeerCalls
+from petcd.wire.joining import JoinRequest
 
 _SURVEY_TICKS = 3
 _EXPLAIN_TICKS = 50  # a reason for waiting is logged once it has lasted this long
@@ -91,35 +92,43 @@ class Reconciler:
             self._is_removing = True
             self._remove(step, reconciling.step_for, self._removal_ended)
 
-    def replace(
-        self, old_id: int, applicant: Applicant, done: Callable[[Exception | None], None]
-    ) -> None:
-        """Remove the member `old_id`, which has lost its data and is now `applicant`.
+    def admit(self, request: JoinRequest, done: Callable[[int | Exception], None]) -> None:
+        """Make room for a joining member, by removing its old ID if the request names one.
 
-        `done` is called with None once the removal is applied, or with the reason for the failure.
+        `done` is called with the learner limit for adding the member, or with the failure.
         """
+        applicant, old_id = Applicant(request.name, tuple(request.peerURLs)), request.replaces
+        limit = reconciling.learner_limit(self._observe(), request.wants_vote, old_id)
+        is_new = request.wants_vote and not old_id
 
         def plan(cluster: Observed, old: MemberInfo) -> Step:
-            limit = self._changes.learner_limit(is_meant_to_vote(old))
             return reconciling.replacement(cluster, old, applicant, limit)
 
-        old = self._membership.get(old_id)
-        if old is None:
-            done(None if self._membership.is_removed(old_id) else NotLeader())
+        if (old := self._membership.get(old_id)) is not None:
+            self._remove(plan(self._observe(), old), plan, lambda error: done(error or limit))
+        elif self._is_observing() and (is_new or self._membership.is_removed(old_id)):
+            done(limit)
         else:
-            self._remove(plan(self._observe(), old), plan, done)
+            done(NotLeader())
+
+    def _is_observing(self) -> bool:
+        """Whether this member leads, and its observations are from the current term."""
+        return self._member.is_primary and self._member.term == self._term
 
     def _observe(self) -> Observed:
         config, members = self._config, self._membership.members()
         tick_s = config.heartbeat_ms / 1000
         return Observed(
             members=members,
+            leader_id=self._member.id,
             silent_s={m.id: self._silent_ticks.get(m.id, 0) * tick_s for m in members},
             links=self.links.reached if self._membership.supports(RECONCILER_LEVEL) else None,
+            lagging=[m.id for m in members if m.is_learner and self._changes.is_lagging(m.id)],
             blockers=self._gate.blockers,
             election_s=config.election_ms / 1000,
             remove_after_s=config.remove_dead_members_after_s,
             voters_min=config.min_cluster_size,
+            learners_max=config.max_learners,
         )
 
     def _survey(self, cluster: Observed) -> None:
@@ -157,7 +166,7 @@ class Reconciler:
         silent_s = self._observe().silent_s[info.id]
 
         def why_not() -> Exception | None:
-            if not self._member.is_primary or self._member.term != self._term:
+            if not self._is_observing():
                 return NotLeader()
             current = self._membership.get(info.id)
             now = None if current is None else plan(self._observe(), current)

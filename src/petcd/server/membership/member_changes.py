@@ -24,7 +24,7 @@ from petcd.core.cluster import (
     member_id,
     promotion,
 )
-from petcd.core.cluster.joining import is_meant_to_vote, marked_for_promotion
+from petcd.core.cluster.joining import marked_for_promotion
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
 from petcd.core.cluster.membership import AUTOMATIC, LEARNERS_MAX, annotated
 from petcd.core.cluster.quorum_check import (
@@ -125,11 +125,12 @@ class MemberChanges:
         context: ContextT,
         *,
         is_marked: bool = False,
+        learners_max: int = 0,
     ) -> None:
         """Add a member to the cluster configuration. The operator starts it afterwards.
 
         The outcome is (new member, all members). With `is_marked`, the new member's ID shows that
-        the member will request its own promotion.
+        the member will request its own promotion. `learners_max` overrides `--max-learners`.
         """
         plain_id = member_id(peer_urls, "", self._wall_ns() // 10**9)
         added = MemberInfo(
@@ -151,15 +152,8 @@ class MemberChanges:
 
         body = added.to_json()
         if is_learner and self._membership.supports(RECONCILER_LEVEL):
-            body = annotated(body, LEARNERS_MAX, self.learner_limit(is_marked))
+            body = annotated(body, LEARNERS_MAX, learners_max or self._membership.learners_max)
         self._propose(kind, added.id, body, applied, context, why_not)
-
-    def learner_limit(self, wants_vote: bool) -> int:
-        """Return the learner limit for a new learner. Standby learners block no future voter."""
-        membership = self._membership
-        if not wants_vote or not membership.supports(RECONCILER_LEVEL):
-            return membership.learners_max
-        return membership.learners_max + sum(not is_meant_to_vote(m) for m in membership.members())
 
     def _why_not_add(self, is_learner: bool) -> Exception | None:
         members = self._membership.members()
@@ -339,14 +333,19 @@ class MemberChanges:
         member = self._member
         if not member.is_leader:
             return NotLeader()
-        progress = member.node.raft.tracker.progress.get(member_id)
-        if progress is None:
+        if member_id not in member.node.raft.tracker.progress:
             return MemberNotFound(member_id, "not a member")
-        if progress.match < member.node.raft.log.last_index() * READY_SHARE:
+        if self.is_lagging(member_id):
             return LearnerNotReady()
         if self._strict and not may_promote(self._membership.members()):
             return NotEnoughStarted()
         return None if self.approves_promotion(member_id) else LearnerNotReady()
+
+    def is_lagging(self, member_id: int) -> bool:
+        """Whether a member has replicated too little of this leader's log to be promoted."""
+        raft = self._member.node.raft
+        progress = raft.tracker.progress.get(member_id)
+        return progress is None or progress.match < raft.log.last_index() * READY_SHARE
 
     def _promote_elsewhere(
         self,

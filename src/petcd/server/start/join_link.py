@@ -19,14 +19,17 @@ from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import Unavailable
 from petcd.client.tls import ClientTls, TlsError
 from petcd.core.cluster import MemberInfo
+from petcd.server.autopilot.links import LINKS_PATH
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import JoinConfig, ServerConfig
 from petcd.server.observability.log import LogLines
+from petcd.server.peers.rafthttp.errors import PeerError
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
 from petcd.server.start.joining import Joining, JoinRecord
 from petcd.storage.files import replace_file
 from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.response import ExchangeFailed
 
 PASSWORD_BYTES_MAX = 4096
 # The time limit for listing the members, in addition to one election timeout. The limit is short,
@@ -79,6 +82,19 @@ class JoinLink:
             raise Unavailable("the cluster has not decided on its version yet")
         check_versions(found)
         self._checked_cluster_id = cluster_id
+
+    async def has_reconciler(self, cluster_id: int, members: Sequence[MemberInfo]) -> bool:
+        """Whether a voter among `members` serves `LINKS_PATH`, and none lacks that route."""
+        peers, timeout_s = ClusterMembers(self._peers, cluster_id), self._list_timeout_s
+        statuses: set[int] = set()
+
+        async def probe(url: str) -> None:
+            with suppress(ExchangeFailed, OSError, PeerError):
+                response = await peers.fetch(url, LINKS_PATH, method="POST", timeout_s=timeout_s)
+                statuses.add(response.status)
+
+        await asyncio.gather(*(probe(u) for m in members if not m.is_learner for u in m.peer_urls))
+        return 200 in statuses and 404 not in statuses
 
     async def close(self) -> None:
         """Close the connections to the --join URLs."""

@@ -86,6 +86,10 @@ class Link(Protocol):
         """Raise ClientError if no peer port responds, and ConfigError for incompatible versions."""
         ...
 
+    async def has_reconciler(self, cluster_id: int, members: Sequence[MemberInfo]) -> bool:
+        """Whether the voters among `members` have feature level 5 or more, as far as known."""
+        ...
+
 
 class _NotYet(Exception):
     """The next step is not possible yet. The message says why."""
@@ -157,10 +161,11 @@ class Joining:
     async def _request(
         self, old: MemberInfo | None, record: JoinRecord, members: Sequence[MemberInfo]
     ) -> FirstStart:
-        learners = [
-            m.name or format_id(m.id) for m in members if m.is_learner and is_meant_to_vote(m)
-        ]
-        if old is None and len(learners) >= self._learners_max:
+        others = [m for m in members if m is not old]
+        learners = [m.name or format_id(m.id) for m in others if m.is_learner]
+        is_full = len(learners) >= self._learners_max
+        # etcd and older petcd members would write each rejected request to the Raft log.
+        if is_full and not await self._link.has_reconciler(record.cluster_id, others):
             raise _NotYet(
                 f"--max-learners is {self._learners_max}, so the learner {', '.join(learners)} "
                 "must be promoted or removed first"

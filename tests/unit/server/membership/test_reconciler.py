@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from petcd.core.cluster import TooManyLearners, kinds
+from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
 from petcd.server.autopilot.links import LINKS_PATH
 from petcd.wire.joining import JoinRequest
 
@@ -29,6 +30,11 @@ def join(cluster, name, *, wants_vote=True, replaces=0):
         cluster.join(name, *outcome)
         cluster.run(3.0)
     return outcome
+
+
+def add_only(cluster, name, engine):
+    request = JoinRequest(peerURLs=[f"http://{name}:2380"], name=name, wants_vote=True)
+    return outcome_of(cluster, engine.joins.join, request)
 
 
 def promote(cluster, name):
@@ -94,11 +100,43 @@ def test_a_standby_learner_blocks_no_replacement_and_is_never_removed(trio):
 
 def test_a_member_is_not_removed_if_its_replacement_would_be_rejected(trio):
     wiped = trio.followers()[0]
-    join(trio, "d")
     trio.stop(wiped)
     trio.run(8.0)
+    add_only(trio, "d", leader(trio))
     assert "another learner" in str(join(trio, wiped, replaces=trio[wiped].id))
     assert wiped in names(leader(trio))
+
+
+def test_a_learner_that_waits_for_a_wiped_voter_does_not_block_that_voter(in_memory_cluster):
+    cluster = in_memory_cluster("a", "b", "c")
+    cluster.run(8.0)
+    wiped = cluster.followers()[0]
+    cluster.stop(wiped)
+    cluster.run(8.0)
+    join(cluster, "d")
+    assert not promote(cluster, "d")
+    join(cluster, wiped, replaces=cluster[wiped].id)
+    assert promote(cluster, wiped)
+
+
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_a_lagging_learner_holds_the_slot_only_if_the_leader_reaches_it(trio, is_reachable):
+    ask, follower = trio.net.ask, trio[trio.followers()[0]].engine
+    if not is_reachable:
+        trio.net.ask = lambda sender, to, *rest: ask(
+            sender, 0 if trio.net.nodes[to].name == "d" else to, *rest
+        )
+    leader(trio).member_changes.is_lagging = lambda member_id: True
+    join(trio, "d")
+    assert isinstance(add_only(trio, "e", follower), TooManyLearners) == is_reachable
+
+
+def test_abandoned_joins_do_not_pile_up_without_bound(in_memory_cluster):
+    cluster = in_memory_cluster("a")
+    for number in range(EXEMPT_LEARNERS_MAX + 3):
+        cluster.run(7.0)
+        add_only(cluster, f"n{number}", leader(cluster))
+    assert names(leader(cluster)).count("") == 1 + EXEMPT_LEARNERS_MAX
 
 
 def test_an_abandoned_join_expires_without_dead_member_removal(in_memory_cluster):
@@ -107,7 +145,7 @@ def test_an_abandoned_join_expires_without_dead_member_removal(in_memory_cluster
     join(cluster, "d")
     cluster.stop("d")
     cluster.run(290.0)
-    assert isinstance(join(cluster, "e"), TooManyLearners)
+    assert names(leader(cluster)) == ["a", "d"]
     cluster.run(15.0)
     assert names(leader(cluster)) == ["a"]
 

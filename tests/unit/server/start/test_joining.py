@@ -40,6 +40,8 @@ class Lines(Logger):
 class Cluster:
     """A `Link` whose MemberAdd and MemberPromote fail with `failures` first."""
 
+    is_current = False
+
     def __init__(self, *members, failures=()):
         self.members, self.failures = [FIRST, *members], list(failures)
         self.requests, self.saved, self.log, self.time_s = [], [], Lines(), 0.0
@@ -56,6 +58,9 @@ class Cluster:
 
     async def check_peers(self, cluster_id, members):
         pass
+
+    async def has_reconciler(self, cluster_id, members):
+        return self.is_current
 
     async def call(self, path, request):
         header = ResponseHeader(cluster_id=CLUSTER_ID)
@@ -129,13 +134,16 @@ def test_a_partial_match_is_an_error(other):
     assert not cluster.requests
 
 
-def test_a_member_waits_for_a_free_learner_slot_and_logs_that_every_few_seconds():
-    joining_id = marked_for_promotion(OLD_ID)
-    cluster = Cluster(MemberInfo(joining_id, ("http://other:2380",), "other", is_learner=True))
+@pytest.mark.parametrize("old", [[], [own(5, "new")]])
+@pytest.mark.parametrize("other_id", [OLD_ID, marked_for_promotion(OLD_ID)])
+def test_a_member_waits_for_a_free_learner_slot_unless_a_reconciler_decides(other_id, old):
+    cluster = Cluster(MemberInfo(other_id, ("http://other:2380",), "other", is_learner=True), *old)
     with pytest.raises(GaveUp):
         cluster.add()
     assert not cluster.requests
     assert len(cluster.log.reasons) == 3 and "the learner other" in cluster.log.reasons[0]
+    cluster.is_current = True
+    assert cluster.add() == NEW_ID
 
 
 def test_temporary_rejections_are_retried_and_logged():
