@@ -7,6 +7,9 @@ from that entry, so a token is valid on all members. Tokens are kept only in mem
 therefore does not know a token if the member has restarted since the login, or if it caught up from
 a snapshot and never applied the login entry. The client must then log in again.
 
+Current etcd releases end the token with the index of the previous entry instead. A member accepts
+both forms, so that a client can use one token with petcd and etcd members.
+
 A token expires `ttl_s` seconds after its last use. Changing a password or deleting a user
 invalidates that user's tokens. Disabling authentication invalidates all tokens.
 
@@ -14,10 +17,24 @@ Source: the behavior of etcd 3.5.
 """
 
 from collections import OrderedDict
+from typing import Final
 
 # The maximum number of tokens that a member stores, at about 250 bytes each. At this limit, a new
 # token evicts the least recently used token. etcd has no limit.
 TOKENS_MAX = 1_000_000
+_INDEX_DIGITS_MAX: Final = 20
+
+
+def etcd_form(token: str) -> str:
+    """Return a token from `SimpleTokens.assign` as an etcd member derives it."""
+    return _with_index_moved(token, -1)
+
+
+def _with_index_moved(token: str, distance: int) -> str:
+    """Return `token` with `distance` added to its index, or "" if the token is malformed."""
+    letters, _, index = token.rpartition(".")
+    is_index = index.isascii() and index.isdigit() and len(index) <= _INDEX_DIGITS_MAX
+    return f"{letters}.{int(index) + distance}" if is_index else ""
 
 
 class SimpleTokens:
@@ -58,6 +75,9 @@ class SimpleTokens:
     def user_of(self, token: str, now_s: float) -> str | None:
         """Return the token's user and restart its TTL. Returns None for an invalid token."""
         found = self._tokens.get(token)
+        if found is None:
+            token = _with_index_moved(token, 1)
+            found = self._tokens.get(token)
         if found is None:
             return None
         user, number, until_s = found

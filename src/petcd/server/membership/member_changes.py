@@ -11,7 +11,6 @@ Source: etcd 3.5's server. etcd's error strings are in `api.errors`.
 """
 
 import json
-import re
 from collections.abc import Callable, Sequence
 from typing import cast
 
@@ -304,7 +303,7 @@ class MemberChanges:
             self.promote_as_leader(member_id, counted, context)
         else:
             until_s = self._loop.time() + self._timeout_s
-            self._promote_elsewhere(member_id, _etcd_token(token), until_s, counted, context)
+            self._promote_elsewhere(member_id, token, until_s, counted, context)
 
     def promote_as_leader(
         self, member_id: int, finish: Done[ContextT, Members], context: ContextT
@@ -483,15 +482,6 @@ class MemberChanges:
                 done()
 
         self.transfer_leadership(to, left_s, over)
-
-
-def _etcd_token(token: bytes) -> bytes:
-    """Return a token as an etcd leader knows it. A petcd leader does not read the token.
-
-    petcd ends a simple token with the index of the login entry, and etcd with the previous index.
-    """
-    simple = re.fullmatch(rb"([A-Za-z]+)\.([0-9]{1,20})", token)
-    return token if simple is None else b"%b.%d" % (simple[1], int(simple[2]) - 1)
 
 
 def parse_promotion(member_id: int, status: int, body: bytes) -> Members | Exception | None:

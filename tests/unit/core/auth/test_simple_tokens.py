@@ -18,7 +18,7 @@ def test_a_token_ends_a_while_after_its_last_use() -> None:
 def test_the_tokens_of_one_user_end_together_and_later_ones_count() -> None:
     tokens = SimpleTokens()
     old = [tokens.assign("ann", "abc", index, 0.0) for index in (1, 2)]
-    others = tokens.assign("bob", "abc", 3, 0.0)
+    others = tokens.assign("bob", "def", 3, 0.0)
     tokens.drop_user("ann")
     new = tokens.assign("ann", "abc", 4, 0.0)
     assert [tokens.user_of(token, 1.0) for token in (*old, others, new)] == [
@@ -32,10 +32,20 @@ def test_an_entry_without_letters_makes_no_token_that_could_be_guessed() -> None
     assert tokens.user_of(".7", 0.0) is None and tokens.user_of("", 0.0) is None
 
 
+def test_a_token_is_also_valid_with_etcds_index_until_it_is_dropped() -> None:
+    tokens = SimpleTokens()
+    tokens.assign("ann", "abc", 10, 0.0)
+    assert tokens.user_of("abc.9", 0.0) == "ann"
+    for wrong in ("abc.8", "abc.11", "abd.9", "abc", "abc.", "abc.²", "abc." + "9" * 5000):
+        assert tokens.user_of(wrong, 0.0) is None
+    tokens.drop_user("ann")
+    assert tokens.user_of("abc.9", 0.0) is None
+
+
 def test_old_tokens_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(simple_tokens, "TOKENS_MAX", 3)
     tokens = SimpleTokens(ttl_s=10.0)
-    made = [tokens.assign("ann", "abc", index, 0.0) for index in range(4)]
+    made = [tokens.assign("ann", letters, index, 0.0) for index, letters in enumerate("abcd")]
     assert len(tokens) == 3 and tokens.user_of(made[0], 0.0) is None
     tokens.assign("ann", "abc", 9, 10.0)
     assert len(tokens) == 1

@@ -92,6 +92,20 @@ def test_a_token_counts_at_every_member(trio):
             assert identity(trio, name, sent) == Identity("root", revision)
 
 
+@pytest.mark.parametrize(
+    ("kinds", "version", "distance"),
+    [([], "3.5.0", 0), ([""], "3.5.0", 1), ([""], "3.4.0", 0), (["", "0.2.0+4"], "3.5.0", 0)],
+)
+def test_a_token_has_the_index_that_the_other_members_expect(trio, kinds, version, distance):
+    member = trio["a"].member
+    member.membership.set_version(version)
+    for name, kind in zip("bc", kinds, strict=False):
+        member.membership.publish(trio[name].id, name, ["http://client"], kind)
+    token = log_in(trio, "a")
+    assert int(token.partition(".")[2]) == member.applied_index - distance
+    assert identity(trio, "a", (b"token", token.encode())).user == "root"
+
+
 def test_tokens_are_long_and_never_the_same(trio):
     tokens = {log_in(trio, "a").partition(".")[0] for _ in range(20)}
     assert len(tokens) == 20 and {len(token) for token in tokens} == {24}
