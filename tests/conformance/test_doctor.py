@@ -263,8 +263,26 @@ class TestSecureCluster:
         report = finding(ask, "no_leader", "critical")
         assert has(report, "member_unreachable", member=urls.partition(",")[0])
         assert reasons(report)["alarms"] == "no_member_list" and not report["passed"]
+        report = finding(ask, "quorum_lost", "critical", reached="1", total="3")
+        assert reasons(report)["certificates"] == "endpoints_only"
         survivor.kill()
         assert has(command(survivor)(), "cluster_unreachable", "critical")
+
+
+def test_the_leaders_reason_for_waiting_and_then_the_lost_quorum_are_reported(
+    background: Background,
+) -> None:
+    with running(fresh_members(["petcd"] * 3, "--bcrypt-cost=4")) as (survivor, second, third):
+        third.kill()
+        with background.console(survivor) as standalone:
+            for ask in (command(survivor), own_route(survivor), own_route(second), standalone):
+                found = finding(ask, "membership_waiting", "warning")["findings"]
+                assert any(f"membership ({third.name}: " in each["problem"] for each in found)
+        enable_auth(survivor)
+        second.kill()
+        for words in (["--user=root:secret"], []):
+            report = finding(command(survivor, *words), "quorum_lost", reached="1", total="3")
+            assert [each["name"] for each in report["members"]] == [f"127.0.0.1:{survivor.port}"]
 
 
 async def put_many(member: Server, count: int, value: bytes = b"") -> None:

@@ -71,11 +71,11 @@ async def _examine(session: Session, options: Options) -> DoctorResponse:
         raise UsageError("--max-backup-age: all durations must be positive")
     if options.scrub_delay_max_s <= 0:
         raise UsageError("--max-scrub-delay: all durations must be positive")
-    async with aclosing(open_source(session)) as source:
+    async with aclosing(open_source(session, reports_outage=True)) as source:
         return await examine(source, options)
 
 
-def open_source(session: Session) -> ClientSource:
+def open_source(session: Session, *, reports_outage: bool = False) -> ClientSource:
     """Return a source for the cluster that the global flags name. Raises CommandError."""
     endpoints = [session.parsed(text) for text in session.endpoint_texts]
     flags, credentials = session.flags, session.credentials
@@ -90,6 +90,7 @@ def open_source(session: Session) -> ClientSource:
         tls=session.tls_for(endpoints),
         page_tls=session.tls_for(endpoints, "http/1.1"),
         timeouts=timeouts,
+        reports_outage=reports_outage,
         metadata=((b"token", token),) if token else (),
         login=(credentials.user, credentials.current_password())
         if credentials and not token

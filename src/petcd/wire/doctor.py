@@ -54,16 +54,18 @@ class ScrubFacts(Message):
 
 
 class ConnectedPeers(Message):
-    """The members to which a member has a working peer connection."""
+    """The members to which a member has a working peer connection, out of ``known`` peers."""
 
     IDs: list[int] = field(1, UINT64, PACKED)
+    known: int = field(2, UINT32)
 
 
 class MemberFacts(Message):
     """What one member reveals about itself. A field is absent or zero if it is unknown.
 
     ``is_complete`` is false for etcd and petcd 0.1.0, which report neither ``has_auth``, nor
-    ``backup``, nor all of their ``certificates``.
+    ``backup``, nor all of their ``certificates``. ``membership_waiting`` is a leader's reason for
+    postponing an automatic membership change.
     """
 
     status: StatusResponse | None = field(1, StatusResponse)
@@ -79,6 +81,7 @@ class MemberFacts(Message):
     is_complete: bool = field(11, BOOL)
     scrub: ScrubFacts | None = field(12, ScrubFacts)
     connected: ConnectedPeers | None = field(13, ConnectedPeers)
+    membership_waiting: str = field(14, STRING)
 
 
 class DoctorRequest(Message):

@@ -114,7 +114,19 @@ def _check_quorum(survey: Survey, _: Options) -> Results:
         needed = survey.quorum
         yield _finding("no_quorum", CRITICAL, responding=responding, voters=voters, needed=needed)
     else:
+        if not survey.is_listed:
+            yield from _quorum_by_links(survey)
         yield _finding("no_leader", CRITICAL)
+
+
+def _quorum_by_links(survey: Survey) -> Results:
+    """Recognize a lost quorum from the metrics alone, which need no login."""
+    links = [facts.connected for _, facts in _responding(survey) if facts.connected]
+    if links and survey.is_leaderless:
+        reached = 1 + max(len(each.IDs) for each in links)
+        members = 1 + max(each.known for each in links)
+        if reached <= members // 2:
+            yield _finding("quorum_lost", CRITICAL, reached=reached, total=members)
 
 
 def _check_members(survey: Survey, _: Options) -> Results:
@@ -130,6 +142,8 @@ def _check_members(survey: Survey, _: Options) -> Results:
             yield _finding("member_without_leader", WARNING, each)
     for each, peer in survey.broken_links:
         yield _finding("link_broken", WARNING, each, peer=peer.name)
+    if (leader := survey.leader) and leader.facts and leader.facts.membership_waiting:
+        yield _finding("membership_waiting", WARNING, reason=leader.facts.membership_waiting)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
         yield unchecked("no_leader")
 
@@ -308,6 +322,9 @@ def _check_scrub(survey: Survey, options: Options) -> Results:
             yield _finding("scrub_overdue", WARNING, each, age=_duration(facts.scrub.age_s))
     yield from _gaps(survey.members, lambda each, facts: facts.scrub)
 
+
+LOCAL_CHECKS = frozenset(("disk", "network", "quota", "certificates", "auth", "versions", "scrub"))
+"""The checks whose findings hold even if only some of the members are known."""
 
 CHECKS: dict[str, Callable[[Survey, Options], Results]] = {
     "quorum": _check_quorum,

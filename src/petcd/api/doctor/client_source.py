@@ -70,6 +70,8 @@ class ClientSource:
 
     `tls` is for gRPC, and `page_tls` for HTTP/1.1. `metadata` is sent with every call, and may hold
     a token. With `login`, which is a user name and a password, the source gets a token itself.
+    With `reports_outage`, a cluster without a leader, where no login can succeed, is surveyed from
+    its metrics. A console must not set it: its visitors may have no access to the metrics.
     """
 
     def __init__(
@@ -81,7 +83,9 @@ class ClientSource:
         timeouts: Timeouts,
         metadata: Metadata = (),
         login: tuple[str, str] | None = None,
+        reports_outage: bool = False,
     ) -> None:
+        self._reports_outage = reports_outage
         self._endpoints = endpoints
         self._io = Io(tls=tls)
         self._page_tls = page_tls
@@ -117,13 +121,14 @@ class ClientSource:
                 clusters.setdefault(header.cluster_id, []).append(endpoint.text)
         if self._members:
             return Survey([self._surveyed(member) for member in self._members], clusters=clusters)
-        if self._rejection is not None:
-            raise self._rejection
         found = [
             Surveyed(Member(ID=each.member_id, name=each.endpoint.text), each.facts, each.error)
             for each in self._contacts.values()
         ]
-        return Survey(found, is_listed=False, clusters=clusters)
+        survey = Survey(found, is_listed=False, clusters=clusters)
+        if self._rejection is not None and not (self._reports_outage and survey.is_leaderless):
+            raise self._rejection
+        return survey
 
     def _surveyed(self, member: Member) -> Surveyed:
         if (contact := self.contact_of(member.ID)) is not None:

@@ -8,7 +8,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Sequence
 
-from petcd.api.doctor.checks import CHECKS, CRITICAL, WARNING, Options, unchecked
+from petcd.api.doctor.checks import CHECKS, CRITICAL, LOCAL_CHECKS, WARNING, Options, unchecked
 from petcd.api.doctor.survey import (
     HEALTHY,
     LAGGING,
@@ -147,6 +147,9 @@ def _add_check(report: DoctorResponse, name: str, survey: Survey, options: Optio
         results = [unchecked("skipped")]
     elif survey.is_listed or name in ("quorum", "members"):
         results = list(CHECKS[name](survey, options))
+    elif name in LOCAL_CHECKS and any(each.facts for each in survey.members):
+        results = [each for each in CHECKS[name](survey, options) if isinstance(each, Finding)]
+        results.append(unchecked("endpoints_only"))
     else:
         results = [unchecked("no_member_list")]
     if not results:

@@ -37,7 +37,7 @@ PERCENTILE = 0.9
 _VALUE_MAX = 2.0**62 / 1e6
 _UNKNOWN_LEADER = 2**64 - 1
 _SAMPLE = re.compile(r"^((?:p?etcd|process)_\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
-_LABEL = re.compile(r'(\w+)="([^"]*)"')
+_LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 _MEMBER_ID = re.compile(r"[0-9a-f]{1,16}")
 
 
@@ -164,6 +164,8 @@ def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
         links = metrics.all("etcd_network_active_peers")
         peers = [labels.get("Remote", "") for labels, is_active in links if is_active]
         facts.connected = ConnectedPeers(IDs=[int(p, 16) for p in peers if _MEMBER_ID.fullmatch(p)])
+        known = [labels for labels, value in metrics.all("etcd_network_known_peers") if value]
+        facts.connected.known = sum(each.get("Remote") != each.get("Local") for each in known)
     return facts
 
 
@@ -176,6 +178,8 @@ def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
         for labels, value in metrics.all("petcd_certificate_expiry_timestamp_seconds")
     ]
     facts.backup = backup_of(metrics)
+    for labels, _ in metrics.all("petcd_membership_waiting"):
+        facts.membership_waiting = labels.get("reason", "")
     if metrics.value("petcd_scrub_age_seconds") is not None:
         facts.scrub = ScrubFacts(
             age_s=metrics.integer("petcd_scrub_age_seconds"),

@@ -93,6 +93,11 @@ class Survey:
         return None
 
     @property
+    def is_leaderless(self) -> bool:
+        """Whether members respond, and all of them report that they have no leader."""
+        return {self.health(each) for each in self.members if each.facts} == {NO_LEADER}
+
+    @property
     def has_quorum(self) -> bool:
         """Whether a majority of the voters follows a leader."""
         following = self.count_voters(HEALTHY, LAGGING)

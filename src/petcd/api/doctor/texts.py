@@ -14,6 +14,12 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Start or reconnect the unreachable members. If they are lost for good, run `petcd "
         "recover` on a surviving member.",
     ),
+    "quorum_lost": (
+        "Quorum is lost at these endpoints: they reach only {reached} of the {total} members, "
+        "including themselves. Password logins need a quorum, so the member list is unavailable.",
+        "Start or reconnect the other members. Pass all client URLs in --endpoints to see which "
+        "members are down, and whether the others have a quorum of their own.",
+    ),
     "no_leader": (
         "The cluster has no working leader. Writes, logins and linearizable reads fail.",
         "An election takes a few seconds. If the problem persists, check that a majority of the "
@@ -36,6 +42,10 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Members {member} and {peer} have no working peer connection to each other.",
         "Check both members' peer URLs, firewall rules and peer certificates before you stop any "
         "member.",
+    ),
+    "membership_waiting": (
+        "The leader is waiting before it changes the membership ({reason}).",
+        "Resolve the named cause if it persists. The leader then continues by itself.",
     ),
     "member_unreachable": (
         "Member {member} does not respond ({reason}).",
@@ -149,6 +159,7 @@ REASONS: dict[str, str] = {
     "needs_root": "this check requires the root role",
     "no_leader": "the cluster has no leader",
     "no_member_list": "the member list is unavailable",
+    "endpoints_only": "only the responding endpoints were checked, not the other members",
     "no_common_revision": "the members are at different revisions or compaction points",
     "failed": "a request failed or timed out",
 }

@@ -115,7 +115,8 @@ class OwnFacts:
             scrub=ScrubFacts(
                 age_s=round(engine.scrub.age_s), interval_s=round(self._config.scrub_interval_s)
             ),
-            connected=ConnectedPeers(IDs=connected),
+            connected=ConnectedPeers(IDs=connected, known=len(set(ids) - {engine.member.id})),
+            membership_waiting=engine.reconciler.waiting,
         )
 
     def families(self) -> list[Family]:
@@ -151,6 +152,13 @@ class OwnFacts:
                 "petcd_scrub_interval_seconds",
                 "The value of --scrub-interval.",
                 config.scrub_interval_s,
+            ),
+            Family(
+                "petcd_membership_waiting",
+                "1 while the leader postpones an automatic membership change, with the reason.",
+                "gauge",
+                ("reason",),
+                [((engine.reconciler.waiting,), 1)] if engine.reconciler.waiting else [],
             ),
             Family(
                 "petcd_peer_round_trip_recent_seconds",
