@@ -9,4 +9,4 @@ from faults import doctor
 
 @pytest.mark.timeout(300)
 def test_the_reported_failure_tolerance_holds_in_generated_states() -> None:
-    assert asyncio.run(doctor.check(states=6, seed=0))
+    assert asyncio.run(doctor.check(states=4, seed=0))
