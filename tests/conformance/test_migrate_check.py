@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import json
 import re
 import shutil
 import urllib.request
@@ -43,6 +44,13 @@ def ctl(server: Server, line: str) -> str:
     return out
 
 
+def post(server: Server, path: str, token: str = "", **body: str) -> dict:
+    url, headers = f"http://127.0.0.1:{server.port}/v3/{path}", {"Authorization": token}
+    request = urllib.request.Request(url, json.dumps(body).encode(), headers if token else {})
+    with urllib.request.urlopen(request, timeout=60) as response:
+        return json.load(response)
+
+
 def enable_auth(server: Server) -> None:
     for line in ("user add root:secret", "user grant-role root root", "auth enable"):
         ctl(server, line)
@@ -73,7 +81,8 @@ def test_a_healthy_cluster_gets_its_steps_and_a_stopped_member_blocks(series: st
         code, out = check(first, "--user=root:secret", "--member", first.name)
         assert code == 0 and "BLOCKER" not in out and "secret" not in out
         assert out.count("$ petcd server --take-over") == 3 and "ETCDCTL_USER=root" in out
-        assert "add --auto-compaction-retention=0 and --enable-v2=false to FLAGS" in out
+        for flag in ("--auto-compaction-retention", "--enable-v2=false", "--console=false"):
+            assert flag in out
         assert "a role named guest" in out and "remove --take-over, --join" in out
         assert f"Rollback to etcd {series}" in out
         assert all(f"member remove {member_id} " in out for member_id in ids)
@@ -159,7 +168,7 @@ def test_the_files_of_the_local_member_are_checked(
 
 
 @pytest.mark.parametrize("series", ["3.5", "3.6", "3.7"])
-def test_an_etcd_leader_accepts_the_token_of_a_forwarded_promotion(series: str) -> None:
+def test_etcd_and_petcd_members_accept_each_others_tokens(series: str) -> None:
     with running([etcd_kind(series), "petcd"]) as (leader, follower):
         leader_id = ctl(leader, "endpoint status").split(", ")[1]
         ctl(follower, f"--endpoints=127.0.0.1:{leader.port} move-leader {leader_id}")
@@ -167,6 +176,10 @@ def test_an_etcd_leader_accepts_the_token_of_a_forwarded_promotion(series: str) 
         words = [f"--endpoints=127.0.0.1:{follower.port}", "--user=root:secret"]
         # The leader looks the member up only after it has accepted the token.
         assert "member not found" in run(etcdctl, [*words, "member", "promote", "7"], {})[1]
+        for issuer, other in ((leader, follower), (follower, leader)):
+            token = post(issuer, "auth/authenticate", name="root", password="secret")["token"]
+            post(other, "auth/authenticate", name="root", password="secret")  # `other` catches up
+            assert "header" in post(other, "kv/range", token, key="YQ==")
 
 
 def test_a_petcd_cluster_needs_no_migration() -> None:

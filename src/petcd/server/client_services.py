@@ -39,11 +39,11 @@ from petcd.server.audit.calls import audited
 from petcd.server.audit.http_requests import AuditedHandler
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
+from petcd.server.login.guest_access import GuestAccess
 from petcd.server.metrics.overload_samples import tenant_families
 from petcd.server.metrics.registry import Metrics
 from petcd.server.observability.chart_samples import ChartSampler
 from petcd.server.observability.doctor import Doctor
-from petcd.server.observability.guest_notice import GuestNotice
 from petcd.server.observability.log import Logger
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_port import PeerPort
@@ -107,8 +107,9 @@ class ClientServices:
         self.after_cycle = [watches.refresh, observations.refresh, gate.refresh]
         self.v2: PrefixHandler | None = None
         if config.enable_v2:
-            self.v2 = v2 = self._v2_endpoints(wall_ns)
-            self.after_cycle += [v2.refresh, GuestNotice(engine.member.applier.users, log).check]
+            guests = GuestAccess(engine.member.applier, config.v2_guest_access, log)
+            self.v2 = v2 = self._v2_endpoints(wall_ns, guests)
+            self.after_cycle += [v2.refresh, guests.log_change]
             if audit is not None:
                 self.v2 = AuditedHandler(self.v2, audit)
             if sampler is not None:
@@ -126,13 +127,14 @@ class ClientServices:
         router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self._top.handler)
         return intercepted(router, self._interceptors)
 
-    def _v2_endpoints(self, wall_ns: Callable[[], int]) -> V2Endpoints:
+    def _v2_endpoints(self, wall_ns: Callable[[], int], guests: GuestAccess) -> V2Endpoints:
         return V2Endpoints(
             host=self._engine.runtime,
             watchers=self._engine.change_listeners.v2,
             listings=self._engine.change_listeners.listings,
             clock_ns=wall_ns,
             appends=self._port.network,
+            allows_guests=guests.is_allowed,
             tenants=self._tenants,
             with_certificates=self._config.client_tls.client_cert_auth,
         )

@@ -494,6 +494,7 @@ class Engine:
             propose_as_leader=self.proposals.propose_as_leader,
             cluster_version=self.cluster_version,
             quota=self.quota,
+            is_retention_given=config.is_retention_given,
             compaction=auto_compaction(
                 config.auto_compaction_mode, config.auto_compaction_retention
             ),

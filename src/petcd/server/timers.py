@@ -66,6 +66,7 @@ class Timers:
         cluster_version: ClusterVersion,
         quota: Quota,
         compaction: AutoCompaction | None,
+        is_retention_given: bool,
         log: LogLines,
         heartbeat_s: float,
         commit_interval_s: float,
@@ -85,6 +86,7 @@ class Timers:
         self._cluster_version = cluster_version
         self._quota = quota
         self._compaction = compaction
+        self._is_retention_given = is_retention_given
         self._log = log
         self._heartbeat_s = heartbeat_s
         self._commit_interval_s = commit_interval_s
@@ -267,6 +269,8 @@ class Timers:
         if self._compaction is None:
             return
         member, now_s = self._runtime.member, self._loop.time()
+        if not self._is_retention_given and member.applier.migration.keeps_etcd_defaults:
+            return
         store = member.store
         revision = self._compaction.revision_due(now_s, store.revision, member.is_leader)
         if revision is not None and revision > store.compact_revision:

@@ -42,6 +42,7 @@ def timers(loop):
     environment = SimpleNamespace(loop=loop, wall_ns=lambda: 0)
     none = Mock()
     timers = Timers(
+        is_retention_given=True,
         environment=environment,
         runtime=none,
         tick=none,

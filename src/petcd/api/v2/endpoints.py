@@ -34,6 +34,7 @@ from petcd.api.v2.responses import send_not_found
 from petcd.api.v2.stats import AppendStats, StatsHandler
 from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.core.member.v2 import paths
+from petcd.core.member.v2.access import V2Access, always
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
@@ -59,6 +60,7 @@ class V2Endpoints:
         appends: AppendStats | None = None,
         with_certificates: bool = False,
         tenants: TenantLimits | None = None,
+        allows_guests: Callable[[], bool] = always,
     ) -> None:
         """Create the handlers.
 
@@ -66,12 +68,13 @@ class V2Endpoints:
         returns Unix time in nanoseconds. `appends` provides statistics on Raft append messages, and
         is None if this member has no peers. `with_certificates` is the value of --client-cert-auth:
         if true, the CN of a client certificate identifies the user. `tenants` is None if no
-        tenant limits are configured.
+        tenant limits are configured. `allows_guests` returns whether the role `guest` applies.
         """
         self._callers = V2Callers(host, with_certificates)
         self._keys = KeysHandler(
             host=host,
             callers=self._callers,
+            access=V2Access(host.member.applier.users, host.member.applier.v2, allows_guests),
             watchers=watchers,
             listings=listings,
             clock_ns=clock_ns,

@@ -47,6 +47,7 @@ from petcd.core.member.apply import V2, Outcome
 from petcd.core.member.errors import NoSpace, V2NotWritable
 from petcd.core.member.quota import PUT_OVERHEAD_BYTES
 from petcd.core.member.v2 import nodes, paths
+from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.errors import V2Rejected
 from petcd.core.member.v2.nodes import Event
 from petcd.core.member.v2.watch import V2Watchers
@@ -105,6 +106,7 @@ class KeysHandler:
         *,
         host: Host,
         callers: V2Callers,
+        access: V2Access,
         watchers: V2Watchers,
         listings: Listings,
         clock_ns: Callable[[], int],
@@ -114,7 +116,7 @@ class KeysHandler:
         self._tenants = tenants
         self._callers = callers
         self._users = callers.users
-        self._access = host.member.applier.v2_access
+        self._access = access
         self._listings = listings
         self._view = host.member.applier.v2
         self._store = host.member.store

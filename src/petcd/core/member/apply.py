@@ -44,6 +44,7 @@ from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.bare_requests import apply_bare_request
 from petcd.core.member.errors import ClusterCorrupt, NoSpace, NotSupported
 from petcd.core.member.membership_changes import publish_member, set_cluster_version, set_downgrade
+from petcd.core.member.migration import Migration
 from petcd.core.member.quota import (
     LEASE_OVERHEAD_BYTES,
     PUT_OVERHEAD_BYTES,
@@ -153,6 +154,7 @@ class Applier:
         self.lessor = lessor
         self.membership = membership
         self.timeline = Timeline(backend, membership)
+        self.migration = Migration(backend, membership, store, users)
         self.alarms = alarms
         self.quota = quota
         self.users = users
@@ -293,7 +295,10 @@ class Applier:
         """Apply a v2 request that was written to the log without an InternalRaftRequest wrapper."""
         if self.timeline.id == PENDING:
             self.timeline.start(request.ID, "")
+        is_migrating = self.migration.is_pending
         known = apply_bare_request(request, self.membership)
+        if is_migrating:
+            self.migration.record()
         return request.ID, None if known else NotSupported(0)
 
     # -- keys ---------------------------------------------------------------------------------
@@ -488,7 +493,10 @@ class Applier:
 
     def _cluster_member_attr_set(self, request_id: int, body: bytes) -> Outcome:
         is_pending = self.timeline.id == PENDING
+        is_migrating = self.migration.is_pending
         kind = publish_member(self.membership, body)
+        if is_migrating:
+            self.migration.record()
         if is_pending:
             self.timeline.start(request_id, kind)
         return None

@@ -246,7 +246,8 @@ CLUSTERING = (
         T,
         "12h",
         "Key history to retain: a duration in periodic mode (a bare number means hours), or a "
-        "number of revisions in revision mode. 0 disables automatic compaction.",
+        "number of revisions in revision mode. 0 disables automatic compaction, and is the "
+        "default in a cluster that was migrated from etcd.",
         note="etcd's default is 0, which lets the history grow until it fills the quota",
     ),
     Flag(
@@ -263,6 +264,14 @@ CLUSTERING = (
         "Maximum number of learners in the cluster. Set the same value on every member.",
     ),
     Flag("enable-v2", B, "true", "Serve the v2 API.", USED, "etcd's default is false"),
+    Flag(
+        "v2-guest-access",
+        B,
+        "true",
+        "Give v2 clients without credentials the permissions of the role 'guest'. The default is "
+        "false in a cluster that was migrated from etcd.",
+        note="petcd only",
+    ),
     Flag(
         "v2-deprecation",
         T,

@@ -169,6 +169,7 @@ class ServerConfig:
     etcd_version: str
     auto_compaction_mode: str
     auto_compaction_retention: str
+    is_retention_given: bool
     snapshot_catchup_entries: int
     watch_progress_interval_s: float
     warning_apply_s: float
@@ -184,6 +185,7 @@ class ServerConfig:
     self_signed_years: int
     cors: tuple[str, ...]
     enable_v2: bool
+    v2_guest_access: bool | None
     enable_grpc_gateway: bool
     console: bool
     host_whitelist: tuple[str, ...]
@@ -297,7 +299,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         take_over=value("take-over"),
         etcd_version=settings.text("etcd-version"),
         auto_compaction_mode=settings.text("auto-compaction-mode"),
-        auto_compaction_retention=settings.text("auto-compaction-retention"),
+        **_migration_dependent(settings),
         snapshot_catchup_entries=value("snapshot-catchup-entries"),
         watch_progress_interval_s=value("watch-progress-notify-interval"),
         **_request_monitoring(settings),
@@ -328,6 +330,16 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         backup=_backup_config(settings),
         notes=tuple(notes),
     )
+
+
+def _migration_dependent(settings: Settings) -> dict[str, Any]:
+    """Return the settings whose defaults do not apply in a cluster that was migrated from etcd."""
+    retention, guests = "auto-compaction-retention", "v2-guest-access"
+    return {
+        "auto_compaction_retention": settings.text(retention),
+        "is_retention_given": retention in settings.given,
+        "v2_guest_access": settings.value(guests) if guests in settings.given else None,
+    }
 
 
 def _request_monitoring(settings: Settings) -> dict[str, Any]:

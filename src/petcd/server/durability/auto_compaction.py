@@ -9,7 +9,7 @@ Only the leader compacts, but every member takes samples, so that a new leader c
 first waiting a whole retention period.
 
 Source: etcd's compactor. Unlike etcd, petcd enables automatic compaction by default, so that
-history cannot grow without bound.
+history cannot grow without bound. A migrated cluster keeps etcd's default (`member.migration`).
 """
 
 from collections import deque

@@ -154,6 +154,11 @@ def describe(opened: Opened, config: ServerConfig) -> dict[str, object]:
     """Return the fields of the startup line in the server log."""
     membership = opened.member.membership
     local = membership.local
+    retention = config.auto_compaction_retention
+    if not config.is_retention_given and opened.member.applier.migration.keeps_etcd_defaults:
+        retention = "0 (migrated from etcd)"
+    elif not config.is_retention_given and not opened.member.committed_index:
+        retention += " (0 if migrated from etcd)"  # A joining member has no data yet.
     return {
         "name": config.name,
         "member_id": format_id(membership.local_id),
@@ -168,5 +173,5 @@ def describe(opened: Opened, config: ServerConfig) -> dict[str, object]:
         "heartbeat_interval_ms": config.heartbeat_ms,
         "election_timeout_ms": config.election_ms,
         "quota_bytes": opened.quota.bytes_max,
-        "auto_compaction": f"{config.auto_compaction_mode} {config.auto_compaction_retention}",
+        "auto_compaction": f"{config.auto_compaction_mode} {retention}",
     }

@@ -10,7 +10,6 @@ from petcd.core.cluster.versions import NEWEST
 from petcd.server.config.checks import reject_unsupported
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.feature_gates import apply_gates
-from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.membership.old_members import PATCH_MIN, checks_permissions
 from petcd.server.start.versions import MEMBER_VERSION_MIN
@@ -21,11 +20,18 @@ NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}
 """The first releases that reject a put in a nested transaction during a NOSPACE alarm."""
 TXN_DEPTH_MAX: Final = 149
 QUOTA_WARNING_RATIO: Final = 0.8
-ETCD_DEFAULTS: Final = {
-    "auto-compaction-retention": ("0", "deletes older key history"),
-    "enable-v2": ("false", "gives anonymous v2 clients the permissions of a role named guest"),
+KEPT_DEFAULTS: Final = (
+    "as in etcd, history is compacted automatically only with --auto-compaction-retention",
+    "as in etcd, a role named guest gives anonymous clients no access, unless you set "
+    "--v2-guest-access",
+)
+"""Where a migrated cluster differs from a new petcd cluster (see `core.member.migration`)."""
+CHANGED_DEFAULTS: Final = {
+    "enable-v2": "the v2 API, with the v3 keys and permissions; its member list and statistics "
+    "need no login",
+    "console": "a web console at /console, with the v3 permissions",
 }
-"""The flags whose defaults differ: etcd's default, and the effect of petcd's default."""
+"""What petcd serves by default and etcd does not, by the flag that disables it."""
 
 
 class Level(Enum):
@@ -61,11 +67,10 @@ def check_cluster(survey: Survey, *, is_in_place: bool) -> Iterator[Finding]:
     yield from _versions(survey, is_in_place)
     yield from _authentication(survey)
     yield from _size(survey)
-    for name, (value, effect) in ETCD_DEFAULTS.items():
-        text = (
-            f"petcd's default is --{name}={FLAGS[name].default}, which {effect}. To keep etcd's "
-            f"default, set --{name}={value} on every member, including members that join later"
-        )
+    for text in KEPT_DEFAULTS:
+        yield Finding(Level.OK, "defaults", text)
+    for name, served in CHANGED_DEFAULTS.items():
+        text = f"petcd serves {served}. To disable it, set --{name}=false on every member"
         yield Finding(Level.WARNING, "defaults", text)
 
 

@@ -8,7 +8,6 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from petcd.tools.migrate.cluster import ETCD_DEFAULTS
 from petcd.tools.migrate.survey import Survey, SurveyedMember
 
 RETRY = "If etcdctl reports `unhealthy cluster`, retry after five seconds."
@@ -26,12 +25,6 @@ def migration(survey: Survey, *, is_in_place: bool, has_v2_keys: bool) -> Iterat
     """Yield the steps that migrate the remaining etcd members. The leader is migrated last."""
     voter = next(each for each in survey.members if not each.member.isLearner)
     yield Step("Take a snapshot.", (_etcdctl([voter], "snapshot save before-petcd.db"),))
-    defaults = " and ".join(f"--{name}={value}" for name, (value, _) in ETCD_DEFAULTS.items())
-    yield Step(
-        f"Keep etcd's defaults: when you start petcd, add {defaults} to FLAGS, or to the "
-        "configuration file if the member uses one. Skip a setting that the member already has."
-        + (" Clients of the v2 keys need --enable-v2=true instead." if has_v2_keys else "")
-    )
     for each in sorted(survey.etcd_members, key=lambda m: m.status.leader == m.member.ID):
         if is_in_place:
             yield Step(

@@ -32,18 +32,31 @@ from petcd.wire.fast.v2hot import parse_plain_set
 from petcd.wire.v2request import Request
 
 
+def always() -> bool:
+    """The default guest policy, and the only one with which entries are applied."""
+    return True
+
+
 class V2Access:
-    """Permission checks for v2 requests. Each check raises AuthError if access is denied."""
+    """Permission checks for v2 requests. Each check raises AuthError if access is denied.
 
-    __slots__ = ("_users", "_view")
+    While `allows_guests` returns false, requests without credentials have no permissions.
+    """
 
-    def __init__(self, users: AuthStore, view: V2View) -> None:
+    __slots__ = ("_allows_guests", "_users", "_view")
+
+    def __init__(
+        self, users: AuthStore, view: V2View, allows_guests: Callable[[], bool] = always
+    ) -> None:
         self._users = users
         self._view = view
+        self._allows_guests = allows_guests
 
     def _permissions(self, who: Identity) -> Permissions:
-        users = self._users
-        return users.permissions(*who) if who.user else users.guest_permissions(who.revision)
+        if who.user:
+            return self._users.permissions(*who)
+        _deny_unless(self._allows_guests())
+        return self._users.guest_permissions(who.revision)
 
     # -- reading ------------------------------------------------------------------------------
 
