@@ -24,7 +24,7 @@ from testkit.servers import START_TIMEOUT_S, Server
 
 WAIT_S = 30.0
 SETTLE_S = 0.5
-# A member notices a link that silently drops all data only when its 5 s read timeout expires.
+# A member notices a link that silently drops all data only when its read timeout expires.
 SILENCE_S = 12.0
 # The faults of consecutive states. The seed chooses the members, links and delays.
 STATES = (
