@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import shutil
+import signal
 import subprocess
 from contextlib import suppress
 
@@ -13,11 +14,16 @@ from secure_members import AUTH, SecureMember
 
 from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
-from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
+from petcd.wire.cluster import (
+    MemberAddRequest,
+    MemberListRequest,
+    MemberListResponse,
+    MemberRemoveRequest,
+)
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from testkit.clusters import call, serves
 from testkit.polling import async_wait_until
-from testkit.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
+from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
 from testkit.servers import Server
 
 TIMEOUT_S = 90.0
@@ -265,3 +271,35 @@ async def replace_every_machine(tmp_path, servers):
 @pytest.mark.timeout(900)
 def test_new_machines_replace_all_three_members_under_load(tmp_path, servers):
     asyncio.run(replace_every_machine(tmp_path, servers))
+
+
+async def bootstrap_and_rejoin(tmp_path, servers):
+    authority = Authority(tmp_path)
+    members = m1, m2, m3 = [SecureMember("petcd", authority, f"m{n}") for n in (1, 2, 3)]
+    servers += members
+    urls = ",".join(f"https://127.0.0.1:{m.port}" for m in members)
+    for member in members:
+        member.flags += (f"--join={urls}", "--join-user=root", "--join-password=secret")
+        member.flags += ("--bootstrap-expect=3", "--remove-dead-members-after=10s")
+        member.flags += ("--min-cluster-size=2",)
+        member.spawn()
+    await ready(*members)
+    await enable_authentication(m1)
+    old_id = (await listed(m1))["m3"].ID
+
+    m3.process.send_signal(signal.SIGSTOP)
+    await async_wait_until(lambda: "removed a dead member" in log_of(m1) + log_of(m2))
+    m3.process.send_signal(signal.SIGCONT)
+    await logged(m3, "set the old data aside")
+    await ready(m3)
+    new = (await listed(m3))["m3"]
+    assert old_id != new.ID and not new.isLearner
+
+    await call(m1, MEMBER_REMOVE, MemberRemoveRequest(ID=new.ID).encode(), TIMEOUT_S)
+    assert m3.process.wait(TIMEOUT_S) == 0
+    assert "--join does not undo" in failure_of(m3)
+
+
+@pytest.mark.timeout(600)
+def test_a_running_member_rejoins_unless_an_operator_removed_it(tmp_path, servers):
+    asyncio.run(bootstrap_and_rejoin(tmp_path, servers))

@@ -274,6 +274,7 @@ class HttpRow(NamedTuple):
 
 HTTP = (
     *(HttpRow("GET", path, EVERYBODY) for path in ("/health", "/version", "/metrics")),
+    HttpRow("GET", "/petcd/state", EVERYBODY),
     *(HttpRow("GET", path, EVERYBODY) for path in ("/livez", "/livez/serializable_read")),
     *(HttpRow("GET", path, EVERYBODY) for path in ("/readyz", "/readyz/data_corruption")),
     HttpRow("GET", "/readyz/serializable_read", EVERYBODY),

@@ -6,12 +6,16 @@
     /version             {"etcdserver":"...","etcdcluster":"...","petcd":"..."}
     /openapi.json        the OpenAPI description of the v3 API, if the JSON gateway is enabled
     /metrics             metrics in the Prometheus text format
+    /petcd/state         what the member is doing, its IDs and its log position
     /v2/...              the v2 API, if enabled
     /v3/...              the JSON gateway to the v3 API, if enabled
     /console/...         the web console, if enabled
     /                    redirects a browser to the web console; other clients get etcd's 404
 
 Response bodies and status codes match etcd 3.5.
+
+A starting member serves the health endpoints, /metrics and /petcd/state. Its other requests wait
+until the member is ready, as in etcd.
 """
 
 import json
@@ -31,6 +35,7 @@ from petcd.wire.maintenance import AlarmType
 
 V3_PREFIXES = ("/v3/", "/v3beta/", "/openapi.json")
 CONSOLE_PREFIX = "/console"
+STATE_PATH = "/petcd/state"
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _JSON = (b"content-type", b"application/json")
 _NOSNIFF = (b"x-content-type-options", b"nosniff")
@@ -46,6 +51,10 @@ CHECKS = {
     **{f"/livez/{name}": (name,) for name in LIVEZ},
     **{f"/readyz/{name}": (name,) for name in READYZ},
 }
+
+_EARLY_PATHS = frozenset(("/health", "/metrics", STATE_PATH, *CHECKS))
+# The limit on the total size of the requests that wait for a starting member.
+WAITING_BYTES_MAX = 32 << 20
 
 # Receives the result of a health check: None on success, otherwise the reason for the failure.
 Verdict = Callable[[str | None], None]
@@ -95,6 +104,14 @@ class ConsoleHandler(Protocol):
     def paths(self) -> list[str]: ...
 
 
+class State(Protocol):
+    """What the member is doing."""
+
+    def why_not_ready(self) -> str: ...
+
+    def describe(self, query: Query) -> dict[str, object]: ...
+
+
 class _Probe:
     """One /livez or /readyz request. `wanted` names the checks that have not started yet."""
 
@@ -110,33 +127,38 @@ class _Probe:
 
 
 class HttpEndpoints:
-    """Handles the HTTP requests that are not gRPC."""
+    """Handles the HTTP requests that are not gRPC.
+
+    Attributes:
+        host: The member, or None until its data is loaded.
+    """
 
     def __init__(
         self,
         *,
-        host: Host,
+        state: State,
         metrics: Callable[[], bytes],
         origins: tuple[str, ...] = ("*",),
         hosts: tuple[str, ...] = ("*",),
-        v2: PrefixHandler | None = None,
-        v3: JsonHandler | None = None,
-        console: ConsoleHandler | None = None,
     ) -> None:
-        """`origins` lists the allowed CORS origins and `hosts` the allowed Host headers. Each of
-        `v2`, `v3` and `console` is None if that feature is disabled."""
-        self._host = host
+        """`origins` lists the allowed CORS origins and `hosts` the allowed Host headers."""
+        self.host: Host | None = None
+        self._state = state
+        self._is_starting = True
+        self._waiting: dict[HttpRequest, HttpResponder] = {}
+        self._waiting_bytes = 0
         self._metrics = metrics
         self._origins = Origins(origins)
         self._hosts = frozenset(hosts or ("*",))
         self._any_host = "*" in self._hosts
-        self._v2 = v2
-        self._v3 = v3
-        self._console = console
+        self._v2: PrefixHandler | None = None
+        self._v3: JsonHandler | None = None
+        self._console: ConsoleHandler | None = None
         self._routes: dict[str, Callable[[str, Query, Responder], None]] = {
             "/health": self._health,
             "/version": self._version,
             "/metrics": self._show_metrics,
+            STATE_PATH: lambda path, query, respond: send_state(state, query, respond),
             **dict.fromkeys(CHECKS, self._checks),
         }
         self.healthy_total = 0
@@ -145,6 +167,49 @@ class HttpEndpoints:
         # "success" or "error").
         self.checks: dict[tuple[str, str, str], int] = {}
         self.checks_ok: dict[tuple[str, str], bool] = {}
+
+    def serve_clients(
+        self,
+        *,
+        v2: PrefixHandler | None = None,
+        v3: JsonHandler | None = None,
+        console: ConsoleHandler | None = None,
+    ) -> list[tuple[HttpRequest, HttpResponder]]:
+        """Serve all paths from now on. A handler is None if its feature is disabled.
+
+        Returns the requests that have waited, which the caller must pass to `resume`.
+        """
+        self._v2, self._v3, self._console, self._is_starting = v2, v3, console, False
+        waiting, self._waiting = self._waiting, {}
+        for respond in waiting.values():
+            respond.on_close = None
+        return list(waiting.items())
+
+    def resume(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Handle a request that has waited, unless its client has left."""
+        if not respond.closed:
+            self.handle(request, respond)
+
+    @property
+    def _host(self) -> Host:
+        assert self.host is not None
+        return self.host
+
+    def _wait(self, request: HttpRequest, respond: HttpResponder) -> None:
+        size = len(request.body) + len(request.target) + sum(map(len, chain(*request.headers)))
+        if self._waiting_bytes + size > WAITING_BYTES_MAX:
+            send_text(respond, 503, self._not_ready() + "\n")
+            return
+
+        def forget() -> None:
+            del self._waiting[request]
+            self._waiting_bytes -= size
+
+        self._waiting[request], respond.on_close = respond, forget
+        self._waiting_bytes += size
+
+    def _not_ready(self) -> str:
+        return f"the member is not ready ({self._state.why_not_ready()})"
 
     def routes(self) -> list[str]:
         """Return the paths served on the client port. For the v2 API, only prefixes are listed."""
@@ -159,6 +224,9 @@ class HttpEndpoints:
             return
         if len(request.target) > TARGET_PARTS_MAX and _has_too_many_parts(request.target):
             send_text(respond, 414, _TOO_MANY_PARTS)
+            return
+        if self._is_starting and not _is_early(request):
+            self._wait(request, respond)
             return
         if self._console is not None and request.target.startswith(CONSOLE_PREFIX):
             self._console.handle(request, respond)
@@ -175,6 +243,13 @@ class HttpEndpoints:
         else:
             self._route(request, WithHeaders(respond, more) if more else respond)
 
+    def handle_grpc_port(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Handle one request on a gRPC-only port, which may be a --join URL of other members."""
+        if request.target.partition("?")[0] == STATE_PATH:
+            self.handle(request, respond)
+        else:
+            respond.send(404, [_TEXT], b"404 page not found\n")
+
     def handle_non_client(self, request: HttpRequest, respond: Responder) -> None:
         """Handle one request on a port that is not a client port.
 
@@ -182,8 +257,10 @@ class HttpEndpoints:
         at /members, but only while authentication is disabled. Otherwise /members would expose a
         list that the client port shows only to authenticated users.
         """
-        auth_enabled = self._host.member.applier.users.enabled
-        if urlsplit(request.target).path == "/members" and not auth_enabled:
+        path = urlsplit(request.target).path
+        if self._is_starting and path in ("/members", "/version"):
+            send_text(respond, 503, self._not_ready() + "\n")
+        elif path == "/members" and not self._host.member.applier.users.enabled:
             members = [member.to_json() for member in self._host.member.membership.members()]
             respond.send(200, [_JSON], b"[" + b",".join(members) + b"]\n")
         else:
@@ -228,18 +305,20 @@ class HttpEndpoints:
     def _health(self, path: str, query: Query, respond: Responder) -> None:
         serializable = query.get("serializable") == ["true"]
         excluded = set(query.get("exclude", ()))
-        member = self._host.member
-        for alarm in member.alarms.get():
+        member = None if self.host is None else self.host.member
+        for alarm in [] if member is None else member.alarms.get():
             name = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}.get(
                 alarm.alarm, "UNKNOWN"
             )
             if name not in excluded:
                 self._respond_health(respond, f"ALARM {name}")
                 return
-        if not serializable and not member.leader_id:
+        if not serializable and (member is None or not member.leader_id):
             self._respond_health(respond, "RAFT NO LEADER")
         elif serializable:
             self._respond_health(respond, None)
+        elif self._is_starting:
+            self._respond_health(respond, self._not_ready())
         else:
             self._host.read(self._health_read, respond)
 
@@ -290,6 +369,9 @@ class HttpEndpoints:
         self.checks_ok[kind, name] = ok
 
     def _run_check(self, name: str, verdict: Verdict) -> None:
+        if self.host is None or (self._is_starting and name == "linearizable_read"):
+            verdict(None if name in LIVEZ else self._not_ready())
+            return
         member = self._host.member
         if name == "data_corruption":
             verdict("alarm activated: CORRUPT" if member.alarms.corrupt else None)
@@ -347,6 +429,20 @@ def cors_headers(origin: str) -> list[Header]:
         (b"access-control-allow-origin", origin.encode("latin-1")),
         (b"access-control-allow-headers", b"accept, content-type, authorization"),
     ]
+
+
+def send_state(state: State, query: Query, respond: Responder) -> None:
+    """Respond to a request for `STATE_PATH`."""
+    try:
+        body = json.dumps(state.describe(query), separators=(",", ":"))
+    except ValueError:
+        send_text(respond, 400, "the parameter member must be a hexadecimal member ID\n")
+    else:
+        respond.send(200, [_JSON], body.encode() + b"\n")
+
+
+def _is_early(request: HttpRequest) -> bool:
+    return request.target.partition("?")[0] in _EARLY_PATHS
 
 
 def _is_navigation(request: HttpRequest) -> bool:

@@ -45,6 +45,10 @@ CORRUPTION_ADVICE = (
     "`etcdctl snapshot restore`; without a backup, `etcdutl snapshot salvage` exports the intact "
     "data"
 )
+REMOVAL_ADVICE = (
+    "--join does not undo `etcdctl member remove`; to add this member again, move its data "
+    "directory away and restart it"
+)
 UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, OSError)
 # How long a removed member keeps running. etcd also waits one second.
 REMOVAL_GRACE_S = 1.0
@@ -163,7 +167,7 @@ class Member:
     the process exit when the member is removed from the cluster."""
 
     def __init__(self, config: ServerConfig, log: Logger, *, restarts: bool = False) -> None:
-        """With `restarts`, a member that has started restarts itself to repair its database."""
+        """With `restarts`, the member restarts itself to repair its database or to rejoin."""
         warn_of_slow_checksums(log)
         if reason := fallback.fallback_reason():
             log.warn(fallback.NOTICE, reason=reason, advice=fallback.ADVICE)
@@ -174,6 +178,7 @@ class Member:
         self._log = log
         self._restarts = restarts
         self._process = OwnProcess(config, log)
+        self._process.may_rejoin = restarts
         self._server = Server(config, log, self._process)
         self._has_audit_log = bool(config.audit_log)
 
@@ -197,7 +202,7 @@ class Member:
 
     async def stop(self) -> None:
         """Stop the server gracefully."""
-        self._process.may_restart = False
+        self._process.may_restart = self._process.may_rejoin = False
         await self._server.stop()
 
 
@@ -267,8 +272,11 @@ def run(arguments: list[str]) -> int:
             asyncio.run(DataOnDisk(config, log).bootstrap_only())
         else:
             serve_member_or_proxy(config, log)
-    except MemberRemoved:
-        return 0  # the server has logged the removal, and a supervisor should not restart it
+    except MemberRemoved as error:
+        if not config.join.urls:
+            return 0  # as in etcd; the server has logged the removal
+        log.fatal("cannot start", error=str(error), data_dir=config.data_dir, advice=REMOVAL_ADVICE)
+        return 1
     except (WalCorrupt, WalNotFound, BackendCorrupt) as error:
         log.fatal("cannot start", error=str(error), advice=CORRUPTION_ADVICE)
         return 1

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 from petcd.core.cluster import MemberInfo
 from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
+from petcd.server.observability.member_state import MemberState
 from petcd.server.process.certificates import PeerTls
 from petcd.server.process.host_process import Data
 from petcd.server.process.loop_and_clocks import WalWorker
@@ -47,7 +48,7 @@ class DataInMemory:
         self._disk = disk
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None]
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Bootstrap a new member on the first start, or recover from the WAL on a restart."""
         config, disk = self._config, self._disk
@@ -133,10 +134,10 @@ class DelayedData:
         return self._data.snap_path
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None]
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Open the wrapped `Data`, and wrap its WAL in a `DelayedWal`."""
-        config, opened, hosts = await self._data.open(tls, progress)
+        config, opened, hosts = await self._data.open(tls, progress, state)
         return config, replace(opened, wal=DelayedWal(opened.wal, self.delay)), hosts
 
     def close(self) -> None:

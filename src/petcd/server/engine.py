@@ -105,9 +105,10 @@ class Engine:
         signed_tokens: Tokens | None = None,
         memory: MemoryBudget | None = None,
         passwords: PasswordHashing | None = None,
+        scheduler: Scheduler | None = None,
     ) -> None:
         """`die` is called on a fatal error, and must ensure that no further Raft cycle runs."""
-        self.scheduler = Scheduler(environment.loop, environment.stopwatch_s)
+        self.scheduler = scheduler or Scheduler(environment.loop, environment.stopwatch_s)
         self.memory = memory or MemoryBudget()
         self.opened = opened
         self.member: Member = opened.member

@@ -3,10 +3,11 @@
 Startup and shutdown happen in this order:
 
     bind the client and peer ports (first, so that a port in use leaves no new data directory)
+    serve health checks, metrics and the member's state; other requests wait
     on first start: find the other members, if discovery is configured
-    open the data, and run Raft cycles until the member's attributes are published
+    open the data, check the member's identity, and run Raft until its attributes are published
     after --join: wait until the member has been promoted to a voter
-    accept clients and log that the member is ready
+    serve clients and log that the member is ready
     ...
     reject new requests, end open calls, commit the backend, close the WAL, unlock the directory
 """
@@ -15,20 +16,21 @@ import asyncio
 import random
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from petcd.api.console.routes import ConsoleRoutes
 from petcd.api.errors import status_of
-from petcd.api.http import HttpEndpoints
+from petcd.api.http import STATE_PATH, HttpEndpoints
 from petcd.api.json_gateway.calls import json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.api.json_gateway.plain_mode import PlainMode
-from petcd.base.scheduler import URGENT
-from petcd.core.cluster import format_id
+from petcd.base.scheduler import URGENT, Scheduler
+from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member.errors import Stopped
 from petcd.server.audit import AuditLog
 from petcd.server.audit.log import AuditFile
@@ -42,12 +44,13 @@ from petcd.server.integrity.compaction_check import CompactionCheck
 from petcd.server.integrity.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.integrity.corruption_check import CorruptionCheck
 from petcd.server.login.logins import signed_tokens
-from petcd.server.metrics.collection import observe_clients, observe_member
+from petcd.server.metrics.collection import observe_clients, observe_member, render_without_member
 from petcd.server.metrics.overload_samples import memory_families
 from petcd.server.observability.doctor import Doctor
 from petcd.server.observability.log import Logger, rejections
 from petcd.server.observability.long_steps import LongSteps, TimedLoop
 from petcd.server.observability.member_facts import OwnFacts
+from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_port import PeerPort
 from petcd.server.process.certificates import check_own_certificates, peer_tls_for, tls_for
@@ -56,6 +59,8 @@ from petcd.server.process.listen_sockets import ClientPort, Sockets, address_of
 from petcd.server.process.loop_and_clocks import EndingLoop, Environment
 from petcd.server.process.memory_limits import MemoryMonitor
 from petcd.server.start.bootstrap import describe
+from petcd.server.start.identity import MemberRemoved as MemberRemoved
+from petcd.server.start.identity import MustRejoin, was_removed_automatically
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
 from petcd.server.tracing import Tracing, start_tracing
@@ -72,13 +77,6 @@ if TYPE_CHECKING:
 STOP_GRACE_S = 1.0
 
 
-class MemberRemoved(Exception):
-    """This member has been removed from the cluster and cannot start."""
-
-    def __init__(self) -> None:
-        super().__init__("the member has been permanently removed from the cluster")
-
-
 class Server:
     """One member in this process. Call `start` once and `stop` once."""
 
@@ -89,6 +87,8 @@ class Server:
         self.config = config
         self.client_addresses: list[tuple[str, int]] = []
         self._log = log
+        self._state = MemberState()
+        self._removal: asyncio.Task[None] | None = None
         self._process = process or OwnProcess(config, log)
         self._long_steps = LongSteps(log, time.perf_counter)
         self._memory = MemoryMonitor(config.memory_budget_bytes, log)
@@ -130,7 +130,12 @@ class Server:
         tokens = signed_tokens(config.auth, lambda: process.wall_ns() / 1e9)
         self._audit = self._open_audit_log()
         self._tracing = None if config.tracing is None else start_tracing(config.tracing, log)
-        config, opened, hosts = await process.data.open(self._peer_tls, progress)
+        self._member_loop = process.loop(loop)
+        timed_loop = TimedLoop(self._member_loop, self._long_steps)
+        scheduler = Scheduler(timed_loop, time.perf_counter)
+        await self._listen(scheduler, sockets, http_sockets)
+        await self._listen_for_metrics(scheduler, metrics_sockets)
+        config, opened, hosts = await process.data.open(self._peer_tls, progress, self._state)
         self.config = config
         process.loaded()
         self.removed: asyncio.Future[None] = loop.create_future()
@@ -149,7 +154,7 @@ class Server:
         engine = self._engine = Engine(
             opened=opened,
             network=network,
-            environment=(environment := self._environment(loop)),
+            environment=(environment := self._environment(timed_loop)),
             config=config,
             log=log,
             die=process.die,
@@ -158,11 +163,9 @@ class Server:
             ask_hash=port.ask_hash,
             signed_tokens=tokens,
             memory=self._memory.budget,
+            scheduler=scheduler,
         )
-        self._metrics = observe_member(engine, port.network.counters)
-        self._metrics.add(lambda: memory_families(engine.runtime))
-        self._metrics.add(self._long_steps.families)
-        engine.scheduler.on_long_step = self._long_steps.report
+        self._observe(engine, port)
         check = CorruptionCheck(engine.runtime, port.network.client, log, config.request_timeout_s)
         await self._compare(check, opened)
         tls = (self._tls, self._peer_tls)
@@ -172,19 +175,43 @@ class Server:
         self._checks.append(self._doctor)
         port.connect(engine, self._removed)
         await port.start(peer_sockets)
-        published = loop.create_future()
         self._start_backup(engine, environment)
-        engine.start(lambda: published.set_result(None), hosts)
+        await self._run_until_ready(engine, port, hosts)
+        services = self._services = self._client_services(engine, port, calls)
+        self._serve_clients(engine, services, self._begin_checks(check, engine, port))
+        self.client_addresses += [address_of(each.socket) for each in sockets]
+        log.info("ready to serve client requests")
+
+    def _observe(self, engine: Engine, port: PeerPort) -> None:
+        """Make the metrics, the health checks and the state describe the loaded member."""
+        self._metrics = observe_member(engine, port.network.counters)
+        self._metrics.add(lambda: memory_families(engine.runtime))
+        self._metrics.add(self._long_steps.families)
+        self._metrics.add(self._state.families)
+        engine.scheduler.on_long_step = self._long_steps.report
+        self._state.member, self._endpoints.host = engine.member, engine.runtime
+        port.routes[STATE_PATH] = self._endpoints.handle_non_client
+
+    def _render_metrics(self) -> bytes:
+        if self._engine is None:
+            return render_without_member(self._state)
+        return self._metrics.render()
+
+    async def _run_until_ready(
+        self, engine: Engine, port: PeerPort, hosts: Sequence[MemberInfo]
+    ) -> None:
+        """Start Raft, and wait for a quorum and for a joining member's promotion."""
+        state, published = self._state, asyncio.get_running_loop().create_future()
         engine.removed = self._removed
-        await self._wait_for_majority(published, opened)
-        await become_voter(config, engine, port.network.client, self.removed, log)
+        engine.start(lambda: published.set_result(None), hosts)
+        state.is_connected = lambda peer_id: port.network.active_since_s(peer_id) is not None
+        state.enter(Phase.WAITING, "catching up with the leader")
+        await self._wait_for_majority(published, engine.opened)
+        on_wait = partial(state.enter, Phase.JOINING)
+        peers = port.network.client
+        await become_voter(self.config, engine, peers, self.removed, self._log, on_wait=on_wait)
         if self.removed.done():
             raise MemberRemoved
-        services = self._services = self._client_services(engine, port, calls)
-        listener = self._connect(engine, services, self._begin_checks(check, engine, port))
-        await self._listen(listener, sockets, http_sockets)
-        await self._listen_for_metrics(metrics_sockets, engine)
-        log.info("ready to serve client requests")
 
     async def _compare(self, check: CorruptionCheck, opened: Opened) -> None:
         """Check for corruption before serving. Raises DataUnusable if the peers' data differs."""
@@ -238,11 +265,10 @@ class Server:
         file, worker = AuditFile(path), ThreadPoolExecutor(1, "audit-log")
         return AuditLog(file, worker, asyncio.get_running_loop(), self._log)
 
-    def _environment(self, loop: asyncio.AbstractEventLoop) -> Environment:
+    def _environment(self, timed_loop: TimedLoop) -> Environment:
         """Build the member's environment from real threads, clocks and randomness."""
-        self._member_loop = self._process.loop(loop)
+        assert self._member_loop is not None
         self._memory.start(self._member_loop)
-        timed_loop = TimedLoop(self._member_loop, self._long_steps)
         self._wal_thread = WalThread(timed_loop)
         return Environment(
             timed_loop,
@@ -273,6 +299,7 @@ class Server:
                     "failed to publish local member to cluster through raft",
                     local_member_id=member_id,
                     error="etcdserver: request timed out",
+                    reason=self._state.reason(),
                     advice="start a majority of the members and check their peer connectivity",
                 )
         if self.removed.done():
@@ -284,14 +311,22 @@ class Server:
         )
 
     def _removed(self) -> None:
-        """Report that this member has been removed from the cluster. Its data is left in place."""
-        if not self.removed.done():
-            self._log.error(
-                "the member has been permanently removed from the cluster",
-                data_dir=self.config.data_dir,
-                advice="the data-dir used by this member must be removed before reuse",
-            )
-            self.removed.set_result(None)
+        if self._removal is None:
+            self._removal = asyncio.ensure_future(self._report_removal())
+
+    async def _report_removal(self) -> None:
+        """Resolve `removed`, or end the run of a member that rejoins at its next start."""
+        assert self._engine is not None and self._peer_port is not None
+        config, member, peers = self.config, self._engine.member, self._peer_port.network.client
+        if config.join.urls and await was_removed_automatically(config, member, peers):
+            self._process.die(MustRejoin())
+            return
+        self._log.error(
+            "the member has been permanently removed from the cluster",
+            data_dir=config.data_dir,
+            advice="the data-dir used by this member must be removed before reuse",
+        )
+        self.removed.set_result(None)
 
     def _client_services(self, engine: Engine, port: PeerPort, calls: PeerCalls) -> ClientServices:
         assert self._member_loop is not None
@@ -308,19 +343,18 @@ class Server:
             tracing=self._tracing,
         )
 
-    def _connect(
+    def _serve_clients(
         self, engine: Engine, services: ClientServices, corrupt_alarm: CorruptAlarmHandler
-    ) -> Listener:
-        """Create the client listener, and add all of the server's end-of-cycle hooks."""
-        listener = self._listener = self._client_listener(engine, services)
+    ) -> None:
+        """Connect the services to the client listener, and serve the requests that have waited."""
+        listener, endpoints = self._listener, self._endpoints
+        assert listener is not None
+        config, router, limits = self.config, services.router, listener.limits
+        for method in router.methods():
+            listener.router.add(method)
         # These hooks run after the engine's own. The flush sends the responses of the cycle.
         engine.cycles.hooks += [*services.after_cycle, listener.flush, corrupt_alarm.check]
         engine.applying.after_unbatched.append(listener.flush)
-        return listener
-
-    def _client_listener(self, engine: Engine, services: ClientServices) -> Listener:
-        config, router = self.config, services.router
-        limits = replace(transport_limits(config), max_connections=self._connections_max)
         console = None
         if config.enable_grpc_gateway:
             loop = asyncio.get_running_loop()
@@ -335,34 +369,40 @@ class Server:
                 pages = OriginPolicy(hosts=config.pages.hosts)
                 methods = services.start_console(self._doctor)
                 console = ConsoleRoutes(methods, loop, limits.max_message_bytes, pages)
-        self._endpoints = HttpEndpoints(
-            host=engine.runtime,
-            metrics=self._metrics.render,
+        observe_clients(self._metrics, engine, router, listener, endpoints, config.metrics)
+        self._state.enter(Phase.READY)
+        listener.serve_http2()
+        v3 = self._plain_mode(router)
+        for request, respond in endpoints.serve_clients(v2=services.v2, v3=v3, console=console):
+            listener.loop.call_soon(endpoints.resume, request, respond)
+
+    async def _listen(
+        self, scheduler: Scheduler, sockets: list[ClientPort], http_sockets: list[ClientPort]
+    ) -> None:
+        """Start the client ports. Until `_serve_clients`, they serve only the early routes."""
+        config = self.config
+        endpoints = self._endpoints = HttpEndpoints(
+            state=self._state,
+            metrics=self._render_metrics,
             origins=config.cors,
             hosts=config.host_whitelist,
-            v2=services.v2,
-            v3=self._plain_mode(router),
-            console=console,
         )
-        listener = Listener(
-            router, self._endpoints.handle, limits, scheduler=engine.scheduler, memory=engine.memory
+        limits = replace(transport_limits(config), max_connections=self._connections_max)
+        listener = self._listener = Listener(
+            Router(), endpoints.handle, limits, scheduler=scheduler, memory=self._memory.budget
         )
-        observe_clients(self._metrics, engine, router, listener, self._endpoints, config.metrics)
+        listener.holds_http2 = True
         listener.on_refused = self._log_refused_connections
         listener.on_rejected = rejections(self._log)
         listener.on_evicted = self._log_eviction
-        return listener
-
-    async def _listen(
-        self, listener: Listener, sockets: list[ClientPort], http_sockets: list[ClientPort]
-    ) -> None:
-        grpc_only = Offer(listener.router, None) if http_sockets else None
+        grpc_only = (
+            Offer(listener.router, None, endpoints.handle_grpc_port) if http_sockets else None
+        )
         http_only = Offer(Router(), self._endpoints.handle)
         for ports, offer in ((sockets, grpc_only), (http_sockets, http_only)):
             for bound, has_tls, has_plaintext in ports:
                 tls = self._tls if has_tls else None
                 await listener.start_on(bound, tls, offer, allow_plaintext=has_plaintext)
-        self.client_addresses += [address_of(port.socket) for port in sockets]
 
     def _plain_mode(self, router: Router) -> PlainMode | None:
         """Return the handler for /v3/ paths, which wraps the JSON gateway; None if disabled."""
@@ -383,10 +423,10 @@ class Server:
             advice="raise the open file limit (ulimit -n) to accept more clients",
         )
 
-    async def _listen_for_metrics(self, sockets: list[socket.socket], engine: Engine) -> None:
+    async def _listen_for_metrics(self, scheduler: Scheduler, sockets: list[socket.socket]) -> None:
         """Start the metrics port, which serves only the health and metrics endpoints."""
         listener = self._metrics_listener = Listener(
-            Router(), self._endpoints.handle_non_client, scheduler=engine.scheduler, priority=URGENT
+            Router(), self._endpoints.handle_non_client, scheduler=scheduler, priority=URGENT
         )
         listener.on_rejected = rejections(self._log)
         for bound, url in zip(sockets, self.config.listen_metrics_urls, strict=True):
@@ -426,7 +466,7 @@ class Server:
         engine = self._engine
         if engine is not None and transfer_leadership:
             await self._transfer_leadership(engine)
-        if self._listener is not None and engine is not None:
+        if self._listener is not None and engine is not None and not self._state.why_not_ready():
             stop_message = status_of(Stopped())[1]
             engine.change_listeners.v2.close()
             self._services.queues.close()
@@ -451,8 +491,6 @@ class Server:
         """Stop as if the process had been killed: connections break and unwritten data is lost."""
         if self._member_loop is not None:
             self._member_loop.end()
-        if self._listener is not None:
-            await self._listener.close()
         await self._end_connections()
         if self._engine is not None:
             self._engine.stop()
@@ -469,13 +507,16 @@ class Server:
             await asyncio.to_thread(self._tracing.stop)
 
     async def _end_connections(self) -> None:
-        """Stop the metrics port, the corruption checks and the peer port, and close the sockets."""
-        if self._metrics_listener is not None:
-            await self._metrics_listener.close()
+        """Close the listeners, the peer port and the sockets, and stop the corruption checks."""
+        for listener in (self._listener, self._metrics_listener):
+            if listener is not None and not listener.is_closed:
+                await listener.close()
         for check in self._checks:
             check.stop()
         if self._peer_port is not None:
             await self._peer_port.stop()
+        if self._removal is not None:
+            self._removal.cancel()
         self._sockets.close()
 
     def _end_work(self) -> None:

@@ -45,6 +45,8 @@ UNFINISHED: Final = ".member.part"
 """The temporary name of the `member` directory during a restore, backup or `--take-over`."""
 RECOVERING: Final = ".recover"
 """The directory in which `petcd recover` prepares the new `member` directory."""
+OLD_PREFIX: Final = "member.old-"
+"""The start of the name of each directory with data that a member has set aside (`old_data`)."""
 _IGNORED_NAMES: Final = frozenset(("lost+found", "fixtures", "proxy"))
 # The magic number that identifies a bbolt file, and its offset in the file.
 _BOLT_MAGIC: Final = 0xED0CDAED.to_bytes(4, "little")
@@ -181,7 +183,7 @@ def _check_unused(path: str) -> list[str]:
             raise Unfinished(path)
         if name == RECOVERING:
             raise DataDirUnusable(path, "`petcd recover` was interrupted; run that command again")
-        if name in _IGNORED_NAMES or name.startswith("."):
+        if name in _IGNORED_NAMES or name.startswith((".", OLD_PREFIX)):
             continue
         if os.path.isdir(os.path.join(path, name)):
             raise DataDirForeign(

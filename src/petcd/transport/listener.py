@@ -172,6 +172,12 @@ class Listener(ConnectionGroup):
         for connection in list(self.connections):
             connection.settle()
 
+    def serve_http2(self) -> None:
+        """Clear `holds_http2`, and serve the clients that have waited."""
+        self.holds_http2 = False
+        for connection in list(self.connections):
+            connection.settle()
+
     async def close(self) -> None:
         """Stop listening and abort every connection."""
         self.is_closed = True

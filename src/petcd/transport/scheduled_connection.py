@@ -127,7 +127,7 @@ class ScheduledConnection(asyncio.Protocol):
         raise NotImplementedError
 
     def is_held(self) -> bool:
-        """Whether all input must wait, because the server simulates a suspended process."""
+        """Whether all input must wait, because the server is starting or is suspended."""
         raise NotImplementedError
 
     def on_closing(self) -> None:

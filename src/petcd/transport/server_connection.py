@@ -83,10 +83,12 @@ def _no_http(request: HttpRequest, respond: HttpResponder) -> None:
 
 class Offer(NamedTuple):
     """The gRPC methods and the HTTP handler that one socket serves. Other requests get an
-    unknown-method or not-found error."""
+    unknown-method or not-found error. A socket without `http_handler` passes HTTP/1.1 requests to
+    `http1_handler`."""
 
     router: Router
     http_handler: HttpHandler | None
+    http1_handler: HttpHandler | None = None
 
 
 class ServerConnection(ScheduledConnection):
@@ -128,7 +130,7 @@ class ServerConnection(ScheduledConnection):
         name = transport.get_extra_info("peername")
         self.peer = address_text(name) if isinstance(name, tuple) else str(name or "")
         tls = transport.get_extra_info("ssl_object")
-        if tls is not None and tls.selected_alpn_protocol() == "h2":
+        if tls is not None and tls.selected_alpn_protocol() == "h2" and not listener.holds_http2:
             self.engine = self._http2()
             if listener.stop_reason:
                 self.drain(listener.stop_reason)
@@ -136,6 +138,9 @@ class ServerConnection(ScheduledConnection):
     def data_received(self, data: bytes) -> None:
         if self.take_input(data):
             self.flush()
+
+    def eof_received(self) -> bool:
+        return False if self._awaits_http2() else super().eof_received()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.listener.forget(self)
@@ -157,7 +162,14 @@ class ServerConnection(ScheduledConnection):
             self.drain(self.listener.stop_reason)
 
     def is_held(self) -> bool:
-        return self.listener.held
+        return self.listener.held or self._awaits_http2()
+
+    def _awaits_http2(self) -> bool:
+        """Whether the client has begun an HTTP/2 preface, to which the server may not respond."""
+        if not self.listener.holds_http2 or self.engine is not None:
+            return False
+        start = self.first + self._input.first[:_DETECTION_BYTES]
+        return start.startswith(PREFACE[:_DETECTION_BYTES])
 
     def on_closing(self) -> None:
         self.since = self.time()
@@ -179,7 +191,9 @@ class ServerConnection(ScheduledConnection):
 
     def _http1(self) -> Http1ServerEngine:
         listener = self.listener
-        handler = self.offer.http_handler or _no_http
+        offer = self.offer
+        fallback = None if isinstance(offer, ConnectionGroup) else offer.http1_handler
+        handler = offer.http_handler or fallback or _no_http
         engine = Http1ServerEngine(handler, listener.limits, self.peer, listener.date)
         engine.common_name = self._common_name()
         engine.on_output = self._output
@@ -233,7 +247,7 @@ class ServerConnection(ScheduledConnection):
                 transport.abort()
             elif waited > _LINGER_S:
                 transport.close()
-        elif self.can_process:
+        elif self.can_process or self._awaits_http2():
             return  # the client is not slow: its input waits for the server
         elif engine is None:
             if waited > self.listener.limits.preface_timeout_s:
@@ -341,6 +355,9 @@ class ConnectionGroup:
         self._gone_sent = 0
         self._all_gone: asyncio.Future[None] | None = None
         self.held = False
+        self.holds_http2 = False
+        """Whether HTTP/2 clients must wait for `Listener.serve_http2`. They get no SETTINGS frame,
+        so a gRPC client uses its other endpoints. TLS clients that offer HTTP/1.1 get HTTP/1.1."""
         self.is_closed = False
         """Whether the listener has closed. A socket may be accepted just before the listener
         closes. Its connection then sees this flag in `connection_made`, and aborts."""

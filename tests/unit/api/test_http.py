@@ -4,7 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.api.http import HttpEndpoints
+from petcd.api.http import WAITING_BYTES_MAX, HttpEndpoints
+from petcd.server.observability.member_state import MemberState
 from petcd.transport.http import HttpRequest
 
 
@@ -27,7 +28,10 @@ def ask():
         host = SimpleNamespace(member=member, read=lambda finish, context: finish(context, None))
         answers = Answers()
         request = HttpRequest("GET", target, [(b"host", b"x")], b"", "peer")
-        HttpEndpoints(host=host, metrics=lambda: b"").handle(request, answers)
+        endpoints = HttpEndpoints(state=MemberState(), metrics=lambda: b"")
+        endpoints.host = host
+        endpoints.serve_clients()
+        endpoints.handle(request, answers)
         return answers.last
 
     return ask
@@ -51,3 +55,14 @@ def test_a_check_is_left_out_of_the_whole_but_not_of_itself(ask):
 @pytest.mark.parametrize("path", ["/livez/", "/readyz//non_learner", "/livez/non_learner"])
 def test_only_the_exact_paths_are_checks(ask, path):
     assert ask(path)[0] == 404
+
+
+def test_the_requests_that_wait_for_a_starting_member_are_bounded():
+    endpoints = HttpEndpoints(state=MemberState(), metrics=lambda: b"")
+    body, (left, rejected, waiting) = bytes(WAITING_BYTES_MAX // 2), (Answers() for _ in range(3))
+    for answers in (left, rejected):
+        endpoints.handle(HttpRequest("POST", "/v3/kv/put", [], body, "peer"), answers)
+    assert rejected.last == (503, b"the member is not ready (loading)\n")
+    left.on_close()
+    endpoints.handle(HttpRequest("POST", "/v3/kv/put", [], body, "peer"), waiting)
+    assert [respond for _, respond in endpoints.serve_clients()] == [waiting]

@@ -10,7 +10,7 @@ others adopt a proposal that contains their nonce. All IDs are derived from the 
 directory uses its nonce once. A wiped member therefore never regains an ID that may have voted, and
 two bootstraps never share a cluster ID.
 
-These functions do no I/O. `server.start.member_reports` fetches the reports.
+These functions do no I/O. `server.peers.member_reports` fetches the reports.
 """
 
 from collections.abc import Mapping, Sequence
@@ -58,6 +58,7 @@ class Report(NamedTuple):
     Attributes:
         is_empty: The member has checked its data directory, and has never been in a cluster.
         is_ready: The member serves clients. Also set for etcd and older petcd, which do not report.
+        member_id: The ID with which the member runs Raft, or 0 if Raft has not started.
         candidate: Set if the member is empty and has --bootstrap-expect.
         sees: The result of the member's latest `nonces_seen`.
         initial: The initial members of the member's cluster, until all of them have started.
@@ -201,9 +202,11 @@ def standing_of(membership: Membership, member_id: int, applicant: Applicant) ->
         is_automatic = membership.was_removed_automatically(member_id)
         return Standing.REMOVED_AUTOMATICALLY if is_automatic else Standing.REMOVED
     member = membership.get(member_id)
-    if member is None:
-        return Standing.UNKNOWN
-    # As in etcd, a member may change its name or its peer URLs.
+    return Standing.UNKNOWN if member is None else standing_as(member, applicant)
+
+
+def standing_as(member: MemberInfo, applicant: Applicant) -> Standing:
+    """Return MEMBER or OTHER. A member may change its name or its peer URLs, but not both."""
     is_same = member.name == applicant.name or shares_url(member, applicant)
     return Standing.MEMBER if is_same else Standing.OTHER
 
@@ -214,7 +217,7 @@ def shares_url(member: MemberInfo, applicant: Applicant) -> bool:
 
 
 def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -> Decision:
-    """Decide for a member with data. `reports` are from other processes, and `joins` is --join.
+    """Decide for a member with data. `joins` is whether the member has --join.
 
     Missing reports never stop a member whose flags match its data, because a quorum may need it.
     Data is set aside only while the cluster has a leader without this member.

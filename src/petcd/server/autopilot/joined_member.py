@@ -17,6 +17,8 @@ async def become_voter(
     peers: HttpClient,
     removed: asyncio.Future[None],
     log: LogLines,
+    *,
+    on_wait: Callable[[str], None],
 ) -> None:
     """Return when the member has been promoted, or `removed` is done. Raises ConfigError.
 
@@ -26,7 +28,8 @@ async def become_voter(
     if not engine.opened.wants_vote or local is None or not local.is_learner:
         return
     async with join_link(config, peers) as link:
-        task = asyncio.ensure_future(engine.promotion.run(Joining(config, link, log), _wait))
+        joining = Joining(config, link, log, on_wait)
+        task = asyncio.ensure_future(engine.promotion.run(joining, _wait))
         try:
             await asyncio.wait((task, removed), return_when=asyncio.FIRST_COMPLETED)
             if task.done():

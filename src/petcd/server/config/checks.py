@@ -79,6 +79,7 @@ def check(settings: Settings) -> None:
     check_tls(settings)
     _check_bootstrap(settings)
     _check_join(settings)
+    _check_expected(settings)
     _check_removal(settings)
     given = settings.given
     missing = "listen-client-urls" in given and "advertise-client-urls" not in given
@@ -167,6 +168,21 @@ def _check_join(settings: Settings) -> None:
             "--join-user and a password (--join-password-file or ETCD_JOIN_PASSWORD) must be set "
             "together"
         )
+
+
+def _check_expected(settings: Settings) -> None:
+    expected, name = settings.value("bootstrap-expect"), settings.text("name")
+    if not expected:
+        return
+    if len(set(settings.value("join"))) < expected:
+        raise ConfigError(
+            f"--bootstrap-expect={expected} requires --join with the client URL of each initial "
+            "member, including this member"
+        )
+    if settings.text("initial-cluster-state") != "new":
+        raise ConfigError("--bootstrap-expect cannot be used with --initial-cluster-state=existing")
+    if "," in name or "=" in name or name != name.strip():
+        raise ConfigError('--bootstrap-expect requires a --name without ",", "=" and outer spaces')
 
 
 def _check_removal(settings: Settings) -> None:

@@ -1,8 +1,7 @@
 """Reads the --config-file, a YAML or JSON file whose keys are the names of etcd's flags.
 
 Scalars stay strings until the flag's type is known, so `proxy: off` and `name: no` are not read as
-booleans. With a configuration file, command-line flags and `ETCD_*` variables are ignored, except
-for --take-over.
+booleans. `settings` decides which flags and variables apply in addition to the file.
 """
 
 import json

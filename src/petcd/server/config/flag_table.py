@@ -288,6 +288,7 @@ TUNING = (
         D,
         "6h0m0s",
         "Pause between background scrubs, which verify all database checksums (0: disabled).",
+        note="petcd only",
     ),
     Flag(
         "corrupt-check-time",

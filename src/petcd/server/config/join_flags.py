@@ -13,7 +13,8 @@ JOINING = (
         Kind.URLS,
         "",
         "Comma-separated client URLs of a running cluster. A member without data adds itself to "
-        "that cluster, and never bootstraps a new cluster. A member with data ignores the flag.",
+        "that cluster, and bootstraps a new cluster only with --bootstrap-expect. A member with "
+        "data checks that its member ID is still valid.",
         note=_PETCD,
     ),
     *(
@@ -40,11 +41,19 @@ JOINING = (
         )
     ),
     Flag(
+        "bootstrap-expect",
+        Kind.UINT,
+        "0",
+        "Number of initial members. The members at the --join URLs bootstrap a cluster when all of "
+        "them respond and none has data. 0 disables the bootstrap.",
+        note=_PETCD,
+    ),
+    Flag(
         "bootstrap-only",
         Kind.BOOL,
         "false",
         "Create the data directory of an initial member, and exit. The member can then always run "
-        "with --join. Fails if a cluster responds at a --join URL.",
+        "with --join. Fails if a member at a --join URL has data, or if a request to it times out.",
         note=_PETCD,
     ),
     Flag(

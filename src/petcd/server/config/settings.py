@@ -1,6 +1,6 @@
 """Builds the `ServerConfig` from flags, `ETCD_*` variables or a YAML file, with etcd's checks.
 
-With --config-file (or ETCD_CONFIG_FILE), only the file and --take-over are read. Otherwise each
+With --config-file (or ETCD_CONFIG_FILE), etcd's flags are read only from the file. Otherwise each
 setting comes from its flag, its variable or its default. Giving both a flag and its variable is an
 error, because one of them would be silently ignored.
 
@@ -98,6 +98,8 @@ class JoinConfig:
     password: str = field(repr=False)
     password_file: str
     tls: TlsSettings
+    verify: bool = True
+    """Whether the servers' certificates are verified."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +143,7 @@ class ServerConfig:
     initial_cluster_token: str
     join: JoinConfig
     bootstrap_only: bool
+    bootstrap_expect: int
     remove_dead_members_after_s: float
     min_cluster_size: int
     max_wals: int
@@ -245,16 +248,22 @@ def _from_file(
 ) -> tuple[Settings, list[str]]:
     """Read the configuration file, and return its settings and the warnings to log.
 
-    As in etcd, other flags and variables are ignored. The exception is --take-over, a one-time
-    action that should not require editing the file.
+    As in etcd, etcd's flags and variables are ignored. petcd's own flags and variables override the
+    file, because ignoring --join or --backup-dir can lose data. For the same reason, so does
+    --initial-cluster-state=existing.
     """
-    take_over = FLAGS["take-over"]
-    ignored = [f"--{name}" for name in sorted(command_line.given - {"config-file", take_over.name})]
-    ignored += [name for name in known_variables(environment) if name != take_over.variable]
-    apply_environment(command_line, {take_over.variable: environment.get(take_over.variable, "")})
+    own = [flag for flag in FLAGS.values() if flag.note.startswith("petcd only")]
+    variables = {flag.variable: environment.get(flag.variable, "") for flag in own}
+    apply_environment(command_line, variables)
+    texts = {f.name: command_line.text(f.name) for f in own if f.name in command_line.given}
+    state = FLAGS["initial-cluster-state"]
+    if "existing" in (command_line.text(state.name), environment.get(state.variable, "").strip()):
+        texts[state.name] = variables[state.variable] = "existing"
+    ignored = [f"--{name}" for name in sorted(command_line.given - {"config-file", *texts})]
+    ignored += [name for name in known_variables(environment) if name not in variables]
     settings, notes = read_file(path)
-    if take_over.name in command_line.given:
-        settings.set(take_over, command_line.text(take_over.name))
+    for name, text in texts.items():
+        settings.set(FLAGS[name], text)
     if ignored:
         notes.append(f"ignoring {' '.join(ignored)}: the configuration is read only from {path}")
     return settings, notes
@@ -362,6 +371,7 @@ def _bootstrap(settings: Settings) -> dict[str, Any]:
         "initial_cluster_token": settings.text("initial-cluster-token"),
         "join": _join_config(settings),
         "bootstrap_only": settings.value("bootstrap-only"),
+        "bootstrap_expect": settings.value("bootstrap-expect"),
         "remove_dead_members_after_s": settings.value("remove-dead-members-after"),
         "min_cluster_size": settings.value("min-cluster-size"),
         "leader_priority": settings.value("leader-priority"),
@@ -376,12 +386,15 @@ def _join_config(settings: Settings) -> JoinConfig:
         tls = replace(tls, cert_file=cert_file, key_file=settings.text("join-key-file"))
     if ca_file := settings.text("join-trusted-ca-file"):
         tls = replace(tls, trusted_ca_file=ca_file)
+    # Self-signed members cannot verify each other. A password never goes to an unverified server.
+    is_self_signed = makes_certificates(settings, "") and makes_certificates(settings, "peer-")
     return JoinConfig(
         urls=settings.value("join"),
         user=settings.text("join-user"),
         password=settings.text("join-password"),
         password_file=settings.text("join-password-file"),
         tls=tls,
+        verify=bool(not is_self_signed or tls.trusted_ca_file or settings.text("join-user")),
     )
 
 

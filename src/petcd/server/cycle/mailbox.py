@@ -56,6 +56,10 @@ _HEARTBEAT: Final = MessageType.HEARTBEAT
 _OF_TRANSFERS: Final = (MessageType.TIMEOUT_NOW, MessageType.VOTE)
 
 
+class OtherHistory(Exception):
+    """A running cluster has this member's IDs, but not its history. The member must exit."""
+
+
 class Mailbox:
     """The incoming and outgoing Raft messages of one member. Implements `PeerEvents`."""
 
@@ -178,6 +182,9 @@ class Mailbox:
         kind = message.type
         if message.to != self._member.id or (kind == _PROP and self._is_copy(message)):
             return
+        if self._member.is_sole_voter and self._member.membership.get(message.from_) is None:
+            self._reject_other_history(message)
+            return
         if kind == _PROP and not self._member.membership.is_all_petcd:
             self._withholding.hear(message)
         if kind == _APP and self._snapshot_receiver.is_coming(message.index):
@@ -189,6 +196,22 @@ class Mailbox:
         if kind in _OF_TRANSFERS:
             self.transfer.hear(message)
         self._give(message)
+
+    def _reject_other_history(self, message: Message) -> None:
+        """Drop a message that a sole voter got from an unknown member. Raises OtherHistory.
+
+        A sole voter has committed every membership change itself. An unknown sender therefore has
+        another history under the same cluster ID, which Raft's index and term cannot tell apart.
+        """
+        member = self._member
+        is_current = member.is_leader and member.applied_index == member.node.raft.log.last_index()
+        if message.type == _HEARTBEAT and is_current and not self.is_removed(message.from_):
+            raise OtherHistory(
+                "this member was bootstrapped or restored as a one-member cluster, but the leader "
+                f"{format_id(message.from_)} has the same cluster ID and another history. Move "
+                "this member's data directory away and start it with --join, or stop the other "
+                "members to keep this data"
+            )
 
     def _give(self, message: Message) -> None:
         """Pass a message to Raft, which may drop it."""

@@ -5,10 +5,10 @@ cluster before it listens for clients.
 """
 
 from petcd.api.http import HttpEndpoints
-from petcd.base.prometheus import Family
+from petcd.base.prometheus import Family, text_of
 from petcd.server.engine import Engine
 from petcd.server.metrics.call_samples import CallTimes, call_families
-from petcd.server.metrics.member_samples import counters, disk_gauges, facts, gauges
+from petcd.server.metrics.member_samples import HAS_LEADER, counters, disk_gauges, facts, gauges
 from petcd.server.metrics.registry import Metrics
 from petcd.server.metrics.store_samples import (
     lease_times,
@@ -17,11 +17,17 @@ from petcd.server.metrics.store_samples import (
     store_gauges,
     v2_families,
 )
+from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 
 EXTENSIVE = "extensive"
+
+
+def render_without_member(state: MemberState) -> bytes:
+    """Return the metrics of a process that has not loaded or created its data yet."""
+    return text_of([Family(*HAS_LEADER, "gauge", (), [((), 0)]), *state.families()])
 
 
 def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:

@@ -9,6 +9,8 @@ from petcd.server.engine import Engine
 from petcd.server.metrics.registry import Sample
 from petcd.wire.maintenance import AlarmType
 
+HAS_LEADER = ("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.")
+
 
 def gauges(engine: Engine) -> list[Sample]:
     """Return the Raft and event loop gauges.
@@ -17,11 +19,7 @@ def gauges(engine: Engine) -> list[Sample]:
     """
     member, pending, timers = engine.member, engine.proposals.pending, engine.timers
     return [
-        (
-            "etcd_server_has_leader",
-            "Whether or not a leader exists. 1 is existence, 0 is not.",
-            lambda: int(member.leader_id != 0),
-        ),
+        (*HAS_LEADER, lambda: int(member.leader_id != 0)),
         (
             "etcd_server_is_leader",
             "Whether or not this member is a leader. 1 if is, 0 otherwise.",

@@ -105,6 +105,8 @@ class PeerPort:
         self.reports: dict[str, Callable[[], bytes]] = {}
         """Further POST paths, each with the function that returns its response body. Add them
         before `start`."""
+        self.routes: dict[str, HttpHandler] = {}
+        """Further paths with their handlers. Add them before `start`."""
         self.network = PeerNetwork(
             identity=Identity(
                 identity.NodeID,
@@ -152,6 +154,7 @@ class PeerPort:
         )
         port_handler.routes[STATE_PATH] = StateForRepair(engine.runtime).handle
         port_handler.routes[LOG_POSITION_PATH] = log_position_handler(engine.member)
+        port_handler.routes.update(self.routes)
         for path in (*PATHS, *self.reports):
             port_handler.routes[path] = self._answer
         timeouts = self.network.context.timeouts

@@ -20,6 +20,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import ServerConfig
 from petcd.server.durability.wal_thread import WalThread
 from petcd.server.observability.log import Logger, reason
+from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.network import Network, PeerCalls
 from petcd.server.peers.peer_port import PeerPort
 from petcd.server.process.certificates import PeerTls
@@ -27,6 +28,7 @@ from petcd.server.process.cgroups import processors
 from petcd.server.process.file_descriptors import connections_max
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.server.start.data_on_disk import DataOnDisk
+from petcd.server.start.identity import MustRejoin
 from petcd.server.start.opening import Opened
 from petcd.storage.errors import BackendCorrupt
 
@@ -51,13 +53,14 @@ class Data(Protocol):
         ...
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None]
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Open the existing data, or create it on first start.
 
         Returns the configuration (updated with the results of discovery), the opened data, and the
         members of the existing cluster if this member is joining one. `tls` is used for requests to
-        peers. `progress` is called with the number of rows read.
+        peers. `progress` is called with the number of rows read, possibly in another thread.
+        Each step is recorded in `state`.
         """
         ...
 
@@ -123,6 +126,7 @@ class OwnProcess:
 
     The member may therefore change process-wide settings. While `may_restart` is set, a corrupt
     database makes the process execute its command line again, because startup repairs the database.
+    While `may_rejoin` is set, so does an automatic removal, because startup joins again.
     """
 
     outlive = False
@@ -130,7 +134,7 @@ class OwnProcess:
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self.data = DataOnDisk(config, log)
         self.processors = processors()
-        self.may_restart = False
+        self.may_restart = self.may_rejoin = False
         self._log = log
         self._wal_thread: WalWorker | None = None
 
@@ -175,6 +179,9 @@ class OwnProcess:
             if self.may_restart:
                 self._log.fatal("restarting to repair the corrupt database", error=reason(error))
                 _restart()
+        if isinstance(error, MustRejoin) and self.may_rejoin:
+            self._log.fatal("restarting to join the cluster again", error=reason(error))
+            _restart()
         self._log.fatal("exiting after a fatal error", error=reason(error))
         die(f"fatal error: {reason(error)}")
 

@@ -4,6 +4,8 @@ bootstrap: creates or opens the member's files, on a first start or a restart. I
 
     first_start        identity of a new member: an initial member (initial_cluster) or a joiner
     joining            the steps of --join, with their I/O in join_link
+    bootstrap_expect   agrees on the initial members with the members at the --join URLs
+    identity           checks that the stored member ID is still this member's
     discovery          finds the initial members through DNS or a discovery service
     opening            builds the member from the WAL and the database
     force_new_cluster  rewrites the Raft log for --force-new-cluster

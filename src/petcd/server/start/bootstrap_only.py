@@ -1,8 +1,8 @@
 """`etcd --bootstrap-only`: creates the data directory of an initial member without running it.
 
-A member cannot tell a cluster that never existed from a cluster that is unreachable. A deployment
-that gives every member `--join` therefore bootstraps in a separate step that runs once. The only
-trace of that step is the data directory, so a member that loses its disk cannot bootstrap again.
+The command runs once, and every member then runs with `--join`. Its only trace is the data
+directory, so a member that loses its disk cannot bootstrap again. `core.cluster.startup` decides
+whether the responses at the --join URLs rule out an existing cluster.
 """
 
 import os
@@ -12,9 +12,8 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 
-from petcd.client import methods
-from petcd.client.errors import ClientError, DeadlineExceeded, is_transient
 from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.startup import bootstrap_obstacle
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry
@@ -22,17 +21,15 @@ from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
+from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.start.bootstrap import check_unused, has_run
+from petcd.server.start.bootstrap_expect import was_in_cluster
 from petcd.server.start.discovery.methods import is_wanted
 from petcd.server.start.first_start import first_start
 from petcd.server.start.initial_cluster import bootstrap_members
-from petcd.server.start.join_link import open_channel, read_record
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
 from petcd.storage.datadir import UNFINISHED, DataDir
 from petcd.transport.http1.client import HttpClient
-
-# How long to wait for a response from the --join URLs.
-PROBE_TIMEOUT_S = 2.0
 
 
 async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines) -> None:
@@ -53,11 +50,7 @@ async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines)
             log.info("not bootstrapping: the member already has data", data_dir=config.data_dir)
             return
         check_unused(data_dir)
-        if read_record(config) is not None or await _does_cluster_respond(config):
-            raise ConfigError(
-                "not bootstrapping: a cluster already exists at the --join URLs; start this member "
-                "without --bootstrap-only to join that cluster"
-            )
+        await _check_no_cluster(config)
         start = await first_start(config, peers, log)
         shutil.rmtree(member_path)
     identity, entries = start.identity, _first_entries(start.initial_members)
@@ -93,16 +86,13 @@ def _first_entries(members: Sequence[MemberInfo]) -> list[Entry]:
     return entries
 
 
-async def _does_cluster_respond(config: ServerConfig) -> bool:
-    """Whether a server responds at a --join URL, even if only with an error."""
-    if not config.join.urls:
-        return False
-    channel = open_channel(replace(config.join, user=""))
-    try:
-        await channel.unary(methods.MEMBER_LIST, b"", PROBE_TIMEOUT_S)
-    except ClientError as error:
-        # A server that fails the TLS handshake exists, too.
-        return not isinstance(error, DeadlineExceeded) or not is_transient(error)
-    finally:
-        await channel.close()
-    return True
+async def _check_no_cluster(config: ServerConfig) -> None:
+    if was_in_cluster(config):
+        raise ConfigError(
+            f"not bootstrapping: {config.data_dir} shows that a cluster already exists; start this "
+            "member without --bootstrap-only to join that cluster"
+        )
+    async with join_client(config.join) as client:
+        responses = await fetch_reports(client, config.join.urls, config.request_timeout_s)
+    if obstacle := bootstrap_obstacle(config.bootstrap_expect, responses):
+        raise ConfigError(f"not bootstrapping: {obstacle}")

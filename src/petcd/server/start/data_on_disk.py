@@ -1,24 +1,35 @@
 """Opens, locks and releases a member's data directory. What happens depends on its contents:
 
 etcd's data   is converted first, if --take-over is set
-a WAL         the member restarts; after a snapshot restore this may be its first run
+a WAL         the member restarts, or sets the data aside if the stored ID is no longer its own
 nothing       the member gets its identity from discovery or from the other members, or joins
+
+Converting and loading run in a thread, so that the event loop can serve health checks.
 """
 
+import asyncio
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from petcd.core.cluster import MemberInfo
-from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.integrity.salvage import with_losses
 from petcd.server.observability.log import Logger
+from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_port import peer_dial_timeout_s
 from petcd.server.process.certificates import PeerTls, peer_tls_for
 from petcd.server.start.bootstrap import check_unused, create_member, has_run, restart
+from petcd.server.start.bootstrap_expect import (
+    agree_on_members,
+    confirm_members,
+    was_in_cluster,
+    with_members,
+)
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.discovery.methods import discovered
 from petcd.server.start.first_start import FirstStart, check_restored, first_start
+from petcd.server.start.identity import check_identity
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.join_link import join_cluster, read_record
 from petcd.server.start.opening import Opened
@@ -26,6 +37,7 @@ from petcd.server.start.repair import NamedByAlarm, RepairFailed, repair
 from petcd.server.start.take_over import describe_plan, needs_take_over, take_over
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt
+from petcd.storage.old_data import begin_setting_aside, finish_setting_aside
 from petcd.transport.http1.client import HttpClient
 
 
@@ -36,6 +48,7 @@ class DataOnDisk:
         self._config = config
         self._log = log
         self._data_dir: DataDir | None = None
+        self._loaded: Opened | None = None  # until `open` has returned it
 
     @property
     def snap_path(self) -> str:
@@ -44,32 +57,76 @@ class DataOnDisk:
         return self._data_dir.snap_path
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None]
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Open or create the data directory, as specified by `Data.open`.
 
         Raises ConfigError, OSError and the errors of `petcd.storage`.
         """
-        log = self._log
-        self._maybe_take_over()
-        config = self._config = await discovered(self._config, log)
+        if self._config.take_over:
+            await _in_thread(self._maybe_take_over)
+        state.enter(Phase.BOOTSTRAPPING, "discovering the initial members")
+        self._config = await discovered(self._config, self._log)
+        state.enter(Phase.LOADING)
+        data_dir = self._lock()
+        peers = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
+        hosts: Sequence[MemberInfo] = ()
+        try:
+            if has_run(data_dir) and (why := await self._reopen(data_dir, peers, progress, state)):
+                self._log.warn("joining the cluster with a new member ID", reason=why)
+                self._unload(state)
+                begin_setting_aside(data_dir)
+                data_dir = self._lock()
+            if self._loaded is None:
+                check_unused(data_dir)
+                first = await self._first_start(peers, state)
+                self._loaded = create_member(self._config, data_dir, first, progress)
+                state.initial, hosts = confirm_members(self._config), first.hosts
+            await peers.close()
+        except BaseException:
+            self._unload(state)
+            await peers.close()
+            raise
+        opened, self._loaded = self._loaded, None
+        return self._config, self._with_join_record(opened), hosts
+
+    def _lock(self) -> DataDir:
+        config, log = self._config, self._log
         data_dir = self._data_dir = DataDir(path=config.data_dir, wal_dir=config.wal_dir)
         for name in data_dir.strays:
             log.warn("found invalid file under data directory", filename=name, dir=data_dir.path)
-        if not has_run(data_dir):
-            check_unused(data_dir)
-            first = await self._first_start(tls)
-            opened = create_member(config, data_dir, first, progress)
-            return config, self._with_join_record(opened), first.hosts
-        opened = await self._restart(data_dir, tls, progress)
+        if path := finish_setting_aside(data_dir):
+            log.warn("set the old data aside", path=path, advice="delete it once it is not needed")
+        return data_dir
+
+    async def _reopen(
+        self,
+        data_dir: DataDir,
+        peers: HttpClient,
+        progress: Callable[[int], None],
+        state: MemberState,
+    ) -> str:
+        """Load the existing data. Return why the member cannot use the stored ID, or ""."""
+        config, log = self._config, self._log
+        state.initial = confirm_members(config)
+        opened = self._loaded = await self._restart(data_dir, peers, progress, state)
+        state.member = opened.member
         if not config.join.urls and is_outdated(config, opened.member.membership.members()):
             log.info(
                 "ignoring --initial-cluster after the first start; "
                 "use etcdctl member update to change a member's peer URLs",
                 initial_cluster=config.initial_cluster,
             )
-        await self._check_restored(opened, tls)
-        return config, self._with_join_record(opened), ()
+        if config.force_new_cluster:
+            return ""
+        await check_restored(opened, peers)
+        return await check_identity(config, opened.member, peers, state, log)
+
+    def _unload(self, state: MemberState) -> None:
+        opened, self._loaded, state.member = self._loaded, None, None
+        if opened is not None:
+            opened.wal.close()
+            opened.backend.close()
 
     def _with_join_record(self, opened: Opened) -> Opened:
         record = read_record(self._config) if self._config.join.urls else None
@@ -85,41 +142,49 @@ class DataOnDisk:
             await client.close()
 
     async def _restart(
-        self, data_dir: DataDir, tls: PeerTls, progress: Callable[[int], None]
+        self,
+        data_dir: DataDir,
+        peers: HttpClient,
+        progress: Callable[[int], None],
+        state: MemberState,
     ) -> Opened:
         """Open the existing data, replacing a corrupt database with a copy of the leader's.
 
         Raises BackendCorrupt if no copy is available, and any error of `restart`.
         """
-        config, log = self._config, self._log
-        checks_alarm = not config.force_new_cluster
+        config, log = with_members(self._config, state.initial), self._log
+
+        async def load(*, checks_alarm: bool = False) -> Opened:
+            def work() -> None:
+                self._loaded = restart(config, data_dir, log, progress, checks_alarm=checks_alarm)
+
+            await _in_thread(work)
+            assert self._loaded is not None
+            return self._loaded
+
         try:
-            return restart(config, data_dir, log, progress, checks_alarm=checks_alarm)
+            return await load(checks_alarm=not config.force_new_cluster)
         except BackendCorrupt as corruption:
             if config.force_new_cluster:
                 raise with_losses(corruption) from None
             try:
-                await self._repair(data_dir, tls, corruption.why)
+                await self._repair(data_dir, peers, corruption.why)
             except RepairFailed as error:
                 why = f"{corruption.why}; not repaired: {error}"
                 raise with_losses(BackendCorrupt(corruption.path, why)) from corruption
         except NamedByAlarm as alarm:
             why = "its hash differs from the majority's"
             try:
-                await self._repair(data_dir, tls, why, alarm)
+                await self._repair(data_dir, peers, why, alarm)
             except RepairFailed as error:
                 log.warn("this member has a CORRUPT alarm and was not repaired", error=str(error))
-                return replace(restart(config, data_dir, log, progress), unrepaired=str(error))
-        return replace(restart(config, data_dir, log, progress), is_repaired=True)
+                return replace(await load(), unrepaired=str(error))
+        return replace(await load(), is_repaired=True)
 
     async def _repair(
-        self, data_dir: DataDir, tls: PeerTls, why: str, alarm: NamedByAlarm | None = None
+        self, data_dir: DataDir, peers: HttpClient, why: str, alarm: NamedByAlarm | None = None
     ) -> None:
-        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
-        try:
-            aside = await repair(self._config, data_dir, client, alarm)
-        finally:
-            await client.close()
+        aside = await repair(self._config, data_dir, peers, alarm)
         self._log.warn(
             "replaced the corrupt database with a copy of the leader's",
             damage=why,
@@ -129,40 +194,30 @@ class DataOnDisk:
 
     def _maybe_take_over(self) -> None:
         config, log = self._config, self._log
-        if config.take_over and needs_take_over(config.data_dir):
+        if needs_take_over(config.data_dir):
             log.info("taking over the data of an etcd server", data_dir=config.data_dir)
             done = take_over(config.data_dir, config.wal_dir)
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
-    async def _check_restored(self, opened: Opened, tls: PeerTls) -> None:
-        """Raise ConfigError if this data directory was just restored from a snapshot, but its
-        member ID is already in use.
-
-        The ID counts as in use if a running cluster reports that a member with this ID has already
-        started.
-        """
-        if self._config.force_new_cluster:
-            return
-        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
-        try:
-            await check_restored(opened, client)
-        except ConfigError:
-            opened.wal.close()
-            opened.backend.close()
-            raise
-        finally:
-            await client.close()
-
-    async def _first_start(self, tls: PeerTls) -> FirstStart:
+    async def _first_start(self, peers: HttpClient, state: MemberState) -> FirstStart:
         """Determine this member's identity for its first start, contacting its peers if needed."""
-        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
-        try:
-            find = join_cluster if self._config.join.urls else first_start
-            return await find(self._config, client, self._log)
-        finally:
-            await client.close()
+        config, log = self._config, self._log
+        if config.join.urls:
+            state.is_empty = not was_in_cluster(config)
+            may_bootstrap = config.bootstrap_expect and state.is_empty
+            initial = await agree_on_members(config, state, log) if may_bootstrap else ()
+            if not initial:
+                return await join_cluster(config, peers, log, state)
+            config = with_members(config, initial)
+        return await first_start(config, peers, log)
 
     def close(self) -> None:
         """Unlock the data directory."""
         if self._data_dir is not None:
             self._data_dir.close()
+
+
+async def _in_thread(work: Callable[[], None]) -> None:
+    """Run `work` in a thread. A cancellation waits for `work`, which needs the directory's lock."""
+    with ThreadPoolExecutor(1, "loading") as thread:
+        await asyncio.wrap_future(thread.submit(work))

@@ -15,14 +15,16 @@ from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.credentials import Credentials
 from petcd.client.aio.io import Io
+from petcd.client.dialing import STAGGER_S
 from petcd.client.endpoint import AddressError, parse_endpoint
-from petcd.client.errors import Unavailable
+from petcd.client.errors import ClientError, Unavailable
 from petcd.client.tls import ClientTls, TlsError
 from petcd.core.cluster import MemberInfo
 from petcd.server.autopilot.links import LINKS_PATH
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import JoinConfig, ServerConfig
 from petcd.server.observability.log import LogLines
+from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.rafthttp.errors import PeerError
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
@@ -30,6 +32,8 @@ from petcd.server.start.joining import Joining, JoinRecord
 from petcd.storage.files import replace_file
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
+from petcd.wire.cluster import MemberListResponse
+from petcd.wire.codec import DecodeError
 
 PASSWORD_BYTES_MAX = 4096
 # The time limit for listing the members, in addition to one election timeout. The limit is short,
@@ -46,6 +50,7 @@ class JoinLink:
         self._peers = peers
         self._timeout_s = config.request_timeout_s
         self._list_timeout_s = LIST_TIMEOUT_S + config.election_ms / 1000
+        self._list_timeout_s += STAGGER_S * len(config.join.urls)  # to dial past starting members
         self._checked_cluster_id = 0
 
     def now_s(self) -> float:
@@ -123,7 +128,9 @@ async def join_link(config: ServerConfig, peers: HttpClient) -> AsyncIterator[Jo
         await link.close()
 
 
-async def join_cluster(config: ServerConfig, peers: HttpClient, log: LogLines) -> FirstStart:
+async def join_cluster(
+    config: ServerConfig, peers: HttpClient, log: LogLines, state: MemberState
+) -> FirstStart:
     """Add a member without data to the cluster, as a learner. Raises ConfigError and OSError."""
     try:
         read_peer_urls(config.initial_advertise_peer_urls)
@@ -131,11 +138,24 @@ async def join_cluster(config: ServerConfig, peers: HttpClient, log: LogLines) -
         raise ConfigError(f"--initial-advertise-peer-urls: {error}") from None
 
     def save(record: JoinRecord) -> None:
+        state.is_empty = False
         replace_file(_record_path(config), json.dumps(record._asdict()).encode() + b"\n")
 
+    state.enter(Phase.JOINING)
     log.info("joining a cluster", urls=list(config.join.urls))
     async with join_link(config, peers) as link:
-        return await Joining(config, link, log).add(read_record(config), save)
+        joining = Joining(config, link, log, lambda why: state.enter(Phase.JOINING, why))
+        return await joining.add(read_record(config), save)
+
+
+async def peer_urls_at_join(config: ServerConfig, peers: HttpClient) -> list[str]:
+    """Return the peer URLs of the cluster at the --join URLs, or none if they are unavailable."""
+    if config.join.urls:
+        with suppress(ConfigError, ClientError, DecodeError):
+            async with join_link(config, peers) as link:
+                listed = MemberListResponse.decode(await link.call(methods.MEMBER_LIST, b""))
+                return [url for member in listed.members for url in member.peerURLs]
+    return []
 
 
 def read_record(config: ServerConfig) -> JoinRecord | None:
@@ -157,7 +177,11 @@ def _record_path(config: ServerConfig) -> str:
 def _tls(join: JoinConfig) -> ClientTls:
     files = join.tls
     return ClientTls(
-        "h2", ca_file=files.trusted_ca_file, cert_file=files.cert_file, key_file=files.key_file
+        "h2",
+        ca_file=files.trusted_ca_file,
+        cert_file=files.cert_file,
+        key_file=files.key_file,
+        verify=join.verify,
     )
 
 

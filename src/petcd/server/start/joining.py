@@ -102,7 +102,15 @@ class Joining:
     a retry cannot help.
     """
 
-    def __init__(self, config: ServerConfig, link: Link, log: LogLines) -> None:
+    def __init__(
+        self,
+        config: ServerConfig,
+        link: Link,
+        log: LogLines,
+        on_wait: Callable[[str], None] = lambda reason: None,
+    ) -> None:
+        """`on_wait` receives the reason for each pause."""
+        self._on_wait = on_wait
         self._applicant = Applicant(config.name, tuple(sorted(config.initial_advertise_peer_urls)))
         self._learners_max = config.max_learners
         self._election_s = config.election_ms / 1000
@@ -231,6 +239,7 @@ class Joining:
     async def _wait(self, message: str, obstacle: Exception) -> None:
         """Log the obstacle and pause. Raises ConfigError if the obstacle is permanent."""
         reason = _explain(obstacle) if isinstance(obstacle, ClientError) else str(obstacle)
+        self._on_wait(reason)
         now_s = self._link.now_s()
         if reason != self._reported[0] or now_s - self._reported[1] >= REPORT_S:
             self._reported = (reason, now_s)

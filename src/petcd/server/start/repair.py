@@ -52,7 +52,8 @@ from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.meta import load_applied, load_conf_state, save_wal_start
 from petcd.core.member.v2.markers import mark_noted
 from petcd.core.raft.changes import decode_conf_change
-from petcd.core.raft.types import ConfChange, EntryType, HardState
+from petcd.core.raft.errors import ConfChangeCorrupt
+from petcd.core.raft.types import ConfChange, Entry, EntryType, HardState
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.integrity.salvage import read_hints
@@ -60,6 +61,7 @@ from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity, names_oth
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash, RemoteCluster
 from petcd.server.start.first_start import clusters_at
 from petcd.server.start.initial_cluster import parse_initial_cluster
+from petcd.server.start.join_link import peer_urls_at_join
 from petcd.server.start.member_directory import Position
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.data_format import write_format
@@ -204,9 +206,12 @@ async def repair(
     stored = [
         url for one in hints.members if one.id != intact.identity.NodeID for url in one.peer_urls
     ]
-    others = sorted({*(alarm.peer_urls if alarm else stored), *known_urls(config, intact)})
+    listed = {*await peer_urls_at_join(config, client)} - {*config.initial_advertise_peer_urls}
+    others = sorted({*(alarm.peer_urls if alarm else stored), *known_urls(config, intact), *listed})
     if not others:
-        raise RepairFailed("no peer URL is known; list a running member in --initial-cluster")
+        raise RepairFailed(
+            "no peer URL is known; list a running member in --initial-cluster or --join"
+        )
     path = os.path.join(data_dir.snap_path, "repair" + ARRIVED_SUFFIX)
     clock_s = asyncio.get_running_loop().time
     until_s = clock_s() + ALARM_RETRY_TIMEOUT_S if alarm else inf
@@ -236,13 +241,20 @@ def known_urls(config: ServerConfig, intact: IntactWal) -> list[str]:
         urls.update(
             url for of in parse_initial_cluster(config.initial_cluster).values() for url in of
         )
-    for entry in intact.replay.entries:
-        if entry.type == EntryType.CONF_CHANGE:
-            change = decode_conf_change(entry)
-            if isinstance(change, ConfChange) and change.context:
-                with suppress(ValueError):
-                    urls.update(MemberInfo.from_json(change.context).peer_urls)
+    urls.update(url for member in members_in(intact.replay.entries) for url in member.peer_urls)
     return sorted(urls - {*config.initial_advertise_peer_urls, *config.listen_peer_urls})
+
+
+def members_in(entries: Sequence[Entry]) -> list[MemberInfo]:
+    """Return the members whose peer URLs are set by membership changes among `entries`."""
+    found = []
+    for entry in entries:
+        if entry.type == EntryType.CONF_CHANGE:
+            with suppress(ValueError, ConfChangeCorrupt):
+                change = decode_conf_change(entry)
+                if isinstance(change, ConfChange):
+                    found.append(MemberInfo.from_json(change.context))
+    return [member for member in found if member.peer_urls]
 
 
 async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: str) -> None:

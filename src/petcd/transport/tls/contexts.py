@@ -117,11 +117,11 @@ class ServerTls(_ReloadingTls["ServerContext"]):
 
     other = "the client"
 
-    def new_session(self) -> ServerSession:
+    def new_session(self, *, prefers_http1: bool = False) -> ServerSession:
         """The TLS state for a newly accepted connection."""
         from petcd.transport.tls.server_session import ServerSession
 
-        return ServerSession(self.context())
+        return ServerSession(self.context(), prefers_http1)
 
     def rejection(self, session: ServerSession) -> str | None:
         """Return the reason to reject a client after a completed handshake, or None."""

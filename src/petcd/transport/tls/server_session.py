@@ -76,11 +76,11 @@ class ServerContext:
 class ServerSession:
     """One client's TLS connection. The caller moves bytes between this object and the socket."""
 
-    def __init__(self, context: ServerContext) -> None:
+    def __init__(self, context: ServerContext, prefers_http1: bool = False) -> None:
         self._verifier = context.verifier
         self._tls = SSL.Connection(context.openssl)
         self._tls.set_accept_state()
-        self._tls.set_app_data(_Screening(context.verifier))
+        self._tls.set_app_data(_Screening(context.verifier, prefers_http1))
         self._records = RecordIo(self._tls, context.buffer)
         self._partial_record = b""
         self._unread_records = 0
@@ -191,7 +191,8 @@ class _Screening:
     yet trusted: `Verifier` checks the whole chain after the handshake.
     """
 
-    def __init__(self, verifier: Verifier | None) -> None:
+    def __init__(self, verifier: Verifier | None, prefers_http1: bool) -> None:
+        self.prefers_http1 = prefers_http1  # for the handshake's other callback
         self._verifier = verifier
         self.rejection: str | None = None
 
@@ -227,7 +228,9 @@ def _screen(tls: SSL.Connection, certificate: crypto.X509, code: int, depth: int
     return bool(ok) or depth > 0 or screening.may_continue(certificate, code)
 
 
-def _select_protocol(_: SSL.Connection, offered: list[bytes]) -> bytes:
+def _select_protocol(tls: SSL.Connection, offered: list[bytes]) -> bytes:
+    if tls.get_app_data().prefers_http1 and b"http/1.1" in offered:
+        return b"http/1.1"
     for protocol in map(str.encode, PROTOCOLS):
         if protocol in offered:
             return protocol

@@ -164,7 +164,9 @@ class TlsSocket(asyncio.Protocol):
         data, self._queued = self._queued, b""
         if len(data) > _QUEUED_BYTES_MAX:
             self._socket.resume_reading()
-        session = self._session = self._session or self._tls.new_session()
+        session = self._session = self._session or self._tls.new_session(
+            prefers_http1=self._listener.holds_http2
+        )
         session.receive(data)
         if self._advance_handshake(session):
             self._deliver()

@@ -28,7 +28,7 @@ class FakeMembership:
 class FakeMember:
     def __init__(self):
         self.id = US
-        self.is_leader = False
+        self.is_leader = self.is_sole_voter = False
         self.membership = FakeMembership()
         self.stepped = []
         self.node = self

@@ -1,0 +1,123 @@
+"""What a member is doing, from the start of its process: `GET /petcd/state`.
+
+    loading -> (bootstrapping) -> (joining) -> waiting -> (joining, as a learner) -> ready
+
+Operators read the state, and starting members decide by it (`server.peers.member_reports`). The
+route needs no credentials, so a running member identifies its peers only by ID while authentication
+is enabled, as its metrics do.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from enum import StrEnum
+
+from petcd.base.prometheus import Family
+from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.ids import parse_id
+from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.startup import Candidate, shares_url, standing_of
+from petcd.core.member import Member
+
+
+class Phase(StrEnum):
+    """The steps of a member's startup."""
+
+    LOADING = "loading"
+    BOOTSTRAPPING = "bootstrapping"
+    JOINING = "joining"
+    WAITING = "waiting"
+    READY = "ready"
+
+
+class MemberState:
+    """The state of one member. `core.cluster.startup.Report` explains the public attributes.
+
+    Attributes:
+        member: Set once the data is loaded.
+        is_connected: Set once Raft runs. Whether the peer with the given ID is connected.
+    """
+
+    def __init__(self) -> None:
+        self.member: Member | None = None
+        self.is_connected: Callable[[int], bool] | None = None
+        self.is_empty = False
+        self.candidate: Candidate | None = None
+        self.sees: tuple[str, ...] = ()
+        self.initial: tuple[Candidate, ...] = ()
+        self._phase, self._reason = Phase.LOADING, ""
+
+    def enter(self, phase: Phase, reason: str = "") -> None:
+        """Record the current step, and why that step has not finished."""
+        self._phase, self._reason = phase, reason
+
+    def why_not_ready(self) -> str:
+        """Return the step and its reason, or "" if the member serves clients."""
+        if self._phase is Phase.READY:
+            return ""
+        return f"{self._phase}: {reason}" if (reason := self.reason()) else str(self._phase)
+
+    def reason(self) -> str:
+        """Return what the member is waiting for, or ""."""
+        member, is_connected = self.member, self.is_connected
+        if member is None or is_connected is None or member.leader_id:
+            return self._reason
+        missing = [
+            format_id(peer.id) if member.applier.users.enabled else _label(peer)
+            for peer in member.membership.members()
+            if not (peer.is_learner or peer.id == member.id or is_connected(peer.id))
+        ]
+        return "no leader" + (f"; not connected to {', '.join(missing)}" if missing else "")
+
+    def describe(self, query: Mapping[str, Sequence[str]]) -> dict[str, object]:
+        """Return the JSON response. Raises ValueError if the parameter `member` is not an ID."""
+        body: dict[str, object] = {
+            "state": self._phase,
+            "reason": self.reason(),
+            "empty": self.is_empty,
+        }
+        if self.is_empty and self.candidate is not None:
+            body.update(candidate=self.candidate, sees=self.sees)
+        member = self.member
+        if member is None:
+            return body
+        log = member.node.raft.log
+        body.update(
+            cluster_id=format_id(member.membership.cluster_id),
+            member_id=format_id(member.id),
+            raft_running=self.is_connected is not None,
+            has_leader=bool(member.leader_id),
+            last_term=log.last_term(),
+            last_index=log.last_index(),
+            applied_index=member.applied_index,
+        )
+        is_forming = not all(peer.client_urls for peer in member.membership.members())
+        if self.initial and is_forming and not member.applier.users.enabled:
+            body["initial"] = self.initial
+        return {**body, **_about_requester(member, query)} if "member" in query else body
+
+    def families(self) -> list[Family]:
+        """Return the state as a metric."""
+        text = "1 for the startup step that this member is in, 0 for the other steps."
+        return [
+            Family(
+                "petcd_member_state",
+                text,
+                "gauge",
+                ("state",),
+                [((str(phase),), int(phase is self._phase)) for phase in Phase],
+            )
+        ]
+
+
+def _label(member: MemberInfo) -> str:
+    return f"{member.name or format_id(member.id)} ({','.join(member.peer_urls)})"
+
+
+def _about_requester(member: Member, query: Mapping[str, Sequence[str]]) -> dict[str, object]:
+    asked_id, membership = parse_id(query["member"][0]), member.membership
+    applicant = Applicant(query.get("name", [""])[0], tuple(query.get("peer", ())))
+    progress = member.node.raft.tracker.progress.get(asked_id) if member.is_leader else None
+    return {
+        "standing": standing_of(membership, asked_id, applicant),
+        "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
+        "acknowledged": 0 if progress is None else progress.match,
+    }

@@ -1,0 +1,100 @@
+"""`--bootstrap-expect`: agrees on the initial members with the members at the --join URLs.
+
+The result is an --initial-cluster and a token, as from discovery. `core.cluster.startup` has the
+rules. The file `member/bootstrap` lets a member resume after a crash:
+
+    {"nonce": N}                  before the member first offers itself
+    {"nonce": N, "initial": ...}  before the WAL is created
+    {"initial": ...}              before Raft runs; a member that loses its WAL needs a new nonce
+"""
+
+import json
+import os
+import secrets
+from contextlib import suppress
+from dataclasses import replace
+
+from petcd.core.cluster.startup import (
+    Action,
+    Candidate,
+    bootstrap_token,
+    decide_bootstrap,
+    nonces_seen,
+)
+from petcd.server.config.settings import ServerConfig
+from petcd.server.observability.log import LogLines
+from petcd.server.observability.member_state import MemberState, Phase
+from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client, read_candidates
+from petcd.server.start.join_link import read_record
+from petcd.storage.files import replace_file
+from petcd.storage.old_data import has_old_data
+
+
+def was_in_cluster(config: ServerConfig) -> bool:
+    """Whether a data directory without a WAL shows that a cluster has existed."""
+    nonce, initial = _read(config)
+    has_lost_wal = bool(initial) and not nonce
+    return has_lost_wal or read_record(config) is not None or has_old_data(config.data_dir)
+
+
+async def agree_on_members(
+    config: ServerConfig, state: MemberState, log: LogLines
+) -> tuple[Candidate, ...]:
+    """Wait for the initial members. Return none if this member must join an existing cluster.
+
+    Raises ConfigError and OSError.
+    """
+    nonce, expected = _read(config)[0] or secrets.token_hex(16), config.bootstrap_expect
+    _write(config, nonce=nonce)
+    own = Candidate(config.name, tuple(sorted(config.initial_advertise_peer_urls)), nonce)
+    state.candidate = own
+    state.enter(Phase.BOOTSTRAPPING)
+    waiting = Waiting(state, Phase.BOOTSTRAPPING, log, "waiting to join or bootstrap the cluster")
+    async with join_client(config.join) as client:
+        while True:
+            responses = await fetch_reports(client, config.join.urls, config.request_timeout_s)
+            decision = decide_bootstrap(own, expected, responses)
+            if decision.action is not Action.WAIT:
+                state.is_empty = False
+                break
+            state.sees = nonces_seen(expected, responses)
+            await waiting.pause(decision.reason)
+    if decision.initial:
+        _write(config, nonce=nonce, initial=decision.initial)
+        log.info("bootstrapping a cluster", members=[each.name for each in decision.initial])
+    return decision.initial
+
+
+def confirm_members(config: ServerConfig) -> tuple[Candidate, ...]:
+    """Discard the nonce of a member that has a WAL, and return the agreed members, if any."""
+    nonce, initial = _read(config)
+    if nonce:
+        _write(config, initial=initial)
+    return initial
+
+
+def with_members(config: ServerConfig, initial: tuple[Candidate, ...]) -> ServerConfig:
+    """Return the configuration of a static bootstrap of `initial`, if that includes this member."""
+    if all(each.name != config.name for each in initial):
+        return config
+    return replace(
+        config,
+        initial_cluster=",".join(f"{each.name}={u}" for each in initial for u in each.peer_urls),
+        initial_cluster_token=bootstrap_token(initial),
+    )
+
+
+def _read(config: ServerConfig) -> tuple[str, tuple[Candidate, ...]]:
+    """Return the nonce and the initial members. An unreadable file only costs a new nonce."""
+    with suppress(OSError, ValueError, TypeError), open(_path(config), "rb") as file:
+        record = dict(json.load(file))
+        return str(record.get("nonce", "")), read_candidates(record.get("initial", ()))
+    return "", ()
+
+
+def _write(config: ServerConfig, **record: object) -> None:
+    replace_file(_path(config), json.dumps(record).encode() + b"\n")
+
+
+def _path(config: ServerConfig) -> str:
+    return os.path.join(config.data_dir, "member", "bootstrap")

@@ -1,0 +1,248 @@
+"""Members on real sockets: early responses, --bootstrap-expect, and the identity check."""
+
+import asyncio
+import http.client
+import json
+import shutil
+import socket
+import ssl
+import threading
+from contextlib import closing, suppress
+
+import pytest
+
+from petcd.embedded import in_process
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import load_config
+from petcd.server.observability.log import Logger
+from petcd.server.start import data_on_disk
+from petcd.server.start.opening import DataUnusable
+from petcd.transport.event_loop import new_event_loop
+from petcd.transport.http2.frame_format import PREFACE
+from testkit.polling import wait_until
+from testkit.ports import free_port
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+
+TIMEOUT_S = 90
+FLAGS = ("--heartbeat-interval=30", "--election-timeout=300", "--strict-reconfig-check=false")
+PAIR = '{"key":"aw==","value":"dg=="}'
+
+
+def unverified():
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols(["h2", "http/1.1"])
+    return context
+
+
+class Machine:
+    def __init__(self, loop, directory, scheme):
+        self.loop, self.directory, self.port, self.run = loop, directory, free_port(), None
+        self.url, self.peer = (f"{scheme}://127.0.0.1:{port}" for port in (self.port, free_port()))
+        self.flags = [*FLAGS, f"--name={directory.name}", f"--data-dir={directory}/data"]
+        self.flags += [f"--{way}-client-urls={self.url}" for way in ("listen", "advertise")]
+        self.flags += [f"--{way}-peer-urls={self.peer}" for way in ("listen", "initial-advertise")]
+
+    def start(self, *flags):
+        self.is_ready, self._stop = threading.Event(), asyncio.Event()
+        work = in_process.run(load_config([*self.flags, *flags], {}), self.is_ready.set, self._stop)
+        self.run = asyncio.run_coroutine_threadsafe(work, self.loop)
+        return self
+
+    def ready(self):
+        wait_until(lambda: self.is_ready.is_set() or self.run.done(), self.state)
+        assert self.is_ready.is_set(), self.run.result()
+        return self
+
+    def stop(self):
+        if self.run is not None:
+            self.loop.call_soon_threadsafe(self._stop.set)
+            self.run.exception(TIMEOUT_S)
+        return self
+
+    def send(self, target, body=None, port=0):
+        connection = http.client.HTTPConnection("127.0.0.1", port or self.port, timeout=TIMEOUT_S)
+        connection.request("GET" if body is None else "POST", target, body)
+        return connection
+
+    def http(self, target, body=None, port=0):
+        with closing(self.send(target, body, port)) as connection:
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def state(self):
+        with suppress(OSError):
+            return json.loads(self.http("/petcd/state")[1])
+        return {}
+
+    def waits(self, text):
+        wait_until(lambda: text in self.state().get("reason", ""), self.state)
+
+    def put(self):
+        wait_until(lambda: self.http("/v3/kv/put", PAIR)[0] == 200)
+
+    def has_value(self):
+        return "dg==" in self.http("/v3/kv/range", '{"key":"aw==","serializable":true}')[1]
+
+
+@pytest.fixture
+def machines(tmp_path):
+    loop, made = new_event_loop(), []
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
+    thread.start()
+
+    def make(names, scheme="http"):
+        made.extend(Machine(loop, tmp_path / name, scheme) for name in names)
+        return made[-len(names) :]
+
+    yield make
+    for machine in made:
+        machine.stop()
+    loop.call_soon_threadsafe(loop.stop)
+    thread.join()
+    loop.close()
+
+
+def expecting(members):
+    return f"--join={','.join(m.url for m in members)}", f"--bootstrap-expect={len(members)}"
+
+
+def form(members):
+    for member in members:
+        member.start(*expecting(members))
+    for member in members:
+        member.ready()
+    members[0].put()
+    return expecting(members)
+
+
+def assert_alive_but_not_ready(machine, port=0):
+    paths = ("/livez", "/health?serializable=true", "/health", "/readyz")
+    assert [machine.http(path, port=port)[0] for path in paths] == [200, 200, 503, 503]
+    assert "\netcd_server_has_leader 0" in machine.http("/metrics", port=port)[1]
+
+
+def test_without_a_quorum_probes_are_served_and_other_requests_wait(machines):
+    (a, b), metrics = machines("ab"), free_port()
+    members = f"--initial-cluster=a={a.peer},b={b.peer}"
+    a.start(members, f"--listen-metrics-urls=http://127.0.0.1:{metrics}")
+    a.waits(f"no leader; not connected to b ({b.peer})")
+    with (
+        closing(a.send("/v3/maintenance/status", "{}")) as waiting,
+        socket.create_connection(("127.0.0.1", a.port)) as grpc,
+        socket.create_connection(("127.0.0.1", a.port), TIMEOUT_S) as abandoned,
+    ):
+        grpc.sendall(PREFACE), abandoned.sendall(PREFACE)
+        abandoned.shutdown(socket.SHUT_WR)
+        assert abandoned.recv(9) == b""
+        assert_alive_but_not_ready(a)
+        assert_alive_but_not_ready(a, metrics)
+        assert (a.state()["state"], a.state()["last_index"]) == ("waiting", 2)
+        assert a.http("/petcd/state?member=x")[0] == 400
+        with pytest.raises(BlockingIOError):
+            grpc.recv(9, socket.MSG_DONTWAIT)
+        b.start(members)
+        assert waiting.getresponse().status == 200
+        assert grpc.recv(9)[3] == 4  # SETTINGS
+
+
+def test_a_member_responds_while_it_loads(machines, monkeypatch):
+    (a,), proceed, restart = machines("a"), threading.Event(), data_on_disk.restart
+    a.start().ready().stop()
+    monkeypatch.setattr(
+        data_on_disk, "restart", lambda *args, **more: proceed.wait() and restart(*args, **more)
+    )
+    try:
+        assert wait_until(a.start().state)["state"] == "loading"
+        assert_alive_but_not_ready(a)
+    finally:
+        proceed.set()
+    assert a.ready().state()["state"] == "ready"
+
+
+def test_self_signed_members_with_grpc_only_ports_bootstrap_and_join(machines):
+    a, b, c = machines("abc", "https")
+    for each in (a, b, c):
+        http_url = f"https://127.0.0.1:{free_port()}"
+        each.flags += ["--auto-tls", "--peer-auto-tls", f"--listen-client-http-urls={http_url}"]
+
+    def protocol():
+        with (
+            suppress(OSError),
+            socket.create_connection(("127.0.0.1", a.port)) as plain,
+            unverified().wrap_socket(plain) as secure,
+        ):
+            return secure.selected_alpn_protocol()
+
+    a.start(*expecting([a, b]))
+    assert wait_until(protocol) == "http/1.1"  # curl and the kubelet must not wait with gRPC
+    b.start(*expecting([a, b]))
+    c.start(*expecting([a, b])).ready(), a.ready()
+    assert protocol() == "h2"
+
+
+def test_a_cluster_needs_all_members_and_never_forms_beside_a_survivor(machines):
+    a, b, c = members = machines("abc")
+    a.start(*expecting(members)), b.start(*expecting(members))
+    a.waits(f"{c.url} does not respond")
+    assert_alive_but_not_ready(a)
+    a.stop(), b.stop()
+    flags = form(members)
+    (cluster_id,) = {member.state()["cluster_id"] for member in members}
+
+    c.stop()
+    shutil.rmtree(a.stop().directory), shutil.rmtree(b.stop().directory)
+    c.start(*flags).waits("no leader")
+    log = Logger(level="fatal", style="json", outputs=())
+    command = data_on_disk.DataOnDisk(load_config([*a.flags, flags[0]], {}), log)
+    with pytest.raises(ConfigError, match="a cluster already exists"):
+        asyncio.run(command.bootstrap_only())
+    a.start(*flags), b.start(*flags)
+    a.waits(f"{c.url} has data of the cluster {cluster_id}")
+
+    shutil.rmtree(c.stop().directory)
+    assert c.start(*flags).ready().state()["cluster_id"] != cluster_id
+
+
+def test_a_clone_never_takes_the_id_of_the_original(machines):
+    *members, clone = machines("abcd")
+    flags, original = form(members), members[2]
+    old_id = original.state()["member_id"]
+    shutil.copytree(original.stop().directory, clone.directory)
+    original.start(*flags).ready()
+    with pytest.raises(DataUnusable, match=f"the member {old_id} is already running"):
+        clone.start().run.result(TIMEOUT_S)
+    assert clone.start(*flags).ready().state()["member_id"] != old_id
+    assert clone.has_value() and original.state()["member_id"] == old_id
+
+
+def test_a_member_rejoins_after_one_boot_without_its_volume(machines, tmp_path):
+    *_, c = members = machines("abc")
+    c.flags.append(f"--wal-dir={c.directory}/wal")
+    flags = form(members)
+    wait_until(c.has_value)
+    ids = [c.state()["member_id"]]
+    c.stop().directory.rename(tmp_path / "volume")
+    ids.append(c.start(*flags).ready().state()["member_id"])
+    shutil.rmtree(c.stop().directory)
+    (tmp_path / "volume").rename(c.directory)
+    assert c.start(*flags).ready().state()["member_id"] not in ids
+    assert c.has_value()
+
+    (reader,) = machines("r")
+    reader.start(f"--data-dir={c.directory}/data/member.old-1", "--force-new-cluster")
+    assert reader.ready().has_value() and reader.state()["member_id"] == ids[0]
+
+
+def test_a_second_bootstrap_with_the_same_ids_never_becomes_a_voter(machines):
+    a, b, c = members = machines("abc")
+    join = expecting(members)[0]
+    a.start().ready(), b.start(join).ready(), c.start(join).ready()
+    for member in (c, b, a):
+        member.stop()
+    shutil.rmtree(a.directory)
+    a.start().ready().put()
+    b.start(join), c.start(join)
+    assert "another history" in a.run.result(TIMEOUT_S).why
+    assert not b.ready().has_value()
