@@ -124,7 +124,7 @@ spec:
               containerPort: 2380
             - name: metrics
               containerPort: 2381
-          # A member responds once it is a voter in a cluster with a quorum. Wait up to an hour.
+          # /livez responds from the start. Before petcd 0.3.0, it needed a quorum first.
           startupProbe:
             httpGet:
               path: /livez

@@ -69,11 +69,9 @@ class Deployment:
             assert found is not None
             return found
 
-    def is_listening(self) -> bool:
-        try:
-            return all(self.shown("server", name) for name in NAMES)
-        except OSError:
-            return False
+    def is_ready(self) -> bool:
+        logs = [(server.folder / "log").read_text() for server in self.servers.values()]
+        return all("ready to serve" in log for log in logs)
 
     def show_their_files(self) -> bool:
         """Whether all members use the certificates that are in the folder now."""
@@ -112,7 +110,7 @@ def cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Depl
     try:
         for name in NAMES:
             cluster.start(name)
-        wait_until(cluster.is_listening, lambda: [each.log() for each in cluster.servers.values()])
+        wait_until(cluster.is_ready, lambda: [each.log() for each in cluster.servers.values()])
         yield cluster
     finally:
         for server in cluster.servers.values():

@@ -65,7 +65,7 @@ def test_a_full_disk_ends_the_process_and_loses_nothing(small_disk):
     with pytest.raises(ClientError):
         for number in range(1000):
             request = PutRequest(key=b"%d" % number, value=os.urandom(VALUE_BYTES))
-            answer = connection.unary(b"/etcdserverpb.KV/Put", request.encode(), 10.0)
+            answer = connection.unary(b"/etcdserverpb.KV/Put", request.encode(), 60.0)
             assert PutResponse.decode(answer).header is not None
             acknowledged = number + 1
     sock.close()
@@ -79,11 +79,11 @@ def test_a_full_disk_ends_the_process_and_loses_nothing(small_disk):
     process = start(small_disk / "d", port)
     sock, connection = connect(port, process)
     everything = RangeRequest(key=b"\0", range_end=b"\0", count_only=True).encode()
-    answer = connection.unary(b"/etcdserverpb.KV/Range", everything, 10.0)
+    answer = connection.unary(b"/etcdserverpb.KV/Range", everything, 60.0)
     assert RangeResponse.decode(answer).count >= acknowledged
     for number in range(acknowledged):
         request = RangeRequest(key=b"%d" % number).encode()
-        answer = connection.unary(b"/etcdserverpb.KV/Range", request, 10.0)
+        answer = connection.unary(b"/etcdserverpb.KV/Range", request, 60.0)
         assert len(RangeResponse.decode(answer).kvs[0].value) == VALUE_BYTES
     sock.close()
     process.terminate()

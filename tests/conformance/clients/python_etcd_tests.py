@@ -70,7 +70,7 @@ def wait_for_leaders(ports):
             try:
                 urllib.request.urlopen(f"http://127.0.0.1:{port}/v2/members/leader", timeout=5)
                 break
-            except (urllib.error.URLError, ConnectionError):
+            except OSError:
                 if time.monotonic() > ending:
                     raise
                 time.sleep(POLL_S)
