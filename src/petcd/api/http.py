@@ -20,6 +20,7 @@ until the member is ready, as in etcd.
 
 import json
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import chain
 from typing import Protocol
 from urllib.parse import parse_qs, urlsplit
@@ -200,13 +201,13 @@ class HttpEndpoints:
         if self._waiting_bytes + size > WAITING_BYTES_MAX:
             send_text(respond, 503, self._not_ready() + "\n")
             return
-
-        def forget() -> None:
-            del self._waiting[request]
-            self._waiting_bytes -= size
-
-        self._waiting[request], respond.on_close = respond, forget
+        self._waiting[request] = respond
         self._waiting_bytes += size
+        respond.on_close = partial(self._forget, request, size)
+
+    def _forget(self, request: HttpRequest, size: int) -> None:
+        del self._waiting[request]
+        self._waiting_bytes -= size
 
     def _not_ready(self) -> str:
         return f"the member is not ready ({self._state.why_not_ready()})"
