@@ -31,6 +31,16 @@ class Applicant(NamedTuple):
         """Whether `member` has the applicant's peer URLs, and the applicant's name or none yet."""
         return set(member.peer_urls) == set(self.peer_urls) and member.name in ("", self.name)
 
+    def predecessor(self, members: Iterable[MemberInfo]) -> MemberInfo | None:
+        """Return the member that the applicant may replace once that member is silent, if any.
+
+        For a learner that is still joining, the name suffices: a wrong URL may be why it is stuck.
+        """
+        found = self.conflicts(members)
+        if len(found) == 1 and found[0].name == self.name and is_joining(found[0]):
+            return found[0]
+        return next(filter(self.matches, found), None)
+
 
 def marked_for_promotion(plain_id: int) -> int:
     """Return a member ID that marks its learner as a future voter.
@@ -46,6 +56,11 @@ def marked_for_promotion(plain_id: int) -> int:
 def is_meant_to_vote(member: MemberInfo) -> bool:
     """Whether `member` is a voter, or a learner that added itself in order to become a voter."""
     return not member.is_learner or marked_for_promotion(member.id) == member.id
+
+
+def is_joining(member: MemberInfo) -> bool:
+    """Whether `member` is a learner that added itself in order to become a voter."""
+    return member.is_learner and is_meant_to_vote(member)
 
 
 def are_others_a_quorum(

@@ -125,7 +125,7 @@ def _is_catching_up(cluster: Observed, learner: MemberInfo) -> bool:
 def replacement(cluster: Observed, old: MemberInfo, applicant: Applicant, limit: int) -> Step:
     """Return the step for `old`, whose place `applicant` requests. `limit` is the learner limit."""
     wait_s = REPLACE_TIMEOUTS * cluster.election_s
-    if not applicant.matches(old):
+    if applicant.predecessor(cluster.members) != old:
         return Step(WAIT, old, "its name or peer URLs differ from the new member's")
     if set(cluster.blockers) - {old.id}:
         return Step(WAIT, old, OFF)

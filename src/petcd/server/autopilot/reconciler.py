@@ -12,7 +12,7 @@ because only the learner knows that it has applied the log (see `promotion`).
 from collections.abc import Callable
 
 from petcd.core.cluster import ChangeRejected, MemberInfo, format_id, reconciling
-from petcd.core.cluster.joining import Applicant, is_meant_to_vote
+from petcd.core.cluster.joining import Applicant, is_joining
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
 from petcd.core.cluster.reconciling import EXPIRE, PROMOTE, REMOVE, REPLACE, WAIT, Observed, Step
 from petcd.core.member import Member
@@ -133,9 +133,7 @@ class Reconciler:
 
     def _survey(self, cluster: Observed) -> None:
         """Probe the links between the joining learners and the responsive voters."""
-        joining = [
-            m.id for m in cluster.members if m.is_learner and m.is_started and is_meant_to_vote(m)
-        ]
+        joining = [m.id for m in cluster.members if m.is_started and is_joining(m)]
         voters = [m.id for m in cluster.responsive_voters()] if joining else []
         for sources, targets in ((joining, voters), (voters, joining)):
             for source in sources:

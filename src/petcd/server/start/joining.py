@@ -49,6 +49,7 @@ RETRY_S = 0.25
 REPORT_S = 5.0
 _URLS_IN_USE = "etcdserver: Peer URLs already exists"
 _UNHEALTHY = "etcdserver: unhealthy cluster"
+_NOT_READY = "etcdserver: can only promote a learner member which is in sync with leader"
 _DENIED = (errors.PERMISSION_DENIED, errors.USER_EMPTY, "etcdserver: user name not found")
 
 _Response = TypeVar("_Response", bound=Message)
@@ -148,13 +149,13 @@ class Joining:
         return response.header.cluster_id, [_info(member) for member in response.members]
 
     def _predecessor(self, members: Sequence[MemberInfo]) -> MemberInfo | None:
-        """Return the member with this member's name and peer URLs, or None if there is none.
+        """Return the member that this member replaces, or None if there is none.
 
         Raises ConfigError if a member has only the name or only a peer URL of this member.
         """
         applicant = self._applicant
         conflicts = applicant.conflicts(members)
-        old = next((member for member in conflicts if applicant.matches(member)), None)
+        old = applicant.predecessor(members)
         if old is None and conflicts:
             other = conflicts[0]
             raise ConfigError(
@@ -287,6 +288,8 @@ def _explain(error: ClientError) -> str:
         )
     if error.message == _UNHEALTHY:
         return f"{_UNHEALTHY}: enough members must have been connected for five seconds"
+    if error.message == _NOT_READY:
+        return f"{_NOT_READY}; if this lasts, `petcd doctor` shows what the leader is waiting for"
     return error.explain()
 
 

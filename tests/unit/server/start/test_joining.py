@@ -134,6 +134,14 @@ def test_a_partial_match_is_an_error(other):
     assert not cluster.requests
 
 
+def test_a_corrected_peer_url_replaces_the_unfinished_join_unless_the_url_is_taken():
+    stuck = MemberInfo(marked_for_promotion(OLD_ID), ("http://typo:2380",), "new", is_learner=True)
+    cluster = Cluster(stuck)
+    assert cluster.add() == NEW_ID and cluster.requests[0].replaces == stuck.id
+    with pytest.raises(ConfigError, match="already has the member"):
+        Cluster(stuck, own(5, "other")).add()
+
+
 @pytest.mark.parametrize("old", [[], [own(5, "new")]])
 @pytest.mark.parametrize("other_id", [OLD_ID, marked_for_promotion(OLD_ID)])
 def test_a_member_waits_for_a_free_learner_slot_unless_a_reconciler_decides(other_id, old):
