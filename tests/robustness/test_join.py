@@ -23,6 +23,7 @@ from petcd.wire.cluster import (
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from testkit.clusters import call, serves
 from testkit.polling import async_wait_until
+from testkit.ports import free_port
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
 from testkit.servers import Server
 
@@ -203,6 +204,27 @@ async def join_beside_a_standby(servers, kind):
 @pytest.mark.parametrize("kind", ["petcd", "etcd"])
 def test_a_standby_learner_causes_no_rejected_member_add(servers, kind):
     asyncio.run(join_beside_a_standby(servers, kind))
+
+
+async def correct_a_peer_url(servers):
+    first = Server("petcd", "--heartbeat-interval=50", "--election-timeout=500", name="m1")
+    flags = (f"--join=http://127.0.0.1:{first.port}", "--log-level=info")
+    wrong = f"--initial-advertise-peer-urls=http://127.0.0.1:{free_port()}"
+    joiner = Server("petcd", *flags, wrong, name="m2")
+    servers += [first, joiner]
+    first.spawn(), joiner.spawn()
+    await logged(joiner, "what the leader is waiting for")
+    joiner.stop()
+    joiner.flags = flags
+    joiner.spawn()
+    await logged(joiner, "ready to serve client requests")
+    member = (await listed(first))["m2"]
+    assert member.peerURLs == [joiner.peer_url] and not member.isLearner
+
+
+@pytest.mark.timeout(300)
+def test_a_member_with_a_wrong_peer_url_votes_once_its_flag_is_corrected(servers):
+    asyncio.run(correct_a_peer_url(servers))
 
 
 async def keep_a_learner(servers):

@@ -302,6 +302,9 @@ class Server:
                     reason=self._state.reason(),
                     advice="start a majority of the members and check their peer connectivity",
                 )
+                # A member that has not caught up may know no peer that could report its removal.
+                if await self._must_rejoin():
+                    self._process.die(MustRejoin())
         if self.removed.done():
             raise MemberRemoved
         self._log.info(
@@ -314,16 +317,19 @@ class Server:
         if self._removal is None:
             self._removal = asyncio.ensure_future(self._report_removal())
 
-    async def _report_removal(self) -> None:
-        """Resolve `removed`, or end the run of a member that rejoins at its next start."""
+    async def _must_rejoin(self) -> bool:
         assert self._engine is not None and self._peer_port is not None
         config, member, peers = self.config, self._engine.member, self._peer_port.network.client
-        if config.join.urls and await was_removed_automatically(config, member, peers):
+        return bool(config.join.urls) and await was_removed_automatically(config, member, peers)
+
+    async def _report_removal(self) -> None:
+        """Resolve `removed`, or end the run of a member that rejoins at its next start."""
+        if await self._must_rejoin():
             self._process.die(MustRejoin())
             return
         self._log.error(
             "the member has been permanently removed from the cluster",
-            data_dir=config.data_dir,
+            data_dir=self.config.data_dir,
             advice="the data-dir used by this member must be removed before reuse",
         )
         self.removed.set_result(None)

@@ -18,7 +18,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from petcd.core.cluster.ids import format_id
-from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.joining import Applicant, is_joining
 from petcd.core.cluster.membership import MemberInfo, Membership
 
 
@@ -206,8 +206,12 @@ def standing_of(membership: Membership, member_id: int, applicant: Applicant) ->
 
 
 def standing_as(member: MemberInfo, applicant: Applicant) -> Standing:
-    """Return MEMBER or OTHER. A member may change its name or its peer URLs, but not both."""
-    is_same = member.name == applicant.name or shares_url(member, applicant)
+    """Return MEMBER or OTHER. A member may change its name or its peer URLs, but not both.
+
+    A joining learner with new peer URLs starts over, because its promotion checks the listed URLs.
+    """
+    may_move = member.name == applicant.name and not is_joining(member)
+    is_same = may_move or shares_url(member, applicant)
     return Standing.MEMBER if is_same else Standing.OTHER
 
 
@@ -245,6 +249,11 @@ def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -
             "lists this member's peer URL: the data was bootstrapped or restored separately. Move "
             "the data directory away to join that cluster, or stop that cluster to keep this data",
         )
+    has_older = any(report.is_ready and not report.cluster_id for report in reports)
+    if {stored.standing, *(r.standing for r in ours)} == {Standing.UNKNOWN} and not has_older:
+        # The data may be a copy from a member that had only just joined.
+        why = f"neither the data nor a member at the --join URLs lists the member {own_id}"
+        return Decision(Action.WAIT, why)
     return Decision(Action.RUN)
 
 
@@ -254,7 +263,7 @@ def _why_id_is_lost(stored: Stored, reports: Sequence[Report]) -> str:
     standings = {stored.standing, *(report.standing for report in reports)}
     # Any one list may predate a `member update`, so a single match proves the identity.
     if Standing.OTHER in standings and Standing.MEMBER not in standings:
-        return f"the data belongs to the member {own_id}, which has another name and peer URL"
+        return f"the data belongs to the member {own_id}, which has another peer URL"
     if Standing.REMOVED_AUTOMATICALLY in standings:
         return f"the cluster has automatically removed the member {own_id}"
     is_running = any(report.member_id == stored.member_id for report in reports)

@@ -63,7 +63,7 @@ async def check_identity(
     if not config.join.urls:
         # The copy of a one-member cluster has no peers that it could disturb.
         asked = [each for each in asked if each.id == member.id and not stored.is_alone]
-    waiting = Waiting(state, Phase.WAITING, log, "waiting to set the data aside and join again")
+    waiting = Waiting(state, Phase.WAITING, log, "waiting to verify this member's identity")
     while True:
         reports = await _reports(config, member, peers, asked)
         decision = decide_identity(stored, reports, joins=bool(config.join.urls))

@@ -129,3 +129,10 @@ def test_a_member_with_data_checks_its_identity(stored, reports, action):
     is_running = any(report.member_id == stored.member_id for report in reports)
     without_join = decide_identity(stored, reports, joins=False).action
     assert without_join is (Action.REFUSE if is_running else Action.RUN)
+
+
+def test_data_that_does_not_name_its_member_yet_runs_only_once_the_cluster_confirms_the_id():
+    stored = Stored(7, 1, Standing.UNKNOWN, 0)
+    cases = ([], [LED], [LED._replace(standing=Standing.MEMBER)], [Report(is_ready=True)])
+    actions = [decide_identity(stored, reports, joins=True).action for reports in cases]
+    assert actions == [Action.WAIT, Action.WAIT, Action.RUN, Action.RUN]
