@@ -44,7 +44,7 @@ from petcd.storage.errors import BackendCorrupt, StorageError, StorageFailed, Wa
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshots.store import settle_memory
 from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import valid_snapshots
+from petcd.storage.wal.reader import Replay, valid_snapshots
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.router import Router
 from petcd.wire.internal import Metadata
@@ -106,6 +106,22 @@ class SeededHashing(PasswordHashing):
         salt = f"$2b${BCRYPT_COST:02}${letters}."
         found = bcrypt.hashpw(password.encode(), salt.encode())
         self._process.call_later(CHECK_S, finish, context, found)
+
+
+def open_wal(
+    disk: Disk, backend: MemoryBackend, segment_bytes: int
+) -> tuple[tuple[int, int], Wal, Replay]:
+    """Open the WAL of a member that has run before. Returns (its start, the WAL, its contents)."""
+    settle_memory(
+        disk.store,
+        lambda staged: load_applied(staged)[0],
+        lambda index: any(r.index == index for r in valid_snapshots(WAL_DIR, disk)),
+    )
+    start = wal_start(backend, WAL_DIR, disk)
+    wal, replay = Wal.open(
+        WAL_DIR, start, files=disk, segment_bytes=segment_bytes, background=False
+    )
+    return start, wal, replay
 
 
 class Run:
@@ -228,15 +244,7 @@ class Run:
             if slot.founders:
                 return opening.found(wal, backend, identity, slot.founders)
             return opening.join(wal, backend, identity)
-        settle_memory(
-            disk.store,
-            lambda staged: load_applied(staged)[0],
-            lambda index: any(r.index == index for r in valid_snapshots(WAL_DIR, disk)),
-        )
-        start = wal_start(backend, WAL_DIR, disk)
-        reopened, replay = Wal.open(
-            WAL_DIR, start, files=disk, segment_bytes=slot.segment_bytes, background=False
-        )
+        start, reopened, replay = open_wal(disk, backend, slot.segment_bytes)
         wal = self._recorded(reopened)
         wal.record.resumed(start, replay)
         try:

@@ -22,6 +22,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable
+from copy import deepcopy
 from random import Random
 from typing import NamedTuple, NoReturn
 
@@ -188,6 +189,13 @@ class Disk:
         self.syncs = 0
         self._names: Names = {}
         self._unsynced_names: list[tuple[str, Names]] = []  # (directory, names before)
+
+    def clone(self) -> Disk:
+        """Return a disk with the same files and database, and without faults."""
+        disk = Disk(self.random)
+        disk.store, disk._names = deepcopy((self.store, self._names))
+        disk.settle()
+        return disk
 
     # -- faults -------------------------------------------------------------------------------
 

@@ -9,21 +9,19 @@ Once the host has a member ID, it gets a `Slot` like any other member, and suffe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Generator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from random import Random
-from typing import Any, Protocol
+from typing import Protocol
 
 from petcd.client.errors import Unavailable, error_of
 from petcd.core.cluster import MemberInfo
-from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config
 from petcd.server.start.first_start import FirstStart
 from petcd.server.start.joining import Joining, JoinRecord
 from sim.cluster import Run, RunLog, Slot, running
 from sim.state import WorldState
-
-Resume = Callable[[object], None]
+from sim.task import Crashed, Resume, Suspension, Task
 
 TIMEOUT_S = 3.0
 # The chance of a crash just before or just after each request, until the member has a WAL.
@@ -51,56 +49,17 @@ class Operator(Protocol):
     ) -> Slot: ...
 
 
-class Crashed(Exception):
-    """The joining process was killed."""
-
-
-class _Suspension:
-    """Suspends a coroutine until the callback that `start` receives is called."""
-
-    def __init__(self, start: Callable[[Resume], object]) -> None:
-        self._start = start
-
-    def __await__(self) -> Generator[Callable[[Resume], object], object, object]:
-        return (yield self._start)
-
-
-class Attempt:
+class Attempt(Task):
     """One process that is joining. Implements `petcd.server.start.joining.Link`."""
 
     def __init__(
         self, world: WorldState, admin: Operator, random: Random, may_crash: Callable[[], bool]
     ) -> None:
-        self.is_over = False
+        super().__init__(world.clients_process)
         self._world = world
         self._admin = admin
         self._random = random
         self._may_crash = may_crash
-
-    def run(self, steps: Coroutine[Any, Any, None], value: object = None) -> None:
-        """Run `steps` up to their next suspension."""
-        is_resumed = False
-
-        def resume(result: object) -> None:
-            nonlocal is_resumed
-            if not is_resumed:
-                is_resumed = True
-                self._world.clients_process.call_soon(self.run, steps, result)
-
-        if self.is_over:
-            steps.close()
-            return
-        try:
-            steps.send(value)(resume)
-        except (StopIteration, Crashed, ConfigError):
-            self.is_over = True
-
-    def now_s(self) -> float:
-        return self._world.schedule.now_s
-
-    async def pause(self, span_s: float) -> None:
-        process = self._world.clients_process
-        await _Suspension(lambda resume: process.call_later(span_s, resume, None))
 
     async def call(self, path: bytes, request: bytes) -> bytes:
         def send(resume: Resume) -> None:
@@ -112,7 +71,7 @@ class Attempt:
                 )
 
         self._maybe_crash()
-        outcome = await _Suspension(send)
+        outcome = await Suspension(send)
         self._maybe_crash()
         if isinstance(outcome, Exception):
             raise outcome
@@ -191,7 +150,7 @@ class Joiner:
             return
         attempt = self._attempt = Attempt(self._world, self._admin, self._random, lambda: False)
 
-        def wait(start: Callable[[Resume], None]) -> _Suspension:
-            return _Suspension(lambda resume: run.process.call_soon(start, resume))
+        def wait(start: Callable[[Resume], None]) -> Suspension:
+            return Suspension(lambda resume: run.process.call_soon(start, resume))
 
         attempt.run(engine.promotion.run(Joining(self._config, attempt, self._log), wait))

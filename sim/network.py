@@ -66,6 +66,9 @@ class Wires:
         self.encode: Callable[[Message], bytes] | None = None
         self.decode: Callable[[bytes], Message] | None = None
         self.look: Callable[[int, Message], None] = lambda sender, message: None
+        # Maps (dialer, target) to the member that the target's URL leads to, or to 0. Raft messages
+        # ignore it, because they flow as long as one side can connect.
+        self.route: Callable[[int, int], int] = lambda dialer, target: target
         self.ports: dict[int, Port] = {}
         self.cut: set[tuple[int, int]] = set()
         # The (dialer, target) pairs whose connections a firewall refuses.
@@ -274,6 +277,7 @@ class Port:
         assert self.events is not None
         receiver = wires.ports.get(message.to)
         lost = wires.random.random() < wires.weather.lost
+        lost = lost or wires.route(self.id, message.to) != message.to
         if receiver is None or lost or (self.id, message.to) in wires.cut:
             self.events.snapshot_sent(message.to, False)
             return
@@ -331,7 +335,7 @@ class Port:
                 self._wires.carry(receiver, self, end, status, answer)
 
         limit = self.process.call_later(timeout_s, end, 0, b"")
-        receiver = self._wires.ports.get(member_id)
+        receiver = self._wires.ports.get(self._wires.route(self.id, member_id))
         if receiver is None:
             self.process.call_soon(end, 0, b"")
         else:

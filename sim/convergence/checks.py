@@ -1,0 +1,129 @@
+"""One run: empty machines start, faults are injected and healed, and the cluster must converge."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from petcd.client import methods
+from petcd.core.cluster import reconciling
+from petcd.server.engine import Engine
+from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
+from petcd.wire.lease import LeaseGrantRequest
+from sim.bugs.switch import Patch, applied
+from sim.check.invariants import Broken
+from sim.cluster import state_of
+from sim.convergence.faults import Faults
+from sim.convergence.machine import POLL_S, Machine
+from sim.convergence.state import CORRECT, State
+from sim.world import COMPARED
+
+FAULTS = (3, 6)
+PAUSES_S = (0.1, 0.5, 2.0, 4.0, 9.0)
+CONVERGENCE_S = 120.0
+WRITE_CHANCE = 0.3  # in each POLL_S
+# Production waits 300 election timeouts, which would make a run ten times as long.
+_EARLY_EXPIRY = Patch(reconciling, "ABANDONED_TIMEOUTS", 10)
+
+
+class Scenario:
+    """The run of one seed."""
+
+    def __init__(self, seed: int) -> None:
+        self.state = state = State(seed)
+        self._machines: list[Machine] = []
+        self._machines += [Machine(state, self._machines, f"m{n + 1}") for n in range(state.size)]
+        self._faults = Faults(state, self._machines)
+        self._acknowledged: set[bytes] = set()
+
+    def run(self, limit_s: float = CONVERGENCE_S) -> None:
+        """Raises Broken if an invariant is violated, or if the cluster does not converge."""
+        state, random = self.state, self.state.random
+        kinds = random.sample(list(self._faults.kinds), random.randint(3, 7))
+        kinds += ["deaths", "wipes"]  # these are often impossible, so they get more tries
+        with applied([_EARLY_EXPIRY]):
+            self._poll()
+            self._advance(random.choice((0.3, 1.2, 4.0, 4.0, 4.0, 7.0)))
+            for _ in range(random.randint(*FAULTS)):
+                self._faults.inject(kinds)
+                self._advance(random.choice(PAUSES_S) * random.uniform(0.8, 1.2))
+            self._faults.heal()
+            state.log.info("healed")
+            deadline_s = state.schedule.now_s + limit_s
+            while why := self._obstacle() or self._check_writes() or self._obstacle():
+                if state.schedule.now_s > deadline_s:
+                    raise Broken("no convergence", why)
+                self._advance(POLL_S)
+        state.counts["acknowledged writes"] += len(self._acknowledged)
+        state.counts["simulated seconds"] += round(state.schedule.now_s)
+
+    def log_lines(self) -> list[str]:
+        """Return the faults and the machines' latest log lines, and then the members' states."""
+        runs = [machine.run for machine in self._machines if machine.run]
+        logs = [self.state.log, *(m.log for m in self._machines), *(run.log for run in runs)]
+        lines = sorted((x for log in logs for x in log.lines), key=lambda x: float(x.split()[0]))
+        return lines + [str(state_of(run.slot)) for run in runs]
+
+    def _advance(self, span_s: float) -> None:
+        self.state.schedule.run(self.state.schedule.now_s + span_s)
+
+    def _poll(self) -> None:
+        state = self.state
+        for machine in list(self._machines):
+            machine.supervise()
+        if state.random.random() < WRITE_CHANCE:
+            self._write(state.random.choice(self._machines))
+        state.process.call_later(POLL_S, self._poll)
+
+    def _write(self, machine: Machine) -> bytes:
+        key = b"k%d" % self.state.schedule.steps
+
+        def responded(outcome: object) -> None:
+            if isinstance(outcome, bytes):
+                self._acknowledged.add(key)
+
+        if machine.run and machine.serves:
+            self.state.call(machine.run, methods.PUT, PutRequest(key=key).encode(), responded)
+        return key
+
+    def _voters(self) -> list[Machine]:
+        return [machine for machine in self._machines if machine.port == CORRECT]
+
+    def _obstacle(self) -> str:
+        """Return what is missing to convergence. Raises Broken if the members' data differs."""
+        voters = self._voters()
+        assert len(voters) >= self.state.size, len(voters)
+        if waiting := [machine.name for machine in voters if not machine.serves]:
+            return f"{', '.join(waiting)} must vote"
+        engines = [m.run.engine for m in voters if m.run and m.run.engine]
+        if len({engine.member.applied_index for engine in engines}) > 1:
+            return "the members have applied different indexes"
+        if any(_contents(engine) != _contents(engines[0]) for engine in engines[1:]):
+            raise Broken("members hold different data", f"index {engines[0].member.applied_index}")
+        members = engines[0].member.membership.members()
+        standbys = {m.peer_urls[0] for m in members if m.is_learner and "standby" in m.peer_urls[0]}
+        if missing := self._faults.standby_urls - standbys:
+            raise Broken("a standby learner is gone", min(missing))
+        running = {machine.run.slot.id for machine in self._machines if machine.run}
+        dead = [m for m in members if m.id not in running and m.peer_urls[0] not in standbys]
+        return f"{dead[0].peer_urls[0]} is still a member" if dead else ""
+
+    def _check_writes(self) -> str:
+        """Return "" if the cluster serves requests. Raises Broken if it has lost a write."""
+        machine, expected = self.state.random.choice(self._voters()), set(self._acknowledged)
+        assert machine.run is not None
+        call, key = partial(self.state.call, machine.run), self._write(machine)
+        outcomes: list[object] = []
+        call(methods.RANGE, RangeRequest(key=b"k", range_end=b"l").encode(), outcomes.append)
+        # The members' election timeouts give them different minimum TTLs.
+        call(methods.LEASE_GRANT, LeaseGrantRequest(TTL=1).encode(), lambda outcome: None)
+        self._advance(POLL_S)
+        if key not in self._acknowledged or not outcomes or not isinstance(outcomes[0], bytes):
+            return f"{machine.name} does not serve requests"
+        if lost := expected - {kv.key for kv in RangeResponse.decode(outcomes[0]).kvs}:
+            raise Broken("an acknowledged write is lost", min(lost).decode())
+        return ""
+
+
+def _contents(engine: Engine) -> object:
+    rows = [list(engine.opened.backend.scan(bucket, b"", None)) for bucket in COMPARED]
+    return engine.member.store.hash_kv(0)[0].hash, rows

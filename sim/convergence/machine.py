@@ -1,0 +1,265 @@
+"""A host that runs one member with `--join`, and restarts the member whenever it exits.
+
+The decisions are production code: `cluster.startup`, `start.joining` and the engine. This module
+replaces the I/O between them. Reports arrive instantly, and `--join` lists every current machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from petcd.client.errors import Unavailable
+from petcd.core.cluster import MemberInfo, cluster_id, member_id, startup
+from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.startup import Action, Candidate, Report, Silence
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig, default_config
+from petcd.server.observability.member_state import MemberState, Phase
+from petcd.server.peers.member_reports import _report
+from petcd.server.start.first_start import FirstStart
+from petcd.server.start.identity import stored_identity
+from petcd.server.start.joining import Joining, JoinRecord
+from petcd.server.start.opening import Opening
+from petcd.storage.memory import MemoryBackend
+from petcd.wire.internal import Metadata
+from sim.check.invariants import Broken
+from sim.cluster import Run, RunLog, Slot, open_wal
+from sim.convergence.state import CORRECT, State
+from sim.task import Crashed, Resume, Suspension, Task
+
+POLL_S = 0.5
+TIMEOUT_S = 3.0
+# The chance of a crash just after each request of a joining member, while faults are injected.
+CRASH_CHANCE = 0.03
+# The chance that a new member crashes before its first entry, and then stays down for a while.
+EARLY_CRASH_CHANCE = 0.15
+_DEFAULTS = default_config("/", auto_compaction_retention="0", backend_batch_interval_s=1.0)
+
+
+def _flags(state: State, name: str) -> ServerConfig:
+    """Draw a machine's flags. Heartbeats are rare, because they cause most of a run's CPU time."""
+    choose = state.random.choice
+    return replace(
+        _DEFAULTS,
+        name=name,
+        advertise_client_urls=(f"http://{name}:2379",),
+        heartbeat_ms=250,
+        election_ms=choose((1250, 1250, 1500)),
+        max_learners=choose((1, 1, 2)),
+        quota_backend_bytes=choose((0, -1, 1 << 24)),
+        snapshot_count=choose((10, 1000)),
+        snapshot_catchup_entries=choose((3, 100)),
+        strict_reconfig_check=choose((True, True, False)),
+        lease_checkpoint=choose((True, False)),
+        remove_dead_members_after_s=choose((7.5, 10.0)) if state.removes_dead else 0.0,
+        min_cluster_size=state.size,
+    )
+
+
+class Machine:
+    """One host among `machines`. Implements `petcd.server.start.joining.Link`.
+
+    Attributes:
+        down_until_s: The supervisor does not start the member before this time.
+        abandons_join: The machine disappears once it has been added, before its promotion.
+    """
+
+    def __init__(self, state: State, machines: list[Machine], name: str, port: int = CORRECT):
+        self.name, self.port = name, port
+        self.volume = state.new_volume()
+        self.down_until_s = 0.0
+        self.abandons_join = False
+        self.log = RunLog(name, state.schedule)
+        self._state, self._machines = state, machines
+        self._flags = _flags(state, name)
+        self._is_initial = not state.slots  # has --bootstrap-expect
+        self._sees: tuple[str, ...] = ()
+        self._tasks: list[Task] = []
+
+    @property
+    def applicant(self) -> Applicant:
+        """The name and the peer URLs in this machine's flags."""
+        return Applicant(self.name, (f"http://{self.name}:{self.port}",))
+
+    @property
+    def run(self) -> Run | None:
+        """The running member, once it has passed its startup checks."""
+        slot = self.volume.slot
+        return slot.run if slot is not None and slot.engine is not None else None
+
+    @property
+    def serves(self) -> bool:
+        """Whether the member serves clients as a voter."""
+        run = self.run
+        local = run.engine.member.membership.local if run and run.engine and run.ready else None
+        return local is not None and not local.is_learner
+
+    def supervise(self) -> None:
+        """Start the process unless it runs, or the machine is down."""
+        if self._tasks and self._tasks[0].is_over:
+            self.kill()
+        if not self._tasks and self.now_s() >= self.down_until_s:
+            self._tasks = [Task(self._state.process)]
+            self._tasks[0].run(self._main())
+
+    def kill(self) -> None:
+        """End the process, with or without a power loss."""
+        for task in self._tasks:
+            task.is_over = True
+        self._tasks, self._sees = [], ()
+        if (slot := self.volume.slot) is not None:
+            slot.hosts, slot.is_retired = (), False
+            if slot.run is not None:
+                slot.end(power_lost=self._state.random.random() < 0.5)
+
+    # -- the process --------------------------------------------------------------------------
+
+    async def _main(self) -> None:
+        config = replace(self._flags, initial_advertise_peer_urls=self.applicant.peer_urls)
+        joining, volume = Joining(config, self, self.log), self.volume
+
+        def save(record: JoinRecord) -> None:
+            volume.record = record
+
+        if volume.slot is not None and await self._must_rejoin(volume.slot):
+            volume.slot, volume.record, volume.initial = None, None, ()
+            volume.is_copy, volume.is_trusted, volume.has_had_data = False, False, True
+        if volume.slot is None:
+            start = await self._bootstrap() or await joining.add(volume.record, save)
+            volume.slot = self._state.create(config, start)
+        if volume.is_copy:
+            raise Broken("an ID is used twice", f"{self.name} runs as {volume.slot.info.name}")
+        volume.slot.config = config
+        volume.slot.start()
+        if self.abandons_join:
+            await self.pause(self._state.random.choice((0.0, POLL_S)))
+            self.kill()
+            self._machines.remove(self)
+        elif volume.slot.hosts and self._happens(EARLY_CRASH_CHANCE):
+            await self.pause(0.0)
+            self.kill()
+            self.down_until_s = self.now_s() + self._state.random.choice((0.0, 15.0))
+        else:
+            await self._serve(volume.slot, joining)
+
+    def _happens(self, chance: float) -> bool:
+        return not self._state.is_healed and self._state.random.random() < chance
+
+    async def _must_rejoin(self, slot: Slot) -> bool:
+        disk = slot.disk.clone()  # `Slot.start` opens the disk itself
+        backend = MemoryBackend(disk.store)
+        start, wal, replay = open_wal(disk, backend, slot.segment_bytes)
+        opening = Opening(slot.config, slot.random.randrange)
+        member = opening.reopen(wal, replay, start, backend, lambda _: slot.founders).member
+        stored = stored_identity(member, self.applicant)
+        while True:
+            others = [m for m in self._reachable() if m is not self]
+            reports = [other._report(self.applicant, slot.id) for other in others]
+            action, reason, _ = startup.decide_identity(stored, reports, joins=True)
+            self.log.info(action, reason=reason)
+            if action in (Action.RUN, Action.REJOIN):
+                self._state.counts["rejoins"] += action == Action.REJOIN
+                return action == Action.REJOIN
+            if action != Action.WAIT:
+                raise ConfigError(reason)
+            await self.pause(POLL_S)
+
+    async def _bootstrap(self) -> FirstStart | None:
+        """Return the identity of an initial member, or None if this member must join."""
+        while (own := self._candidate()) is not None:
+            responses: dict[str, Report | Silence] = {m.name: Silence("") for m in self._machines}
+            responses |= {m.name: m._report(self.applicant, 0) for m in self._reachable()}
+            self._sees = startup.nonces_seen(self._state.size, responses)
+            action, _, initial = startup.decide_bootstrap(own, self._state.size, responses)
+            if action == Action.JOIN:
+                break
+            if action == Action.BOOTSTRAP:
+                self.volume.initial, token = initial, startup.bootstrap_token(initial)
+                ids = {each: member_id(each.peer_urls, token) for each in initial}
+                members = tuple(MemberInfo(ids[c], c.peer_urls, c.name) for c in initial)
+                identity = Metadata(NodeID=ids[own], ClusterID=cluster_id(ids.values()))
+                return FirstStart(identity, members, ())
+            await self.pause(POLL_S)
+        return None
+
+    async def _serve(self, slot: Slot, joining: Joining) -> None:
+        """Request the promotion. Return when the member learns of its removal."""
+        run, record = slot.run, self.volume.record
+        assert run is not None
+
+        def wait(start: Callable[[Resume], None]) -> Suspension:
+            return Suspension(lambda resume: run.process.call_soon(start, resume))
+
+        while slot.run is run and not self._is_rejected(run):
+            self.volume.is_trusted |= run.ready
+            if run.ready and run.engine and record and record.wants_vote and len(self._tasks) == 1:
+                self._tasks.append(Task(self._state.process))
+                self._tasks[1].run(run.engine.promotion.run(joining, wait))
+            await self.pause(POLL_S)
+
+    def _is_rejected(self, run: Run) -> bool:
+        """Whether a peer reports the member's removal. Until it is ready, it also asks --join."""
+        dialed = list(run.port.peers.values()) if run.port else []
+        return any(
+            peer.engine.member.membership.is_removed(run.slot.id)
+            for other in self._reachable()
+            if (peer := other.run) and peer.engine
+            if peer.slot.info.peer_urls in dialed or not run.ready
+        )
+
+    # -- reports ------------------------------------------------------------------------------
+
+    def _reachable(self) -> list[Machine]:
+        return [m for m in self._machines if m._tasks and self._state.reaches(self.name, m.name)]
+
+    def _is_empty(self) -> bool:
+        return not (self.volume.slot or self.volume.record or self.volume.has_had_data)
+
+    def _candidate(self) -> Candidate | None:
+        offers = self._is_initial and self._is_empty()
+        return Candidate(*self.applicant, self.volume.nonce) if offers else None
+
+    def _report(self, requester: Applicant, stored_id: int) -> Report:
+        state, run = MemberState(), self.run
+        state.is_empty, state.candidate = self._is_empty(), self._candidate()
+        state.sees, state.initial = self._sees, self.volume.initial
+        if run is not None and run.engine is not None:
+            state.member, state.is_connected = run.engine.member, lambda peer_id: True
+        if self.serves:
+            state.enter(Phase.READY)
+        name, urls = requester
+        return _report(state.describe({"member": [f"{stored_id:x}"], "name": [name], "peer": urls}))
+
+    # -- petcd.server.start.joining.Link ------------------------------------------------------
+
+    def now_s(self) -> float:
+        return self._state.schedule.now_s
+
+    async def pause(self, span_s: float) -> None:
+        await self._tasks[0].pause(max(span_s, POLL_S) if span_s else 0.0)
+
+    async def call(self, path: bytes, request: bytes) -> bytes:
+        state = self._state
+        runs = [machine.run for machine in self._reachable() if machine.run and machine.serves]
+        if not runs:
+            raise Unavailable("no member serves")
+
+        def send(resume: Resume) -> None:
+            state.process.call_later(TIMEOUT_S, resume, Unavailable("timed out"))
+            state.call(state.random.choice(runs), path, request, resume)
+
+        outcome = await Suspension(send)
+        if self._happens(CRASH_CHANCE):
+            self.kill()
+            raise Crashed
+        if isinstance(outcome, Exception):
+            raise outcome
+        assert isinstance(outcome, bytes), outcome
+        return outcome
+
+    async def check_peers(self, cluster_id: int, members: Sequence[MemberInfo]) -> None:
+        """Do nothing: all simulated members have compatible versions."""
+
+    async def has_reconciler(self, cluster_id: int, members: Sequence[MemberInfo]) -> bool:
+        return True
