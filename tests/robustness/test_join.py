@@ -1,8 +1,11 @@
 """`--join` with real processes, mutual TLS and authentication."""
 
 import asyncio
+import itertools
 import shutil
+import signal
 import subprocess
+from contextlib import suppress
 
 import pytest
 from certificates import Authority
@@ -11,11 +14,17 @@ from secure_members import AUTH, SecureMember
 
 from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
-from petcd.wire.cluster import MemberAddRequest, MemberListRequest, MemberListResponse
-from petcd.wire.kv import RangeResponse
+from petcd.wire.cluster import (
+    MemberAddRequest,
+    MemberListRequest,
+    MemberListResponse,
+    MemberRemoveRequest,
+)
+from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from testkit.clusters import call, serves
 from testkit.polling import async_wait_until
-from testkit.requests import MEMBER_ADD, PUT, RANGE, one_put, one_range
+from testkit.ports import free_port
+from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
 from testkit.servers import Server
 
 TIMEOUT_S = 90.0
@@ -177,6 +186,47 @@ def test_a_member_joins_and_backs_up_a_cluster_of_release_0_1_0(tmp_path, server
     asyncio.run(join_the_first_release(tmp_path, servers))
 
 
+async def join_beside_a_standby(servers, kind):
+    first, standby = Server(kind, name="m1"), Server("petcd", name="standby")
+    joiner = Server("petcd", f"--join=http://127.0.0.1:{first.port}", "--log-level=info", name="m2")
+    servers += [first, joiner]
+    standby.close()
+    first.spawn()
+    await ready(first)
+    request = MemberAddRequest(peerURLs=[standby.peer_url], isLearner=True)
+    await call(first, MEMBER_ADD, request.encode(), TIMEOUT_S)
+    joiner.spawn()
+    await (ready(joiner) if kind == "petcd" else logged(joiner, "promoted or removed first"))
+    assert "too many learner" not in log_of(joiner)
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("kind", ["petcd", "etcd"])
+def test_a_standby_learner_causes_no_rejected_member_add(servers, kind):
+    asyncio.run(join_beside_a_standby(servers, kind))
+
+
+async def correct_a_peer_url(servers):
+    first = Server("petcd", "--heartbeat-interval=50", "--election-timeout=500", name="m1")
+    flags = (f"--join=http://127.0.0.1:{first.port}", "--log-level=info")
+    wrong = f"--initial-advertise-peer-urls=http://127.0.0.1:{free_port()}"
+    joiner = Server("petcd", *flags, wrong, name="m2")
+    servers += [first, joiner]
+    first.spawn(), joiner.spawn()
+    await logged(joiner, "what the leader is waiting for")
+    joiner.stop()
+    joiner.flags = flags
+    joiner.spawn()
+    await logged(joiner, "ready to serve client requests")
+    member = (await listed(first))["m2"]
+    assert member.peerURLs == [joiner.peer_url] and not member.isLearner
+
+
+@pytest.mark.timeout(300)
+def test_a_member_with_a_wrong_peer_url_votes_once_its_flag_is_corrected(servers):
+    asyncio.run(correct_a_peer_url(servers))
+
+
 async def keep_a_learner(servers):
     timers = ("--heartbeat-interval=50", "--election-timeout=500", "--log-level=info")
     first = Server("petcd", *timers, name="m1")
@@ -194,3 +244,84 @@ async def keep_a_learner(servers):
 @pytest.mark.timeout(300)
 def test_a_learner_that_an_operator_added_is_not_promoted(servers):
     asyncio.run(keep_a_learner(servers))
+
+
+async def replace_every_machine(tmp_path, servers):
+    authority = Authority(tmp_path)
+    members = [SecureMember("petcd", authority, f"m{n}") for n in range(1, 7)]
+    servers += members
+    urls = ",".join(f"https://127.0.0.1:{m.port}" for m in members)
+    for member in members:
+        member.initial_cluster = f"{member.name}={member.peer_url}"
+        member.flags += (f"--join={urls}", "--join-user=root", "--join-password=secret")
+        member.flags += ("--remove-dead-members-after=10s",)
+    live, acknowledged = members[:3], set()
+    subprocess.run([*live[0].command(), "--bootstrap-only"], check=True, timeout=TIMEOUT_S)
+    live[0].spawn()
+    await ready(live[0])
+    await enable_authentication(live[0])
+    live[1].spawn(), live[2].spawn()
+    await ready(*live)
+
+    async def write():
+        for number in itertools.count():
+            key = b"load/%d" % number
+            with suppress(Exception):  # only acknowledged writes must survive
+                await call(live[1], PUT, PutRequest(key=key).encode(), 5)
+                acknowledged.add(key)
+            await asyncio.sleep(0.05)
+
+    async def is_replaced():
+        return sorted(await listed(live[-1])) == [member.name for member in live]
+
+    writer = asyncio.create_task(write())
+    for new in members[3:]:
+        before = len(acknowledged)
+        live.pop(0).kill()
+        live.append(new)
+        new.spawn()
+        await ready(new)
+        await until(is_replaced, *live)
+        assert len(acknowledged) > before
+    writer.cancel()
+    everything = RangeRequest(key=b"load/", range_end=b"load0").encode()
+    for member in live:
+        stored = RangeResponse.decode(await call(member, RANGE, everything, TIMEOUT_S)).kvs
+        assert acknowledged <= {pair.key for pair in stored}
+
+
+@pytest.mark.timeout(900)
+def test_new_machines_replace_all_three_members_under_load(tmp_path, servers):
+    asyncio.run(replace_every_machine(tmp_path, servers))
+
+
+async def bootstrap_and_rejoin(tmp_path, servers):
+    authority = Authority(tmp_path)
+    members = m1, m2, m3 = [SecureMember("petcd", authority, f"m{n}") for n in (1, 2, 3)]
+    servers += members
+    urls = ",".join(f"https://127.0.0.1:{m.port}" for m in members)
+    for member in members:
+        member.flags += (f"--join={urls}", "--join-user=root", "--join-password=secret")
+        member.flags += ("--bootstrap-expect=3", "--remove-dead-members-after=10s")
+        member.flags += ("--min-cluster-size=2",)
+        member.spawn()
+    await ready(*members)
+    await enable_authentication(m1)
+    old_id = (await listed(m1))["m3"].ID
+
+    m3.process.send_signal(signal.SIGSTOP)
+    await async_wait_until(lambda: "removed a dead member" in log_of(m1) + log_of(m2))
+    m3.process.send_signal(signal.SIGCONT)
+    await logged(m3, "set the old data aside")
+    await ready(m3)
+    new = (await listed(m3))["m3"]
+    assert old_id != new.ID and not new.isLearner
+
+    await call(m1, MEMBER_REMOVE, MemberRemoveRequest(ID=new.ID).encode(), TIMEOUT_S)
+    assert m3.process.wait(TIMEOUT_S) == 0
+    assert "--join does not undo" in failure_of(m3)
+
+
+@pytest.mark.timeout(600)
+def test_a_running_member_rejoins_unless_an_operator_removed_it(tmp_path, servers):
+    asyncio.run(bootstrap_and_rejoin(tmp_path, servers))

@@ -29,6 +29,7 @@ from petcd.server.autopilot.gate import Gate
 from petcd.server.autopilot.joins import Joins
 from petcd.server.autopilot.leadership import Leadership
 from petcd.server.autopilot.promotion import Promotion
+from petcd.server.autopilot.reconciler import Reconciler
 from petcd.server.config.settings import ServerConfig
 from petcd.server.cycle.applying import Applying
 from petcd.server.cycle.change_listeners import ChangeListeners
@@ -104,9 +105,10 @@ class Engine:
         signed_tokens: Tokens | None = None,
         memory: MemoryBudget | None = None,
         passwords: PasswordHashing | None = None,
+        scheduler: Scheduler | None = None,
     ) -> None:
         """`die` is called on a fatal error, and must ensure that no further Raft cycle runs."""
-        self.scheduler = Scheduler(environment.loop, environment.stopwatch_s)
+        self.scheduler = scheduler or Scheduler(environment.loop, environment.stopwatch_s)
         self.memory = memory or MemoryBudget()
         self.opened = opened
         self.member: Member = opened.member
@@ -366,7 +368,17 @@ class Engine:
             remove=self.member_changes.remove,
             log=self._log,
         )
+        self.reconciler = Reconciler(
+            member=self.member,
+            changes=self.member_changes,
+            gate=self.gate,
+            actions=self.actions,
+            calls=self._calls,
+            config=self._config,
+            log=self._log,
+        )
         self.joins = Joins(
+            reconciler=self.reconciler,
             member=self.member,
             changes=self.member_changes,
             gate=self.gate,
@@ -471,7 +483,7 @@ class Engine:
         self.cycles.tick()
         self.gate.log_change()
         self.leadership.tick()
-        self.joins.dead_members.tick()
+        self.reconciler.tick()
 
     def _assemble_timers(self) -> Timers:
         config = self._config
@@ -483,6 +495,7 @@ class Engine:
             propose_as_leader=self.proposals.propose_as_leader,
             cluster_version=self.cluster_version,
             quota=self.quota,
+            is_retention_given=config.is_retention_given,
             compaction=auto_compaction(
                 config.auto_compaction_mode, config.auto_compaction_retention
             ),

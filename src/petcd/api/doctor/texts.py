@@ -14,16 +14,38 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Start or reconnect the unreachable members. If they are lost for good, run `petcd "
         "recover` on a surviving member.",
     ),
+    "quorum_lost": (
+        "Quorum is lost at these endpoints: they reach only {reached} of the {total} members, "
+        "including themselves. Password logins need a quorum, so the member list is unavailable.",
+        "Start or reconnect the other members. Pass all client URLs in --endpoints to see which "
+        "members are down, and whether the others have a quorum of their own.",
+    ),
     "no_leader": (
         "The cluster has no working leader. Writes, logins and linearizable reads fail.",
         "An election takes a few seconds. If the problem persists, check that a majority of the "
-        "members is running, and that the members can reach each other's peer URLs.",
+        "members is running, and that the members can reach each other's peer URLs. Without a "
+        "majority, quorum is lost: start the other members, or run `petcd recover` on a surviving "
+        "member if they are lost for good.",
     ),
     "no_failure_tolerance": (
         "The cluster cannot tolerate the failure of a member (healthy voters: {healthy} of "
         "{voters}).",
         "Repair the unhealthy members first. If the cluster has fewer than three voters, add "
         "members.",
+    ),
+    "different_clusters": (
+        "The endpoints belong to different clusters: {clusters}. This report covers only one.",
+        "Check --endpoints. If these members should form one cluster, stop the clients, and save a "
+        "snapshot of each cluster before you replace any member.",
+    ),
+    "link_broken": (
+        "Members {member} and {peer} have no working peer connection to each other.",
+        "Check both members' peer URLs, firewall rules and peer certificates before you stop any "
+        "member.",
+    ),
+    "membership_waiting": (
+        "The leader is waiting before it changes the membership ({reason}).",
+        "Resolve the named cause if it persists. The leader then continues by itself.",
     ),
     "member_unreachable": (
         "Member {member} does not respond ({reason}).",
@@ -137,6 +159,7 @@ REASONS: dict[str, str] = {
     "needs_root": "this check requires the root role",
     "no_leader": "the cluster has no leader",
     "no_member_list": "the member list is unavailable",
+    "endpoints_only": "only the responding endpoints were checked, not the other members",
     "no_common_revision": "the members are at different revisions or compaction points",
     "failed": "a request failed or timed out",
 }

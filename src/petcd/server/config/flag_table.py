@@ -246,7 +246,8 @@ CLUSTERING = (
         T,
         "12h",
         "Key history to retain: a duration in periodic mode (a bare number means hours), or a "
-        "number of revisions in revision mode. 0 disables automatic compaction.",
+        "number of revisions in revision mode. 0 disables automatic compaction, and is the "
+        "default in a cluster that was migrated from etcd.",
         note="etcd's default is 0, which lets the history grow until it fills the quota",
     ),
     Flag(
@@ -264,6 +265,14 @@ CLUSTERING = (
     ),
     Flag("enable-v2", B, "true", "Serve the v2 API.", USED, "etcd's default is false"),
     Flag(
+        "v2-guest-access",
+        B,
+        "true",
+        "Give v2 clients without credentials the permissions of the role 'guest'. The default is "
+        "false in a cluster that was migrated from etcd.",
+        note="petcd only",
+    ),
+    Flag(
         "v2-deprecation",
         T,
         "not-yet",
@@ -279,6 +288,7 @@ TUNING = (
         D,
         "6h0m0s",
         "Pause between background scrubs, which verify all database checksums (0: disabled).",
+        note="petcd only",
     ),
     Flag(
         "corrupt-check-time",

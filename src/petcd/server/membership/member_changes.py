@@ -24,6 +24,8 @@ from petcd.core.cluster import (
     promotion,
 )
 from petcd.core.cluster.joining import marked_for_promotion
+from petcd.core.cluster.kinds import RECONCILER_LEVEL
+from petcd.core.cluster.membership import AUTOMATIC, LEARNERS_MAX, annotated
 from petcd.core.cluster.quorum_check import (
     checked_with,
     may_add_voter,
@@ -95,6 +97,8 @@ class MemberChanges:
         self.moving: Callable[[int], None] = lambda to: None
         # Narrows the choice of the next leader.
         self.preferred: Callable[[list[int]], list[int]] = list
+        # Whether the reconciler allows the promotion of a learner.
+        self.approves_promotion: Callable[[int], bool] = lambda member_id: True
         self._proposals = proposals
         self._trigger = trigger
         self._member = member
@@ -120,11 +124,12 @@ class MemberChanges:
         context: ContextT,
         *,
         is_marked: bool = False,
+        learners_max: int = 0,
     ) -> None:
         """Add a member to the cluster configuration. The operator starts it afterwards.
 
         The outcome is (new member, all members). With `is_marked`, the new member's ID shows that
-        the member will request its own promotion.
+        the member will request its own promotion. `learners_max` overrides `--max-learners`.
         """
         plain_id = member_id(peer_urls, "", self._wall_ns() // 10**9)
         added = MemberInfo(
@@ -134,6 +139,9 @@ class MemberChanges:
         )
 
         def why_not() -> Exception | None:
+            # A learner does not affect the quorum, and the reconciler checks its promotion.
+            if is_marked and self._membership.supports(RECONCILER_LEVEL):
+                return None
             return self._why_not_add(is_learner) if self._strict else None
 
         kind = ConfChangeType.ADD_LEARNER_NODE if is_learner else ConfChangeType.ADD_NODE
@@ -141,7 +149,10 @@ class MemberChanges:
         def applied(context: ContextT, outcome: Members | Exception) -> None:
             finish(context, outcome if isinstance(outcome, Exception) else (added, outcome))
 
-        self._propose(kind, added.id, added.to_json(), applied, context, why_not)
+        body = added.to_json()
+        if is_learner and self._membership.supports(RECONCILER_LEVEL):
+            body = annotated(body, LEARNERS_MAX, learners_max or self._membership.learners_max)
+        self._propose(kind, added.id, body, applied, context, why_not)
 
     def _why_not_add(self, is_learner: bool) -> Exception | None:
         members = self._membership.members()
@@ -181,6 +192,8 @@ class MemberChanges:
         `why_not` replaces the strict reconfiguration check, and runs even if that check is off.
         """
         body = checked_with(b"", self._membership.members())
+        if self._membership.supports(RECONCILER_LEVEL):
+            body = annotated(body, AUTOMATIC, 1)
         self._propose(ConfChangeType.REMOVE_NODE, member_id, body, finish, context, why_not)
 
     def _why_not_remove(self, member_id: int) -> Exception | None:
@@ -273,7 +286,9 @@ class MemberChanges:
 
     # -- promotion ----------------------------------------------------------------------------
 
-    def promote(self, member_id: int, finish: Done[ContextT, Members], context: ContextT) -> None:
+    def promote(
+        self, member_id: int, finish: Done[ContextT, Members], context: ContextT, token: bytes = b""
+    ) -> None:
         """Promote a learner to a voter, via the leader. The outcome is the list of all members."""
 
         def counted(context: ContextT, outcome: Members | Exception) -> None:
@@ -288,7 +303,7 @@ class MemberChanges:
             self.promote_as_leader(member_id, counted, context)
         else:
             until_s = self._loop.time() + self._timeout_s
-            self._promote_elsewhere(member_id, until_s, counted, context)
+            self._promote_elsewhere(member_id, token, until_s, counted, context)
 
     def promote_as_leader(
         self, member_id: int, finish: Done[ContextT, Members], context: ContextT
@@ -317,17 +332,27 @@ class MemberChanges:
         member = self._member
         if not member.is_leader:
             return NotLeader()
-        progress = member.node.raft.tracker.progress.get(member_id)
-        if progress is None:
+        if member_id not in member.node.raft.tracker.progress:
             return MemberNotFound(member_id, "not a member")
-        if progress.match < member.node.raft.log.last_index() * READY_SHARE:
+        if self.is_lagging(member_id):
             return LearnerNotReady()
         if self._strict and not may_promote(self._membership.members()):
             return NotEnoughStarted()
-        return None
+        return None if self.approves_promotion(member_id) else LearnerNotReady()
+
+    def is_lagging(self, member_id: int) -> bool:
+        """Whether a member has replicated too little of this leader's log to be promoted."""
+        raft = self._member.node.raft
+        progress = raft.tracker.progress.get(member_id)
+        return progress is None or progress.match < raft.log.last_index() * READY_SHARE
 
     def _promote_elsewhere(
-        self, member_id: int, until_s: float, finish: Done[ContextT, Members], context: ContextT
+        self,
+        member_id: int,
+        token: bytes,
+        until_s: float,
+        finish: Done[ContextT, Members],
+        context: ContextT,
     ) -> None:
         """Forward a promotion to the leader, retrying until the deadline `until_s`."""
         left_s = until_s - self._loop.time()
@@ -347,12 +372,14 @@ class MemberChanges:
 
         def again() -> None:
             self._loop.call_later(
-                RETRY_S, self._promote_elsewhere, member_id, until_s, finish, context
+                RETRY_S, self._promote_elsewhere, member_id, token, until_s, finish, context
             )
 
         leader_id = self._member.leader_id
         if leader_id:
-            self._calls.ask(leader_id, f"{PROMOTE_PATH}{member_id}", b"", left_s, answered)
+            self._calls.ask(
+                leader_id, f"{PROMOTE_PATH}{member_id}", b"", left_s, answered, token=token
+            )
         else:
             again()
 

@@ -105,6 +105,8 @@ class PeerPort:
         self.reports: dict[str, Callable[[], bytes]] = {}
         """Further POST paths, each with the function that returns its response body. Add them
         before `start`."""
+        self.routes: dict[str, HttpHandler] = {}
+        """Further paths with their handlers. Add them before `start`."""
         self.network = PeerNetwork(
             identity=Identity(
                 identity.NodeID,
@@ -153,6 +155,7 @@ class PeerPort:
         )
         port_handler.routes[STATE_PATH] = StateForRepair(engine.runtime).handle
         port_handler.routes[LOG_POSITION_PATH] = log_position_handler(engine.member)
+        port_handler.routes.update(self.routes)
         for path in (*PATHS, *self.reports):
             port_handler.routes[path] = self._answer
         timeouts = self.network.context.timeouts
@@ -195,12 +198,14 @@ class PeerPort:
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """Send a POST request to a member and call `done(HTTP status, body)`.
 
         Status 0 means that no response arrived.
         """
-        self._begin(self._ask(member_id, target, body, timeout_s, done))
+        self._begin(self._ask(member_id, target, body, timeout_s, done, token=token))
 
     async def _ask(
         self,
@@ -209,6 +214,8 @@ class PeerPort:
         body: bytes,
         timeout_s: float,
         done: Callable[[int, bytes], None],
+        *,
+        token: bytes = b"",
     ) -> None:
         """Send a request to a member. If `IDLE_CONNECTIONS_MAX` requests to that member are already
         in flight, first wait for one of them to finish.
@@ -221,14 +228,14 @@ class PeerPort:
         answer: Response | None = None
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s), limit:
-                answer = await self._fetch(member_id, target, body, timeout_s)
+                answer = await self._fetch(member_id, target, body, timeout_s, token)
         if answer is None:
             done(0, b"")
         else:
             done(answer.status, answer.body)
 
     async def _fetch(
-        self, member_id: int, target: str, body: bytes, timeout_s: float
+        self, member_id: int, target: str, body: bytes, timeout_s: float, token: bytes
     ) -> Response | None:
         """Try each of a member's peer URLs, and return a response verified to be from this cluster.
 
@@ -240,6 +247,8 @@ class PeerPort:
         engine = self._engine
         member = engine.member.membership.get(member_id) if engine is not None else None
         headers = [_PROTOBUF] if body else []
+        if token and all(0x20 < byte < 0x7F for byte in token):  # A line break would add headers.
+            headers.append((b"Authorization", token))
         for url in member.peer_urls if member is not None else ():
             try:
                 answer = await self._members.fetch(

@@ -49,6 +49,7 @@ RETRY_S = 0.25
 REPORT_S = 5.0
 _URLS_IN_USE = "etcdserver: Peer URLs already exists"
 _UNHEALTHY = "etcdserver: unhealthy cluster"
+_NOT_READY = "etcdserver: can only promote a learner member which is in sync with leader"
 _DENIED = (errors.PERMISSION_DENIED, errors.USER_EMPTY, "etcdserver: user name not found")
 
 _Response = TypeVar("_Response", bound=Message)
@@ -86,6 +87,10 @@ class Link(Protocol):
         """Raise ClientError if no peer port responds, and ConfigError for incompatible versions."""
         ...
 
+    async def has_reconciler(self, cluster_id: int, members: Sequence[MemberInfo]) -> bool:
+        """Whether the voters among `members` have feature level 5 or more, as far as known."""
+        ...
+
 
 class _NotYet(Exception):
     """The next step is not possible yet. The message says why."""
@@ -98,7 +103,15 @@ class Joining:
     a retry cannot help.
     """
 
-    def __init__(self, config: ServerConfig, link: Link, log: LogLines) -> None:
+    def __init__(
+        self,
+        config: ServerConfig,
+        link: Link,
+        log: LogLines,
+        on_wait: Callable[[str], None] = lambda reason: None,
+    ) -> None:
+        """`on_wait` receives the reason for each pause."""
+        self._on_wait = on_wait
         self._applicant = Applicant(config.name, tuple(sorted(config.initial_advertise_peer_urls)))
         self._learners_max = config.max_learners
         self._election_s = config.election_ms / 1000
@@ -136,13 +149,13 @@ class Joining:
         return response.header.cluster_id, [_info(member) for member in response.members]
 
     def _predecessor(self, members: Sequence[MemberInfo]) -> MemberInfo | None:
-        """Return the member with this member's name and peer URLs, or None if there is none.
+        """Return the member that this member replaces, or None if there is none.
 
         Raises ConfigError if a member has only the name or only a peer URL of this member.
         """
         applicant = self._applicant
         conflicts = applicant.conflicts(members)
-        old = next((member for member in conflicts if applicant.matches(member)), None)
+        old = applicant.predecessor(members)
         if old is None and conflicts:
             other = conflicts[0]
             raise ConfigError(
@@ -157,8 +170,11 @@ class Joining:
     async def _request(
         self, old: MemberInfo | None, record: JoinRecord, members: Sequence[MemberInfo]
     ) -> FirstStart:
-        learners = [m.name or format_id(m.id) for m in members if m.is_learner]
-        if old is None and len(learners) >= self._learners_max:
+        others = [m for m in members if m is not old]
+        learners = [m.name or format_id(m.id) for m in others if m.is_learner]
+        is_full = len(learners) >= self._learners_max
+        # etcd and older petcd members would write each rejected request to the Raft log.
+        if is_full and not await self._link.has_reconciler(record.cluster_id, others):
             raise _NotYet(
                 f"--max-learners is {self._learners_max}, so the learner {', '.join(learners)} "
                 "must be promoted or removed first"
@@ -224,6 +240,7 @@ class Joining:
     async def _wait(self, message: str, obstacle: Exception) -> None:
         """Log the obstacle and pause. Raises ConfigError if the obstacle is permanent."""
         reason = _explain(obstacle) if isinstance(obstacle, ClientError) else str(obstacle)
+        self._on_wait(reason)
         now_s = self._link.now_s()
         if reason != self._reported[0] or now_s - self._reported[1] >= REPORT_S:
             self._reported = (reason, now_s)
@@ -271,6 +288,8 @@ def _explain(error: ClientError) -> str:
         )
     if error.message == _UNHEALTHY:
         return f"{_UNHEALTHY}: enough members must have been connected for five seconds"
+    if error.message == _NOT_READY:
+        return f"{_NOT_READY}; if this lasts, `petcd doctor` shows what the leader is waiting for"
     return error.explain()
 
 

@@ -20,6 +20,18 @@ NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}
 """The first releases that reject a put in a nested transaction during a NOSPACE alarm."""
 TXN_DEPTH_MAX: Final = 149
 QUOTA_WARNING_RATIO: Final = 0.8
+KEPT_DEFAULTS: Final = (
+    "as in etcd, history is compacted automatically only with --auto-compaction-retention",
+    "as in etcd, a role named guest gives anonymous clients no access, unless you set "
+    "--v2-guest-access",
+)
+"""Where a migrated cluster differs from a new petcd cluster (see `core.member.migration`)."""
+CHANGED_DEFAULTS: Final = {
+    "enable-v2": "the v2 API, with the v3 keys and permissions; its member list and statistics "
+    "need no login",
+    "console": "a web console at /console, with the v3 permissions",
+}
+"""What petcd serves by default and etcd does not, by the flag that disables it."""
 
 
 class Level(Enum):
@@ -55,6 +67,11 @@ def check_cluster(survey: Survey, *, is_in_place: bool) -> Iterator[Finding]:
     yield from _versions(survey, is_in_place)
     yield from _authentication(survey)
     yield from _size(survey)
+    for text in KEPT_DEFAULTS:
+        yield Finding(Level.OK, "defaults", text)
+    for name, served in CHANGED_DEFAULTS.items():
+        text = f"petcd serves {served}. To disable it, set --{name}=false on every member"
+        yield Finding(Level.WARNING, "defaults", text)
 
 
 def _health(survey: Survey) -> Iterator[Finding]:

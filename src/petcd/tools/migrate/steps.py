@@ -45,6 +45,11 @@ def migration(survey: Survey, *, is_in_place: bool, has_v2_keys: bool) -> Iterat
 
 def rollback(survey: Survey, *, is_in_place: bool) -> Iterator[Step]:
     """Yield the steps that return every member to etcd, including writes that petcd accepted."""
+    yield Step(
+        "Before you start etcd, remove --take-over, --join and any other petcd-only setting from "
+        "the flags, ETCD_* variables and configuration file. For etcd 3.6 or later, also remove "
+        "--enable-v2. etcd exits on a flag that it does not know."
+    )
     if survey.voters == 1:
         yield from _single_member_rollback(
             next(m for m in survey.members if not m.member.isLearner)

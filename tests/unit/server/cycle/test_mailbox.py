@@ -16,6 +16,7 @@ US, PEER, GONE = 1, 2, 3
 
 class FakeMembership:
     is_all_petcd = True
+    is_all_current = True
 
     def __init__(self):
         self.removed = {GONE}
@@ -27,7 +28,7 @@ class FakeMembership:
 class FakeMember:
     def __init__(self):
         self.id = US
-        self.is_leader = False
+        self.is_leader = self.is_sole_voter = False
         self.membership = FakeMembership()
         self.stepped = []
         self.node = self
