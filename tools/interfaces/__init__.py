@@ -44,5 +44,8 @@ def incompatibilities(released: Iterable[str], current: Iterable[str]) -> list[s
 
 
 def _properties(lines: Iterable[str]) -> dict[str, set[str]]:
-    parts = (line.partition(":") for line in lines)
-    return {subject: set(properties.split()) for subject, _, properties in parts}
+    """Merge the lines of each subject. A function with overloads has several."""
+    found: dict[str, set[str]] = {}
+    for subject, _, properties in (line.partition(":") for line in lines):
+        found.setdefault(subject, set()).update(properties.split())
+    return found

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, get_overloads
 
 import petcd
 
@@ -96,6 +96,13 @@ class Names:
 
     def _describe_signature(self, name: str, function: Any) -> None:
         self._note_result(function)
+        for variant in [
+            function,
+            *(get_overloads(function) if inspect.isfunction(function) else ()),
+        ]:
+            self._describe_parameters(name, variant)
+
+    def _describe_parameters(self, name: str, function: Any) -> None:
         parameters = inspect.signature(function).parameters.values()
         for position, each in enumerate(p for p in parameters if p.name not in ("self", "_cls")):
             label, properties = {

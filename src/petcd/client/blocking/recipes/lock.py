@@ -9,24 +9,41 @@ held through any of them also blocks a `Lock` of the same name, and vice versa.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Self, overload
 
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
+from petcd.client.blocking.recipes.ownership import Ownership
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.requests import kv
 from petcd.client.transactions import Get
+
+FOREVER = -1
+"""The timeout with which `threading.Lock` waits forever."""
+
+
+class _Acquisition:
+    """One `acquire` call or `with` statement, until it is released or gives up."""
+
+    def __init__(self, context: RecipeContext[Any], waiter: Waiter, *, is_block: bool) -> None:
+        self.waiter = waiter
+        self.is_block = is_block
+        self.caller = context.io.caller()
+        self.home = context.io.home()
+        self.admitted = context.io.event()
 
 
 class Lock(Holder):
     """A distributed lock, returned by `client.lock`, `read_lock`, `write_lock` and `semaphore`.
 
-    Used as a context manager, the lock is acquired on entry and released on exit. One object is one
-    holder: threads or tasks that share the object also exclude each other. A forked child does not
-    hold its parent's lock, and never releases it.
+    Used as a context manager, the lock is acquired on entry and released on exit. Threads or tasks
+    may share the object: they exclude each other as separate clients do, so each takes its own seat
+    of a semaphore. `lost`, `token` and `guard` then describe the caller's seat. A forked child does
+    not hold its parent's lock, and never releases it.
 
     A process that is paused or partitioned for longer than the TTL loses the lock, possibly without
     noticing in time. Protect writes to etcd with `guard`, and writes to other systems with the
@@ -58,20 +75,29 @@ class Lock(Holder):
         self._on_lost = on_lost
         self._is_reentrant = reentrant
         self._timeout = timeout
-        self._local_lock = context.io.lock()
-        """An in-process mutex. If several threads or tasks share this `Lock` object, the mutex lets
-        only one of them hold the lock at a time."""
-        self._caller: object = None
-        self._entries: list[Waiter] = []
-        """One waiter for each acquisition that has not been released, oldest first. The waiter of a
-        reentrant acquisition never joins the queue."""
+        self._local_queue: list[_Acquisition] = []
+        """This object's holders and waiters, in order of arrival. Only as many as can hold the lock
+        together join the cluster's queue, so the others cost no lease and no watch."""
+        self._acquired: list[_Acquisition] = []
+        """The acquisitions that have not been released, oldest first. A reentrant acquisition joins
+        neither queue. Threads share both lists, and use only atomic operations on them."""
 
-    def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> bool:
+    @overload
+    def acquire(self, blocking: bool = ..., timeout: float | None = ...) -> bool: ...
+
+    @overload
+    def acquire(self, timeout: float | None = ..., *, blocking: bool = ...) -> bool: ...
+
+    def acquire(
+        self, *args: float | None, blocking: bool = True, timeout: float | None = None
+    ) -> bool:
         """Wait until the lock is acquired. Transient errors are retried until `timeout` expires.
 
         Args:
-            timeout: Seconds to wait. 0 tries once, and `None` waits forever.
+            *args: `blocking` and then `timeout`, as for `threading.Lock`. A single argument that is
+                not `True` or `False` is the timeout.
             blocking: `False` tries once, like `timeout=0`.
+            timeout: Seconds to wait. 0 tries once. `None` and -1 wait forever.
 
         Returns:
             `True` if the lock was acquired, `False` if the timeout expired first.
@@ -81,65 +107,114 @@ class Lock(Holder):
                 was unavailable for the client's timeout.
             ValueError: `blocking=False` was combined with a timeout.
         """
-        if not blocking and timeout:
+        if len(args) + (timeout is not None) > 2:
+            raise TypeError("acquire() takes at most two arguments: blocking and timeout")
+        if len(args) == 1 and timeout is None and not isinstance(args[0], bool):
+            timeout = args[0]
+        elif args:
+            blocking, timeout = blocking and bool(args[0]), args[1] if args[1:] else timeout
+        if not blocking and timeout not in (None, 0, FOREVER):
             raise ValueError(f"timeout={timeout}: a call with blocking=False does not wait")
-        return self._acquire(self._waiter(timeout if blocking else 0))
+        return self._acquire(self._acquisition(timeout if blocking else 0, is_block=False))
 
-    def _waiter(self, timeout: float | None) -> Waiter:
-        wait = Wait(self._context, timeout)
-        return Waiter(self._context, self._queue, wait, on_lost=self._notify)
+    def _acquisition(self, timeout: float | None, *, is_block: bool) -> _Acquisition:
+        wait = Wait(self._context, None if timeout == FOREVER else timeout)
+        waiter = Waiter(self._context, self._queue, wait, on_lost=self._notify)
+        return _Acquisition(self._context, waiter, is_block=is_block)
 
-    def _acquire(self, waiter: Waiter) -> bool:
+    def _acquire(self, acquisition: _Acquisition) -> bool:
         try:
             try:
-                self._take(waiter)
+                self._take(acquisition)
             except WaitOver:
-                self._leave(waiter, waiter.wait.cleanup_s)
+                self._leave(acquisition, acquisition.waiter.wait.cleanup_s)
                 return False
             return True
         except BaseException:
-            self._leave(waiter, GRACE_S)
+            self._leave(acquisition, GRACE_S)
             raise
 
-    def _take(self, waiter: Waiter) -> None:
-        caller = self._context.io.caller()
-        is_held = any(not each.owner.is_inherited for each in self._entries[-1:])
-        if not (self._is_reentrant and is_held and self._caller == caller):
-            if not self._local_lock.acquire(self._context.finite(waiter.wait.until), waiter):
+    def _take(self, new: _Acquisition) -> None:
+        holders = [(each.home, each.caller) for each in self._acquired[-1:]]
+        if not (self._is_reentrant and (new.home, new.caller) in holders):
+            # The threads and tasks of a parent process or an earlier event loop will never leave.
+            while (first := self._local_queue[:1]) and first[0].home != new.home:
+                _remove(self._local_queue, first[0])
+            self._local_queue.append(new)
+            self._admit()
+            if not new.admitted.wait(self._context.finite(new.waiter.wait.until)):
                 raise WaitOver
-            self._ownership = waiter.take(self._ttl)
-            self._ownership.watch()
-            self._caller = caller
-        self._entries.append(waiter)
+            ownership = new.waiter.take(self._ttl)
+            ownership.watch()
+        self._acquired.append(new)
 
-    def release(self) -> None:
+    def _admit(self) -> None:
+        for each in self._local_queue[: self._queue.holders_max]:
+            each.admitted.set()
+
+    def _of_caller(self) -> list[_Acquisition]:
+        """Return the acquisitions of the calling thread or task, oldest first."""
+        io = self._context.io
+        here = (io.home(), io.caller()) if io.can_spawn() else None
+        return [each for each in self._acquired[:] if (each.home, each.caller) == here]
+
+    def _ownerships(self) -> list[Ownership]:
+        if self._queue.holders_max == 1:
+            return _ownerships_of(self._acquired[:])[-1:]
+        return _ownerships_of(self._of_caller() or self._acquired[:])
+
+    def _held(self) -> Ownership:
+        if len(self._ownerships()) > 1 and not self._of_caller():
+            raise RuntimeError(
+                f"{self!r} has several holders; read `token` or `guard` in the thread or task that "
+                "acquired it"
+            )
+        return super()._held()
+
+    def release(self, n: int = 1) -> None:
         """Release the lock. Releasing a lock that was lost is not an error.
 
-        If the cluster is unreachable, the call returns after the client's timeout, and the lock is
-        released when its lease expires at the latest.
+        Any thread or task may release the lock. If the cluster is unreachable, the call returns
+        after the client's timeout, and the lock is released when its lease expires at the latest.
+
+        Args:
+            n: Number of acquisitions to release, as for `threading.Semaphore`.
 
         Raises:
-            RuntimeError: The lock was not acquired, or was already released.
+            RuntimeError: The lock was not acquired `n` times, or was already released.
+            ValueError: `n` is less than 1.
         """
-        if not self._entries:
-            raise RuntimeError(f"{self!r} is not held")
-        waiter = self._entries[-1]
-        try:
-            self._leave(waiter)
-        except BaseException:
-            self._context.io.finish_later(partial(self._leave, waiter))
-            raise
+        if n < 1:
+            raise ValueError(f"n={n}: must be at least 1")
+        while n:
+            acquisition = self._next_to_release(n)
+            try:
+                if _remove(self._acquired, acquisition):  # Otherwise another thread was faster.
+                    self._leave(acquisition)
+                    n -= 1
+            except BaseException:
+                self._context.io.finish_later(partial(self._leave, acquisition))
+                raise
 
-    def _leave(self, waiter: Waiter, wait_s: float | None = None) -> None:
+    def _next_to_release(self, count: int) -> _Acquisition:
+        """Prefer the caller's own seat, and then a seat that no `with` statement will release."""
+        acquired = self._acquired[:]
+        if len(acquired) < count:
+            raise RuntimeError(f"{self!r} is not held" + (f" {count} times" if acquired else ""))
+        if self._queue.holders_max == 1:
+            return acquired[-1]
+        own = self._of_caller()
+        return own[-1] if own else min(acquired, key=lambda each: each.is_block)
+
+    def _leave(self, acquisition: _Acquisition, wait_s: float | None = None) -> None:
         """Undo as much of one acquisition as has happened. Idempotent."""
-        if waiter in self._entries:
-            self._entries.remove(waiter)
-        if waiter.ownership is not None and self._ownership is waiter.ownership:
-            self._ownership = None
+        _remove(self._acquired, acquisition)
         try:
-            waiter.leave(wait_s)
+            acquisition.waiter.leave(wait_s)
         finally:
-            self._local_lock.release(waiter)
+            _remove(self._local_queue, acquisition)
+            if not acquisition.waiter.owner.is_inherited:
+                self._admit()
 
     def locked(self) -> bool:
         """Check whether the lock is taken, by this object or by any other client.
@@ -161,9 +236,9 @@ class Lock(Holder):
             call_back(self._on_lost, self)
 
     def __enter__(self) -> Self:
-        waiter = self._waiter(self._timeout)
-        guard_block(self, self._context.io, partial(self._leave, waiter))
-        if not self._acquire(waiter):
+        acquisition = self._acquisition(self._timeout, is_block=True)
+        guard_block(self, self._context.io, partial(self._leave, acquisition))
+        if not self._acquire(acquisition):
             raise TimeoutError(f"{self!r}: not acquired within {self._timeout} s")
         return self
 
@@ -175,3 +250,15 @@ class Lock(Holder):
         traceback: TracebackType | None,
     ) -> None:
         self.release()
+
+
+def _ownerships_of(acquisitions: list[_Acquisition]) -> list[Ownership]:
+    return [each.waiter.ownership for each in acquisitions if each.waiter.ownership is not None]
+
+
+def _remove(acquisitions: list[_Acquisition], acquisition: _Acquisition) -> bool:
+    """Remove `acquisition` atomically. Return whether it was in the list."""
+    with suppress(ValueError):
+        acquisitions.remove(acquisition)
+        return True
+    return False

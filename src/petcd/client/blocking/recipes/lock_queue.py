@@ -61,6 +61,11 @@ class LockQueue(NamedTuple):
     before: bytes
     seats: int = 1
 
+    @property
+    def holders_max(self) -> int | None:
+        """How many waiters can hold the lock together. None for readers, which have no limit."""
+        return self.seats if self.name.startswith(self.before) else None
+
 
 class Waiter:
     """One attempt to acquire a lock or win an election, by waiting to reach the front of its queue.
@@ -176,10 +181,15 @@ class Holder:
         self._ttl = ttl
         self._ownership: Ownership | None = None
 
+    def _ownerships(self) -> list[Ownership]:
+        """Return what the caller holds through this object, oldest first."""
+        ownership = self._ownership
+        return [] if ownership is None else [ownership]
+
     def _held(self) -> Ownership:
-        if self._ownership is None:
+        if not (ownerships := self._ownerships()):
             raise RuntimeError(f"{self!r} is not held")
-        return self._ownership
+        return ownerships[-1]
 
     @property
     def lost(self) -> bool:
@@ -191,8 +201,8 @@ class Holder:
         paused. Ownership can still end right after you check it, so use `guard` or `token` to
         protect writes.
         """
-        ownership = self._ownership
-        return ownership is None or ownership.lost
+        ownerships = self._ownerships()
+        return not ownerships or any(each.lost for each in ownerships)
 
     @property
     def token(self) -> int:
