@@ -14,6 +14,7 @@ are spread evenly over all revisions, so an unfinished scan gives an estimate.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
+from operator import itemgetter
 from typing import Final
 
 from petcd.api.usage.tally import Tally
@@ -27,6 +28,9 @@ from petcd.wire.usage import Stored, UsageRequest, UsageResponse
 # More segments give a better estimate, but each costs a database seek. A store has about one
 # segment per `SEGMENT_KEYS` keys, and between 2**9 and 2**14 segments.
 SEGMENT_KEYS: Final = 256
+# A store within both limits takes so little CPU time to read that it is never estimated.
+SMALL_ROWS: Final = 25_000
+SMALL_BYTES: Final = 64_000_000
 
 
 def _read(
@@ -79,8 +83,15 @@ class RowScan:
         self._segment_bits = min(max((len(store) // SEGMENT_KEYS).bit_length(), 9), 14)
         self._segments = 1 << self._segment_bits
         self._segments_done = 0
+        self._rows_read = 0
+        self._bytes_read = 0
         self._is_compacting = store.compacting
         self._chunks = _read(backend, self.revision, self.compact_revision, self._segment_bits)
+
+    @property
+    def is_small(self) -> bool:
+        """Whether the rows that were read so far fit into a small store."""
+        return self._rows_read <= SMALL_ROWS and self._bytes_read <= SMALL_BYTES
 
     def step(self) -> bool:
         """Count up to `STEP_ROWS` rows. Return whether rows remain."""
@@ -99,6 +110,8 @@ class RowScan:
     def _count(self, rows: list[Row]) -> None:
         store, tally, may_read = self._store, self._tally, self._may_read
         prefix = tally.prefix
+        self._rows_read += len(rows)
+        self._bytes_read += sum(map(len, map(itemgetter(1), rows)))
         for row, kv in rows:
             if not kv:  # the placeholder that `snapshot restore --bump-revision` writes
                 continue

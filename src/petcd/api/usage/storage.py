@@ -2,7 +2,8 @@
 
 A call scans the store for up to `RESPONSE_S`, and then responds with an estimate. The scan
 continues in the background, and later calls with the same question share it. A scan that was slow
-is reused for a while, so that a console which polls cannot keep the member busy.
+is reused for a while, so that a console which polls cannot keep the member busy. A small store
+is always read whole and anew: if that is slow, the cause is a busy machine and not the scan.
 
 The method reads only local state, so it also works without quorum.
 """
@@ -77,10 +78,12 @@ class StorageUsage:
         measurement = None if request.exact else self._slow.get(question)
         if measurement is None or not self._is_usable(measurement):
             measurement = self._begin(request, who)
-        until_s = host.monotonic_s() + RESPONSE_S
-        while self._advance(measurement) and (request.exact or host.monotonic_s() < until_s):
+        scan, until_s = measurement.scan, host.monotonic_s() + RESPONSE_S
+        while self._advance(measurement):
+            if not (request.exact or scan.is_small or host.monotonic_s() < until_s):
+                break
             yield
-        if measurement.took_s > RESPONSE_S or not measurement.scan.is_finished:
+        if not scan.is_small and (measurement.took_s > RESPONSE_S or not scan.is_finished):
             self._keep(question, measurement)
         limit = bounded(request.limit, LIMIT_DEFAULT, LIMIT_MAX)
         response = yield from measurement.scan.response_steps(limit)

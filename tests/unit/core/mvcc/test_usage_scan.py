@@ -1,12 +1,16 @@
 """The usage scan of a store, against a brute-force count of the model's rows."""
 
+import itertools
 import random
 import re
 from collections import defaultdict
+from unittest.mock import Mock
 
 import pytest
 
+from petcd.api.usage import row_scan
 from petcd.api.usage.row_scan import RowScan
+from petcd.api.usage.storage import StorageUsage
 from petcd.base.steps import STEP_ROWS, finish
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.usage import UsageRequest
@@ -141,3 +145,15 @@ def test_keys_that_the_user_may_not_read_leave_no_trace(store):
         store.put_plain(b"/mine/secret", b"22")
         store.put_plain(b"/theirs/a", b"333")
     assert measured(store, may_read=lambda key: key == b"/mine/a") == alone
+
+
+@pytest.mark.parametrize("limit", ["SMALL_ROWS", "SMALL_BYTES"])
+def test_a_busy_machine_estimates_only_a_large_store(store, monkeypatch, limit):
+    host = Mock(member=Mock(store=store), monotonic_s=itertools.count().__next__)
+    usage = StorageUsage(host, store.backend)
+    for count in range(1, 20):
+        store.txn(TxnRequest(success=[RequestOp(request_put=PutRequest(key=b"%d" % count))]))
+        found = finish(usage._steps(UsageRequest(), None))
+        assert (found.scanned_percent, found.total.keys) == (100, count)
+    monkeypatch.setattr(row_scan, limit, 5)
+    assert finish(usage._steps(UsageRequest(), None)).scanned_percent < 100

@@ -68,12 +68,13 @@ export class UsageCard {
     // In an estimate, `other` can be only the rounding error.
     const hasOthers = other.bytes > 0 && (prefixes.length >= PREFIXES_SHOWN || usage.has_many_prefixes);
     const widest = Math.max(other.bytes, ...prefixes.map(({ bytes }) => bytes));
+    const mark = Number(usage.scanned_percent ?? 0) < 100 ? (usage.is_live_only ? "≥" : "~") : "";
     const row = (one, label) => h("li", { "data-key": toPath(one.name) }, label,
-      h("span", { class: "quiet" }, details(one, Number(usage.window_ms ?? 0))), h("b", {}, size(one.bytes)),
+      h("span", { class: "quiet" }, mark + details(one, Number(usage.window_ms ?? 0))), h("b", {}, mark + size(one.bytes)),
       meter(["live", one.live_bytes / widest], ["past", one.history_bytes / widest]));
     const label = ({ name, is_direct: isDirect }) => (isDirect ? h("span", {}, t("Keys at this level"))
       : h("a", { href: `#/overview/${toPath(name)}` }, h("code", {}, show(name.slice(this.#prefix.length)))));
-    const values = { keys: count(total.keys, "{n} key", "{n} keys"), live: size(total.live_bytes), history: size(total.history_bytes) };
+    const values = { keys: mark + count(total.keys, "{n} key", "{n} keys"), live: mark + size(total.live_bytes), history: mark + size(total.history_bytes) };
     update(this.#body,
       remark(usage.is_live_only ? `${values.keys} · ${values.live}` : t("{keys} · {live} in current values · {history} in history", values)),
       total.bytes > 0 && h("ol", { class: "bars" }, prefixes.map((one) => row(one, label(one))), hasOthers && row(other, h("span", {}, t("Other prefixes")))),
