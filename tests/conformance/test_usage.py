@@ -5,10 +5,12 @@ import base64
 import contextlib
 import io
 import json
+import os
 import re
 import socket
 import subprocess
 import sys
+import termios
 import threading
 import urllib.error
 import urllib.request
@@ -303,3 +305,23 @@ def writing(client):
     finally:
         stop.set()
         thread.join()
+
+
+@pytest.mark.parametrize("flags", [[], ["-w", "json", "--count=0"]], ids=["live", "json"])
+def test_top_outlasts_an_outage(flags):
+    ours, theirs = os.openpty()
+    termios.tcsetwinsize(theirs, (24, 80))
+    with petcd.Server(tls=True, users={"root": "secret"}) as server, open(ours, "rb") as screen:
+        access = [f"--endpoints={server.endpoint}", f"--cacert={server.ca}", "--user=root:secret"]
+        command = [*PETCD, *QUICK_TOP, *access, "--dial-timeout=60s", *flags]
+        report = b"window_ms" if flags else b"\x1b[2JLast"
+        with subprocess.Popen(command, stdout=theirs, stderr=theirs) as view:
+            os.close(theirs)
+            try:
+                assert any(report in line for line in screen)
+                server.kill()
+                assert any(b"retrying" in line and b"%d" % server.port in line for line in screen)
+                server.restart()
+                assert any(report in line for line in screen)
+            finally:
+                view.kill()

@@ -12,7 +12,9 @@ from tempfile import TemporaryFile
 ROOTS = ("petcd", "etcd", "etcd gateway", "etcd grpc-proxy", "etcdctl", "etcdctl2", "etcdutl")
 ALIASES = ("petcd server", "petcd ctl", "petcd utl")
 
-_COMMAND_SECTION = re.compile(r"^(?:COMMANDS|Available Commands):\n((?:[ \t].*\n)+)", re.MULTILINE)
+_COMMAND_SECTION = re.compile(
+    r"^(?:[A-Z ]*COMMANDS|Available Commands):\n((?:[ \t].*\n)+)", re.MULTILINE
+)
 _COMMAND = re.compile(r"^\s{1,4}([a-z][\w-]*(?: [\w-]+)*)(?:, \w+)*(?:\t|  )", re.MULTILINE)
 _COMMAND_IN_0_1_0 = re.compile(r"^  petcd (\w+)", re.MULTILINE)
 _FLAGS = re.compile(r"^[ \t]{1,8}(--?[a-zA-Z][\w-]*)(?:(?: value)?, (--?[\w-]+))?", re.MULTILINE)

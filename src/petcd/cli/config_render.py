@@ -141,7 +141,9 @@ RENDER = Command(
     """
 Generates configuration files from keys and templates, and reloads the applications that use
 them whenever the keys change.  Reads the same files as confd: confd.toml, conf.d/*.toml and
-templates/ in --confdir.  Flags and ETCDCTL_* variables override confd.toml.""",
+templates/ in --confdir.  Flags and ETCDCTL_* variables override confd.toml.
+
+To generate the systemd files of cluster members, use `petcd render`.""",
     (
         ("% config render --noop", "print a diff of the pending changes"),
         ("% config render --onetime", "write the files once; exit with 1 on failure"),

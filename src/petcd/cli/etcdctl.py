@@ -1,9 +1,9 @@
 """The `etcdctl` program: looks up the command, parses its flags and runs it.
 
 `ETCDCTL_API` selects the v2 commands (`ctl2`) or the v3 commands (`ctl`). If the variable is not
-set, v3 is used, unless the command exists only in v2 or the first argument is a flag that exists
-only in v2. `ctl.exits` lists the v3 exit codes. Keep this module and its imports small, because
-they add to the startup time of every invocation.
+set, v3 is used, unless the command, the first flag, or a flag of `get` or `watch` exists only in
+v2. `ctl.exits` lists the v3 exit codes. Keep this module and its imports small, because they add to
+the startup time of every invocation.
 """
 
 from __future__ import annotations
@@ -46,6 +46,10 @@ FLAGS_ONLY_IN_SET_2 = frozenset(
     )
 )
 """Global flags that exist only in the v2 API, as in `etcdctl -o extended get /key`."""
+READ_FLAGS_ONLY_IN_SET_2 = frozenset(
+    ("recursive", "r", "forever", "f", "after-index", "sort", "quorum", "q")
+)
+"""The flags of v2's `get` and `watch`, as in `etcdctl watch --recursive /`."""
 
 GC_OBJECTS = 50_000
 """Garbage collection threshold. It exceeds the number of objects that a short command creates while
@@ -105,14 +109,17 @@ def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
 
 
 def _means_set_2(words: Sequence[str]) -> bool:
-    first = words[0] if words else ""
-    in_front = first[:1] == "-" and first.lstrip("-").partition("=")[0] in FLAGS_ONLY_IN_SET_2
-    if ONLY_IN_SET_2.isdisjoint(words) and not in_front:
+    flags = [word.lstrip("-").partition("=")[0] if word[:1] == "-" else "" for word in words]
+    in_front = not FLAGS_ONLY_IN_SET_2.isdisjoint(flags[:1])
+    has_read_flag = not READ_FLAGS_ONLY_IN_SET_2.isdisjoint(flags)
+    if ONLY_IN_SET_2.isdisjoint(words) and not in_front and not has_read_flag:
         return False
-    from petcd.cli.ctl2.program import command_name
+    from petcd.cli.ctl2.program import command_words, uses_only_own_flags
 
-    name = command_name(words)
-    return name in ONLY_IN_SET_2 or bool(in_front and name)
+    name, *rest = command_words(words) or [""]
+    if name in ONLY_IN_SET_2 or (in_front and name):
+        return True
+    return has_read_flag and name in ("get", "watch") and uses_only_own_flags(name, rest)
 
 
 def run_command(root: Group, words: Sequence[str], env: Mapping[str, str], console: Console) -> int:

@@ -35,96 +35,136 @@ def _local(name: str, summary: str, where: str) -> Entry:
 ROOT = Group(
     "petcd",
     "Run etcd, and manage clusters and their keys.",
-    (
-        _local("server", "Start a member, proxy or gateway (alias for etcd)", _BUILTIN + "SERVER"),
-        _local("ctl", "Send requests to a cluster (alias for etcdctl)", _BUILTIN + "CTL"),
-        _local("utl", "Work on data files offline (alias for etcdutl)", _BUILTIN + "UTL"),
-        _local("init", "Generate TLS certificates and member configuration", "petcd.cli.init:INIT"),
-        _local("render", "Generate systemd files for members", "petcd.cli.render:RENDER"),
-        _local(
-            "recover", "Recover from permanent quorum loss", "petcd.cli.recover.command:RECOVER"
+    {
+        "etcd": (
+            _local(
+                "server", "Start a member, proxy or gateway (alias for etcd)", _BUILTIN + "SERVER"
+            ),
+            _local("ctl", "Send requests to a cluster (alias for etcdctl)", _BUILTIN + "CTL"),
+            _local("utl", "Work on data files offline (alias for etcdutl)", _BUILTIN + "UTL"),
         ),
-        _local("compile", "Compile the request hot path with mypyc", "petcd.cli.compile:COMPILE"),
-        Entry(
-            "console",
-            "Serve a web console for a cluster",
-            "petcd.cli.console:CONSOLE",
-            inherits=_CONSOLE_FLAGS,
-        ),
-        Entry("doctor", "Check a cluster, and say what to fix", "petcd.cli.doctor:DOCTOR"),
-        Entry("usage", "Show which keys fill the database", "petcd.cli.usage.storage:USAGE"),
-        Entry("top", "Show the busiest clients, users and prefixes", "petcd.cli.usage.top:TOP"),
-        Entry("tree", "Show keys as a tree, with key counts", _KEYS + "tree:TREE"),
-        Entry("dump", "Export keys as JSON Lines", _KEYS + "dump:DUMP"),
-        Entry("load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"),
-        Entry("diff", "Compare two clusters, dumps or snapshots", _KEYS + "diff:DIFF"),
-        Group(
-            "backup",
-            "Back up continuously, and restore to a point in time",
-            (
-                Entry("run", "Back up a cluster through its client API", _BACKUP + "run:RUN"),
-                _local("list", "List the restorable revisions and times", _BACKUP + "listing:LIST"),
-                _local("verify", "Check a backup's files and hashes", _BACKUP + "verify:VERIFY"),
-                Entry("restore", "Restore a revision or time", _BACKUP + "restore:RESTORE"),
-                _local("snapshot", "Take a backup snapshot now", _BACKUP + "snapshot:SNAPSHOT"),
-                _local("prune", "Remove old files from a backup's copy", _BACKUP + "prune:PRUNE"),
-                _local("keygen", "Create a key for encrypted backups", _BACKUP + "keygen:KEYGEN"),
+        "Setup": (
+            _local(
+                "init", "Generate TLS certificates and member configuration", "petcd.cli.init:INIT"
+            ),
+            _local(
+                "render",
+                "Generate the systemd files that run cluster members",
+                "petcd.cli.render:RENDER",
+            ),
+            Group(
+                "migrate",
+                "Migrate an etcd cluster to petcd",
+                (
+                    Entry(
+                        "check",
+                        "Check an etcd cluster, and print its migration steps",
+                        "petcd.cli.migrate:CHECK",
+                    ),
+                ),
+            ),
+            _local(
+                "compile", "Compile the request hot path with mypyc", "petcd.cli.compile:COMPILE"
             ),
         ),
-        Group(
-            "migrate",
-            "Migrate an etcd cluster to petcd",
-            (
-                Entry(
-                    "check",
-                    "Check an etcd cluster, and print its migration steps",
-                    "petcd.cli.migrate:CHECK",
+        "Monitoring": (
+            Entry("doctor", "Check a cluster, and say what to fix", "petcd.cli.doctor:DOCTOR"),
+            Entry("usage", "Show which keys fill the database", "petcd.cli.usage.storage:USAGE"),
+            Entry("top", "Show the busiest clients, users and prefixes", "petcd.cli.usage.top:TOP"),
+            Entry(
+                "console",
+                "Serve a web console for a cluster",
+                "petcd.cli.console:CONSOLE",
+                inherits=_CONSOLE_FLAGS,
+            ),
+        ),
+        "Key": (
+            Entry("tree", "Show keys as a tree, with key counts", _KEYS + "tree:TREE"),
+            Entry("dump", "Export keys as JSON Lines", _KEYS + "dump:DUMP"),
+            Entry(
+                "load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"
+            ),
+            Entry("diff", "Compare two clusters, dumps or snapshots", _KEYS + "diff:DIFF"),
+        ),
+        "Backup and recovery": (
+            Group(
+                "backup",
+                "Back up continuously, and restore to a point in time",
+                (
+                    Entry("run", "Back up a cluster through its client API", _BACKUP + "run:RUN"),
+                    _local(
+                        "list", "List the restorable revisions and times", _BACKUP + "listing:LIST"
+                    ),
+                    _local(
+                        "verify", "Check a backup's files and hashes", _BACKUP + "verify:VERIFY"
+                    ),
+                    Entry("restore", "Restore a revision or time", _BACKUP + "restore:RESTORE"),
+                    _local("snapshot", "Take a backup snapshot now", _BACKUP + "snapshot:SNAPSHOT"),
+                    _local(
+                        "prune", "Remove old files from a backup's copy", _BACKUP + "prune:PRUNE"
+                    ),
+                    _local(
+                        "keygen", "Create a key for encrypted backups", _BACKUP + "keygen:KEYGEN"
+                    ),
+                ),
+            ),
+            _local(
+                "recover", "Recover from permanent quorum loss", "petcd.cli.recover.command:RECOVER"
+            ),
+        ),
+        "Application": (
+            Group(
+                "queue",
+                "Distribute jobs to workers",
+                (
+                    Entry("push", "Add jobs to a queue", _QUEUE + "PUSH"),
+                    Entry("pull", "Take a job from a queue and process it", _QUEUE + "PULL"),
+                    Entry("list", "List the jobs in a queue", _QUEUE + "LIST"),
+                    Entry("revive", "Requeue the dead-letter jobs of a queue", _QUEUE + "REVIVE"),
+                ),
+            ),
+            Group(
+                "topic",
+                "Publish and subscribe to messages",
+                (
+                    Entry("publish", "Publish messages to a topic", _TOPIC + "PUBLISH"),
+                    Entry(
+                        "subscribe", "Print a topic's messages as they arrive", _TOPIC + "SUBSCRIBE"
+                    ),
+                    Entry(
+                        "pull", "Process a topic's messages in a consumer group", _TOPIC + "PULL"
+                    ),
+                ),
+            ),
+            Entry(
+                "register",
+                "Register a service while its health check passes",
+                "petcd.cli.recipes.register:REGISTER",
+            ),
+            Entry("dns", "Serve DNS records for registered services", "petcd.cli.dns:DNS"),
+            Group(
+                "config",
+                "Generate configuration files from keys",
+                (
+                    Entry(
+                        "render",
+                        "Write an application's files from keys (confd templates)",
+                        "petcd.cli.config_render:RENDER",
+                    ),
                 ),
             ),
         ),
-        Group(
-            "config",
-            "Generate configuration files from keys",
-            (
-                Entry(
-                    "render",
-                    "Render configuration files from confd templates",
-                    "petcd.cli.config_render:RENDER",
-                ),
+        "Other": (
+            Entry(
+                "completion", "Print a shell completion script", "petcd.cli.ctl.completion:PETCD"
             ),
+            _local("version", "Print the version of petcd", _BUILTIN + "VERSION"),
+            _local("help", "Show the help of a command", _BUILTIN + "HELP"),
         ),
-        Group(
-            "queue",
-            "Distribute jobs to workers",
-            (
-                Entry("push", "Add jobs to a queue", _QUEUE + "PUSH"),
-                Entry("pull", "Take a job from a queue and process it", _QUEUE + "PULL"),
-                Entry("list", "List the jobs in a queue", _QUEUE + "LIST"),
-                Entry("revive", "Requeue the dead-letter jobs of a queue", _QUEUE + "REVIVE"),
-            ),
-        ),
-        Group(
-            "topic",
-            "Publish and subscribe to messages",
-            (
-                Entry("publish", "Publish messages to a topic", _TOPIC + "PUBLISH"),
-                Entry("subscribe", "Print a topic's messages as they arrive", _TOPIC + "SUBSCRIBE"),
-                Entry("pull", "Process a topic's messages in a consumer group", _TOPIC + "PULL"),
-            ),
-        ),
-        Entry(
-            "register",
-            "Register a service while its health check passes",
-            "petcd.cli.recipes.register:REGISTER",
-        ),
-        Entry("dns", "Serve DNS records for registered services", "petcd.cli.dns:DNS"),
-        Entry("completion", "Print a shell completion script", "petcd.cli.ctl.completion:PETCD"),
-        _local("version", "Print the version of petcd", _BUILTIN + "VERSION"),
-        _local("help", "Show the help of a command", _BUILTIN + "HELP"),
-    ),
+    },
     [flag for flag in GLOBAL_FLAGS if flag.name not in _OUTPUT_FLAGS],
     """
-The options below apply to the commands that connect to a cluster. Each option can also be set with
-etcdctl's environment variable, such as ETCDCTL_ENDPOINTS for --endpoints. A flag overrides its
-variable.""",
+The options below apply to the commands that connect to a cluster. Each can
+also be set with etcdctl's environment variable, such as ETCDCTL_ENDPOINTS
+for --endpoints. A flag overrides its variable.""",
 )

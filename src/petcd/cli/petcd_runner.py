@@ -6,7 +6,8 @@ in three ways:
 
 * An unknown subcommand is always an error, even inside a group such as `petcd queue`.
 * A flag overrides its environment variable. etcdctl fails if both are set.
-* A failure prints only `Error: <message>`, without the help text or JSON log lines.
+* A failure prints only `Error: <message>`, without the help text or JSON log lines. The message
+  of a connection error names the endpoint and the cause.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ from petcd.cli.framework.commands import (
 )
 from petcd.cli.framework.flags import HELP, FlagError, FlagSet
 from petcd.cli.petcd_commands import ROOT
+from petcd.client.blocking.channel import Channel
+from petcd.client.errors import ClientError, DeadlineExceeded, Unavailable
 from petcd.client.log import Log, silent
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
@@ -47,6 +50,11 @@ class PetcdSession(Session):
         """Return a log that discards the client's messages about failed attempts. If the last
         attempt fails too, the command prints that error itself."""
         return silent
+
+    def add_endpoint(self, error: ClientError, operation: str, channel: Channel) -> None:
+        """Make the message of a connection error name the operation, endpoint and cause."""
+        if isinstance(error, DeadlineExceeded | Unavailable):
+            error.during(operation, ", ".join(each.text for each in channel.endpoints))
 
     def read_variables(self, known_variables: Sequence[str]) -> None:
         """Set the connection flags that are not on the command line from their `ETCDCTL_*`

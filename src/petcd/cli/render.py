@@ -62,7 +62,9 @@ RENDER = Command(
     """
 Writes a systemd unit, a sysusers file for the etcd user, and a member's environment file to the
 directory. With several NAME=HOST arguments, writes one environment file for each member of the
-cluster. Nothing outside the directory is changed.""",
+cluster. Nothing outside the directory is changed.
+
+To write an application's configuration files from keys, use `petcd config render`.""",
     (
         ("% render ./systemd", "one member on this machine"),
         ("% render ./systemd m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3", "a three-member cluster"),

@@ -12,7 +12,7 @@ from petcd.cli.ctl.table import ROOT as SET_3
 from petcd.cli.ctl2 import go_flags
 from petcd.cli.ctl2.imports import Node
 from petcd.cli.ctl2.table import ROOT as SET_2
-from petcd.cli.etcdctl import ONLY_IN_SET_2
+from petcd.cli.etcdctl import ONLY_IN_SET_2, READ_FLAGS_ONLY_IN_SET_2, _means_set_2
 from petcd.cli.framework.flags import BOOL, INT, STRING, Flag, FlagError, FlagSet
 from petcd.client import srv
 
@@ -46,6 +46,29 @@ def test_flags_in_front_that_only_set_2_has_need_no_variable(etcdctl, http: Http
     assert any(asked.line.startswith("GET /v2/keys/a") for asked in server.asked), ran
     ran = etcdctl("get", "/a", "-o", "extended")  # behind the command it is nobody's flag
     assert "unknown shorthand flag" in ran.err
+
+
+def test_the_v2_flags_of_get_and_watch_need_no_variable(etcdctl, http: Http) -> None:
+    def names(root, *inherited: Flag) -> set[str]:
+        flags = [*root.child("get").load().flags, *root.child("watch").load().flags, *inherited]
+        return {name for flag in flags for name in (flag.name, flag.short) if name}
+
+    assert names(SET_2) - names(SET_3, *SET_3.flags) == names(SET_2) == READ_FLAGS_ONLY_IN_SET_2
+    server = http(one_member)
+    assert etcdctl("--endpoints", server.url, "watch", "/a", "--recursive").code == 0
+    assert "recursive=true" in server.asked[-1].line
+    assert _means_set_2(["watch", "--forever", "/"])
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("watch a -- ls -r b", "get -- -q", "watch --password -f a", "put a --recursive"),
+        *("watch --recursive a --endpoints=other", "watch a --prefix --forever", "get forever"),
+    ],
+)
+def test_a_word_that_resembles_a_v2_flag_does_not_select_v2(line: str) -> None:
+    assert not _means_set_2(line.split())
 
 
 @pytest.mark.parametrize("words", [("ls",), ("-o", "json", "ls"), ("--no-sync", "-C", "x", "ls")])

@@ -15,11 +15,13 @@ import pytest
 from commands import run
 
 import petcd
+from petcd.cli import etcdctl
 from petcd.cli import petcd_runner as program
 from petcd.cli.framework.commands import Entry, Group, find
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ALIASES, ROOT
 from petcd.version import ETCD_VERSION, PETCD_VERSION
+from testkit.ports import free_port
 
 PETCD = [sys.executable, "-m", "petcd.cli.petcd"]
 SECTIONS = ["NAME", "USAGE", "DESCRIPTION", "EXAMPLES", "OPTIONS"]
@@ -110,19 +112,94 @@ def test_a_group_shows_its_help_only_without_arguments(name: str) -> None:
         assert (ran.code, ran.out) == (2, "") and ran.err.endswith(" --help'\n")
 
 
+def valid_words(name: str) -> list[str]:
+    """Returns a command line, and writes its input files to the working directory."""
+    head = '{"dump":1,"api":3,"revision":1,"time":""}'
+    Path("dump.jsonl").write_text(head + '\n{"key":"a","value":""}\n{"end":true}\n')
+    Path("conf.d").mkdir()
+    Path("conf.d/a.toml").write_text('[template]\nsrc = "a"\ndest = "out"\nkeys = ["/a"]\n')
+    Path("templates").mkdir()
+    Path("templates/a").write_text("text")
+    required = re.findall(r"<\w+>", NODES[name].load().usage)
+    return [*name.split(), *ARGUMENTS.get(name, " x" * len(required)).split()]
+
+
+@pytest.mark.parametrize("login", [[], ["--user=ann:secret"]])
+@pytest.mark.parametrize("name", sorted({*CLIENTS} - {"console", "backup run", "backup restore"}))
+def test_a_connection_error_names_the_endpoint_and_the_cause(
+    name: str, login: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    endpoint = f"127.0.0.1:{free_port()}"
+    words = [word.replace("127.0.0.1:1", endpoint) for word in valid_words(name)]
+    words += [*login, f"--endpoints={endpoint}", *["--onetime"] * (name == "config render")]
+    for limit in ("100ms", "5s"):  # On a busy machine, the short limit can precede the refusal.
+        ran = run(program, *words, f"--command-timeout={limit}", f"--dial-timeout={limit}")
+        if "refused" in (text := ran.out + ran.err):
+            break
+    assert ran.code and endpoint in text and "refused" in text
+
+
+def test_a_snapshot_that_times_out_names_the_endpoint(tmp_path: Path) -> None:
+    endpoint = f"127.0.0.1:{free_port()}"
+    flags = (f"--endpoints={endpoint}", "--command-timeout=10ms")
+    assert f"{endpoint}: timed out" in run(etcdctl, "snapshot", "save", tmp_path / "s", *flags).err
+
+
+def test_the_help_lists_each_command_once_under_its_task_within_80_columns() -> None:
+    sections = dict(re.findall(r"(.+) COMMANDS:\n((?:.+\n)+)", run(program, "--help").out))
+    lines = "".join(sections.values()).splitlines()
+    assert sorted(line.strip().split("  ")[0] for line in lines) == sorted(COMMANDS)
+    assert max(map(len, lines)) <= 80
+    assert "  render  " in sections["SETUP"] and "config render" in sections["APPLICATION"]
+
+
+def test_listings_print_json(tmp_path: Path) -> None:
+    with petcd.Server() as server, server.client() as client:
+        env = {"ETCDCTL_ENDPOINTS": server.endpoint, "ETCDCTL_COMMAND_TIMEOUT": "60s"}
+
+        def listed(*words: object, code: int = 0) -> list[dict]:
+            assert run(program, *words, "-w", "yaml", env=env)[:2] == (2, "")
+            ran = run(program, *words, "-w", "json", env=env)
+            assert (ran.code, ran.err) == (code, "")
+            return [json.loads(line) for line in ran.out.splitlines()]
+
+        client["a/b/c"] = client["a/d"] = client["a/e"] = "1"
+        folder = {"key": "a/b/", "count": 1, "children": [], "omitted": 1}
+        assert listed("tree", "a/", "--depth=1", "--max=2") == [
+            {
+                "key": "a/",
+                "count": 3,
+                "children": [folder, {"key": "a/d", "count": 1}],
+                "omitted": 1,
+            }
+        ]
+        (tree,) = listed("tree", "a/", "--depth=0", "--sizes")
+        assert tree["children"][0]["children"] == [{"key": "a/b/c", "count": 1, "bytes": 6}]
+        (tmp_path / "dump").write_text(run(program, "dump", env=env).out)
+        del client["a/d"]
+        client["a/e"], client["f"] = b"\xff", ""
+        assert listed("diff", tmp_path / "dump", server.endpoint, "--values", code=1) == [
+            {"key": "a/d", "change": "removed", "left": "1"},
+            {"key": "a/e", "change": "changed", "left": "1", "right": {"base64": "/w=="}},
+            {"key": "f", "change": "added", "right": ""},
+        ]
+        run(program, "queue", "push", "q", "a\nb", env=env)
+        assert listed("queue", "list", "q") == [
+            {"priority": 5, "state": "waiting", "value": "a\nb"}
+        ]
+        position = int(run(program, "topic", "publish", "t", "news", env=env).out)
+        messages = listed("topic", "subscribe", "t", "--after=0", "--count=1")
+        assert messages == [{"position": position, "value": "news"}]
+
+
 @pytest.mark.parametrize("name", CLIENTS)
 def test_every_client_reads_variables_and_a_flag_overrides_its_variable(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The error about a missing CA file shows which setting the command used."""
     monkeypatch.chdir(tmp_path)
-    Path("dump.jsonl").write_text('{"dump":1,"api":3,"revision":1,"time":""}\n{"end":true}\n')
-    Path("conf.d").mkdir()
-    Path("conf.d/a.toml").write_text('[template]\nsrc = "a"\ndest = "out"\nkeys = ["/a"]\n')
-    Path("templates").mkdir()
-    Path("templates/a").write_text("text")
-    required = re.findall(r"<\w+>", NODES[name].load().usage)
-    words = [*name.split(), *ARGUMENTS.get(name, " x" * len(required)).split()]
+    words = valid_words(name)
     env = {
         "ETCDCTL_ENDPOINTS": "127.0.0.1:1",
         "ETCDCTL_CACERT": "variable.pem",

@@ -9,8 +9,8 @@ from contextlib import suppress
 from petcd.cli.backup.arguments import KEY_FILE, directory_of, keys_of, reported_errors
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework import text_table
-from petcd.cli.framework.commands import Command, UsageError
-from petcd.cli.framework.flags import STRING, Flag
+from petcd.cli.framework.commands import Command
+from petcd.cli.framework.listings import WRITE_OUT, wants_json
 from petcd.storage.backup.ancestry import origin_of, read_branches
 from petcd.storage.backup.catalog import Timeline, require_catalog
 from petcd.storage.backup.encryption import Keys
@@ -22,18 +22,16 @@ _HEADER = ("timeline", "first revision", "last revision", "first time", "last ti
 
 
 def run(session: Session) -> None:
-    directory, output = directory_of(session), session.flags.string("write-out")
-    if output not in ("table", "simple", "json"):
-        raise UsageError(f"--write-out must be table or json, not {output!r}")
+    directory, is_json = directory_of(session), wants_json(session.flags)
     with reported_errors():
         timelines = _branches(directory, keys_of(session))
-        if output == "json":
+        if is_json:
             session.console.line(json.dumps({"timelines": [_described(one) for one in timelines]}))
         else:
             rows = [row for timeline in timelines for row in _table_rows(timeline)]
             session.console.write(text_table.render(_HEADER, rows).encode())
     for timeline in timelines:
-        if output != "json" and (origin := origin_of(timeline)):
+        if not is_json and (origin := origin_of(timeline)):
             parent = f"{origin.timeline} at revision {origin.revision}"
             session.console.line(f"Timeline {timeline.label} branches from {parent}")
         ranges, end = timeline.ranges(), timeline.end
@@ -98,5 +96,5 @@ backup needs --key-file only to show parents and forks. `petcd backup verify` ch
         ("% backup list /var/backups/etcd", "show what can be restored"),
         ("% backup list /var/backups/etcd -w json", "also show file counts and sizes, as JSON"),
     ),
-    (Flag("write-out", STRING, "table", "output format: table, json", "w"), KEY_FILE),
+    (WRITE_OUT, KEY_FILE),
 )

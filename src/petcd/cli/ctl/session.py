@@ -72,6 +72,9 @@ class Session:
         """
         return self.log(logger) if logger else silent
 
+    def add_endpoint(self, error: ClientError, operation: str, channel: Channel) -> None:
+        """Leave the error as etcd's etcdctl words it. `channel_log` has reported the cause."""
+
     def read_variables(self, known_variables: Sequence[str]) -> None:
         """Set the global and command-group flags from their `ETCDCTL_*` variables.
 
@@ -227,8 +230,9 @@ class Session:
             channel.request_bytes_max, channel.response_bytes_max = limits
         try:
             channel.log_in()
-        except ClientError:
+        except ClientError as error:
             channel.close()
+            self.add_endpoint(error, "login", channel)
             raise
         return channel
 
@@ -314,9 +318,12 @@ class Session:
         """
         target = self.channel if channel is None else channel
         timeout_s = self.timeout_s if timed else None
-        return decode(
-            response, target.unary(path, request.encode(), timeout_s, repeatable=repeatable)
-        )
+        try:
+            body = target.unary(path, request.encode(), timeout_s, repeatable=repeatable)
+        except ClientError as error:
+            self.add_endpoint(error, f"{path.rpartition(b'/')[2].decode()} request", target)
+            raise
+        return decode(response, body)
 
 
 def _with_token(token: str) -> Credentials:

@@ -57,6 +57,8 @@ def run_save(session: Session) -> None:
     try:
         _save(session, path)
     except (ClientError, SnapshotCorrupt) as error:
+        if isinstance(error, DeadlineExceeded):  # Its text names neither endpoint nor cause.
+            session.console.error_line(f"No snapshot from {endpoints[0]}: {error.explain()}")
         raise CommandError(INTERRUPTED, str(error)) from None
     except OSError as error:
         raise CommandError(INTERRUPTED, _failed_on_disk(path, error)) from None

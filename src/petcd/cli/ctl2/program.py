@@ -19,14 +19,29 @@ from petcd.version import ETCD_VERSION
 HELP_NAMES = ("help", "h")
 
 
-def command_name(words: Sequence[str]) -> str:
-    """Return the first word after the v2 global flags, or "" if those flags cannot be parsed."""
+def command_words(words: Sequence[str]) -> list[str]:
+    """Return the words after the v2 global flags, or none if those flags cannot be parsed."""
     flags = FlagSet(ROOT.flags)
     try:
         go_flags.read(flags, words)
     except FlagError:
-        return ""
-    return flags.args[0] if flags.args else ""
+        return []
+    return flags.args
+
+
+def uses_only_own_flags(name: str, words: Sequence[str]) -> bool:
+    """Return whether `words` contain a flag of the v2 command `name`, and no other flag.
+
+    The command would ignore any other flag that follows the key, even `--endpoints`.
+    """
+    entry = _child(ROOT, name)
+    assert isinstance(entry, Entry), name
+    flags = FlagSet([*entry.load().flags, HELP])
+    try:
+        go_flags.read(flags, go_flags.flags_first(flags, words))
+    except FlagError:
+        return False
+    return bool(flags.given) and not any(word.startswith("-") for word in flags.args)
 
 
 def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:

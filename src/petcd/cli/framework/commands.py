@@ -18,7 +18,7 @@ Source: the behaviour of cobra, the command library of etcd's tools.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from petcd.base.go_text.quoting import quote
 from petcd.cli.framework.flags import BOOL, HELP, Flag
@@ -94,21 +94,26 @@ class Entry:
 
 
 class Group:
-    """Commands under a common name. Commands in the group inherit `flags`."""
+    """Commands under a common name. Commands in the group inherit `flags`.
 
-    __slots__ = ("description", "entries", "flags", "name", "summary")
+    If `entries` maps headings to commands, the help lists the commands under those headings, in the
+    given order. Otherwise it lists them alphabetically.
+    """
+
+    __slots__ = ("description", "entries", "flags", "name", "sections", "summary")
 
     def __init__(
         self,
         name: str,
         summary: str,
-        entries: Sequence[Entry | Group],
+        entries: Sequence[Entry | Group] | Mapping[str, Sequence[Entry | Group]],
         flags: Sequence[Flag] = (),
         description: str = "",
     ) -> None:
         self.name = name
         self.summary = summary
-        self.entries = tuple(entries)
+        self.sections = entries if isinstance(entries, Mapping) else {"": entries}
+        self.entries = tuple(entry for section in self.sections.values() for entry in section)
         self.flags = tuple(flags)
         self.description = description
 

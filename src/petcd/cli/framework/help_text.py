@@ -43,7 +43,7 @@ def help_of(found: Found, command: Command | None, versions: Versions) -> str:
         sections.append(("VERSION", [versions.program]))
     if isinstance(target, Group):
         sections.append(("API VERSION", [versions.api]))
-        sections.append(("COMMANDS", two_columns(_commands(target))))
+        sections += _command_sections(target)
         if target.description:
             sections.append(("DESCRIPTION", target.description.strip("\n").split("\n")))
     if command is not None:
@@ -63,14 +63,22 @@ def _section(title: str, lines: Sequence[str]) -> str:
     return f"{title}:\n" + "".join([f"{INDENT}{line}".rstrip() + "\n" for line in lines])
 
 
-def _commands(group: Group, above: str = "") -> list[tuple[str, str]]:
+def _command_sections(group: Group) -> list[tuple[str, list[str]]]:
+    sections = []
+    for heading, entries in group.sections.items():
+        rows = _commands(entries) if heading else sorted(_commands(entries))
+        sections.append((f"{heading.upper()} COMMANDS".lstrip(), two_columns(rows)))
+    return sections
+
+
+def _commands(entries: Sequence[Entry | Group], above: str = "") -> list[tuple[str, str]]:
     rows = []
-    for entry in sorted(group.entries, key=lambda entry: entry.name):
+    for entry in entries:
         name = f"{above}{entry.name}"
         if isinstance(entry, Entry):
             rows.append((name, entry.summary))
         else:
-            rows += _commands(entry, f"{name} ")
+            rows += _commands(entry.entries, f"{name} ")
     return rows
 
 

@@ -10,6 +10,7 @@ from petcd.cli.ctl.exits import CommandError, Ended
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
+from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster
 from petcd.client.errors import ClientError
@@ -26,6 +27,7 @@ FAILED: Final = 2
 def run(session: Session) -> None:
     if len(session.args) != 2:
         raise CommandError(FAILED, "diff takes two arguments: clusters, dumps or snapshots")
+    is_json = wants_json(session.flags)
     try:
         with ExitStack() as files:
             prefix = os.fsencode(session.flags.string("prefix"))
@@ -33,7 +35,7 @@ def run(session: Session) -> None:
             if left.api != right.api:
                 names = [f"{side.name} (v{side.api} API)" for side in (left, right)]
                 raise InvalidDump(f"cannot compare {names[0]} with {names[1]}")
-            found = _compare(session, left, right)
+            found = _compare(session, left, right, is_json)
     except CommandError as error:
         raise CommandError(FAILED, str(error)) from None
     except (InvalidDump, ClientError, BoltCorrupt, DecodeError) as error:
@@ -45,21 +47,22 @@ def run(session: Session) -> None:
         raise Ended(DIFFERENT)
 
 
-def _compare(session: Session, left: Side, right: Side) -> bool:
+def _compare(session: Session, left: Side, right: Side, is_json: bool) -> bool:
     """Print the differences between the two inputs of `petcd diff`, and return whether there are
     any."""
     console, flags = session.console, session.flags
     bar = Bar(console, prints_lines=not flags.boolean("quiet"))
     counts = [0, 0, 0]
+    show, has_summary = _show_json if is_json else _show, not (is_json or flags.boolean("quiet"))
     for each in differences(left.pairs, right.pairs, bar.step):
-        if not any(counts) and not flags.boolean("quiet"):
+        if not any(counts) and has_summary:
             console.line(f"--- {left.name}  revision {left.revision}")
             console.line(f"+++ {right.name}  revision {right.revision}")
         counts[0 if each.right is None else 1 if each.left is None else 2] += 1
         if not flags.boolean("quiet"):
-            _show(session, each, flags.boolean("values"), left.api)
+            show(session, each, flags.boolean("values"), left.api)
     bar.finish()
-    if any(counts) and not flags.boolean("quiet"):
+    if any(counts) and has_summary:
         console.line(f"{counts[0]} only left, {counts[1]} only right, {counts[2]} changed")
     return any(counts)
 
@@ -73,6 +76,15 @@ def _show(session: Session, found: Difference, values: bool, api: int) -> None:
                 stored = v2_value(value) if api == 2 else value
                 text = "(directory)" if stored is None else shown_value(stored)
                 session.console.line(f"    {side} {text}")
+
+
+def _show_json(session: Session, found: Difference, values: bool, api: int) -> None:
+    change = "removed" if found.right is None else "added" if found.left is None else "changed"
+    fields: dict[str, object] = {"key": found.key, "change": change}
+    for side, value in (("left", found.left), ("right", found.right)):
+        if values and value is not None:
+            fields[side] = v2_value(value) if api == 2 else value
+    session.console.line(json_record(fields))
 
 
 def _open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> Side:
@@ -112,5 +124,6 @@ Revisions and leases are not compared.""",
         Flag("prefix", STRING, "", "compare only the keys with this prefix"),
         Flag("values", BOOL, False, "also print the values of differing keys"),
         Flag("quiet", BOOL, False, "print nothing; report the result only in the exit code", "q"),
+        WRITE_OUT,
     ),
 )

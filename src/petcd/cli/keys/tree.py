@@ -15,6 +15,7 @@ from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
+from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster
 from petcd.client.requests.listing import folder_of
@@ -54,6 +55,17 @@ class Printer:
         self._line(self._described(shown(root.raw_key) if root.raw_key else "(all keys)", root))
         self._children(root, "", 1)
 
+    def fields(self, branch: Branch, depth: int = 0) -> dict[str, object]:
+        """Return the JSON object of `branch`, which is `depth` levels under the root."""
+        fields: dict[str, object] = {"key": branch.raw_key, "count": branch.count}
+        if self._sizes:
+            fields["bytes"] = branch.size
+        if branch.is_folder:
+            children = () if 0 < self._depth_max <= depth else self._below(branch)
+            fields["children"] = [self.fields(child, depth + 1) for child in children]
+            fields["omitted"] = max(0, branch.count - sum(child.count for child in children))
+        return fields
+
     def _children(self, folder: Branch, indent: str, depth: int) -> None:
         children = self._below(folder)
         hidden = folder.count - sum(child.count for child in children)
@@ -73,7 +85,7 @@ class Printer:
 
 
 def run(session: Session) -> None:
-    flags = session.flags
+    flags, is_json = session.flags, wants_json(session.flags)
     if len(session.args) > 1:
         raise CommandError(BAD_ARGUMENTS, "tree takes at most one prefix argument")
     prefix = os.fsencode(session.args[0]) if session.args else b""
@@ -94,7 +106,11 @@ def run(session: Session) -> None:
         grow(root, cluster.pairs(prefix, counted.revision), separator, depth_max, limit, bar.step)
         bar.finish()
         below = _grown
-    Printer(session, below, depth_max).root(root)
+    printer = Printer(session, below, depth_max)
+    if is_json:
+        session.console.line(json_record(printer.fields(root)))
+    else:
+        printer.root(root)
 
 
 def _grown(folder: Branch) -> Sequence[Branch]:
@@ -152,5 +168,6 @@ size. An etcd member has to visit every key to count it.""",
         Flag("max", UINT, 100, "maximum number of children to show per folder (0: all)"),
         Flag("separator", STRING, "/", "string that separates the path segments of a key"),
         Flag("sizes", BOOL, False, "show the total size of keys and values (reads every key)"),
+        WRITE_OUT,
     ),
 )

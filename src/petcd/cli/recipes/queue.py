@@ -7,6 +7,7 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import DURATION, UINT, Flag
+from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
 from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
 from petcd.cli.recipes.worker import FLAGS, check_command, work
 from petcd.client.errors import ClientError
@@ -44,7 +45,7 @@ def pull(session: Session) -> None:
 
 
 def list_jobs(session: Session) -> None:
-    name = name_of(session, "queue")
+    name, is_json = name_of(session, "queue"), wants_json(session.flags)
     jobs, claims, dead = f"{name}/jobs/", f"{name}/claims/", f"{name}/dead/"
     with open_client(session, f"{name}/") as client:
         taken = {kv.key.removeprefix(claims) for kv in client.scan(prefix=claims, keys_only=True)}
@@ -53,7 +54,11 @@ def list_jobs(session: Session) -> None:
                 place = kv.key.removeprefix(prefix)
                 state = "dead" if prefix == dead else "taken" if place in taken else "waiting"
                 priority = int(place.partition("/")[0])
-                session.console.line(f"{priority:<3} {state:<7} {shown(kv.value)}")
+                if is_json:
+                    job = {"priority": priority, "state": state, "value": kv.value}
+                    session.console.line(json_record(job))
+                else:
+                    session.console.line(f"{priority:<3} {state:<7} {shown(kv.value)}")
 
 
 def revive(session: Session) -> None:
@@ -108,6 +113,7 @@ Prints the priority, state and content of each job in the queue <name>, in deliv
 The state is "waiting", "taken" (a worker is processing the job) or "dead" (the job used up its
 delivery attempts and is in the dead-letter queue).""",
     (("% queue list mails", "list all jobs"),),
+    (WRITE_OUT,),
 )
 REVIVE = Command(
     "revive <name>",

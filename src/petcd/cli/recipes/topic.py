@@ -8,6 +8,7 @@ from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
+from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
 from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
 from petcd.cli.recipes.queue import WEEK
 from petcd.cli.recipes.worker import FLAGS, check_command, work
@@ -29,11 +30,15 @@ def publish(session: Session) -> None:
 
 def subscribe(session: Session) -> None:
     name, flags = name_of(session, "topic"), session.flags
-    left = flags.integer("count")
+    left, is_json = flags.integer("count"), wants_json(flags)
     with open_client(session, f"{name}/") as client, client.topic(name) as topic:
         for message in topic.subscribe(_after(session)):
-            position = [message.position] if flags.boolean("positions") else []
-            session.console.line(*position, message.value)
+            if is_json:
+                fields = {"position": message.position, "value": message.value}
+                session.console.line(json_record(fields))
+            else:
+                position = [message.position] if flags.boolean("positions") else []
+                session.console.line(*position, message.value)
             session.console.flush()
             left -= 1
             if not left:
@@ -94,6 +99,7 @@ and pass it to --after. The subscriber then misses only messages that are no lon
         AFTER,
         Flag("count", UINT, 0, "exit after this many messages (0: no limit)"),
         Flag("positions", BOOL, False, "print each message's position before its content"),
+        WRITE_OUT,
     ),
 )
 PULL = Command(

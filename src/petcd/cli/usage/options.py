@@ -9,6 +9,7 @@ from petcd.api.usage.tally import DEPTH_MAX, LIMIT_DEFAULT, LIMIT_MAX
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import UsageError
 from petcd.cli.framework.flags import STRING, UINT, Flag
+from petcd.cli.framework.listings import WRITE_OUT, wants_json
 
 
 class Options(NamedTuple):
@@ -27,17 +28,15 @@ def shared_flags(depth: int) -> tuple[Flag, ...]:
         Flag("depth", UINT, depth, "number of path segments by which keys are grouped"),
         Flag("max", UINT, LIMIT_DEFAULT, f"maximum number of rows per table (up to {LIMIT_MAX})"),
         Flag("separator", STRING, "/", "string that separates the path segments of a key"),
-        Flag("write-out", STRING, "table", "output format: table, json", "w"),
+        WRITE_OUT,
     )
 
 
 def options_of(session: Session) -> Options:
     """Read and check the options. Raises UsageError."""
-    flags, output = session.flags, session.flags.string("write-out")
+    flags = session.flags
     if len(session.args) > 1:
         raise UsageError(f"expected at most one prefix, got {len(session.args)} arguments")
-    if output not in ("table", "simple", "json"):
-        raise UsageError(f"--write-out must be table or json, not {output!r}")
     if not flags.string("separator"):
         raise UsageError("--separator cannot be empty")
     for name, most in (("depth", DEPTH_MAX), ("max", LIMIT_MAX)):
@@ -48,5 +47,5 @@ def options_of(session: Session) -> Options:
         separator=os.fsencode(flags.string("separator")),
         depth=flags.integer("depth"),
         limit=flags.integer("max"),
-        is_json=output == "json",
+        is_json=wants_json(flags),
     )

@@ -7,10 +7,11 @@ from typing import Final
 from petcd.api.usage.range_walk import RangeWalk
 from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.output.progress import terminal_columns
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, Flag
-from petcd.cli.keys.bar import Bar
+from petcd.cli.keys.bar import STDOUT, Bar
 from petcd.cli.usage.options import options_of, shared_flags
 from petcd.cli.usage.output import json_line, name_cell, per_second, table
 from petcd.client import methods
@@ -46,9 +47,9 @@ def run(session: Session) -> None:
         found = _from_ranges(session, request, timed)
     notes = notes_of(found, exact)
     if options.is_json:
-        session.console.line(json_line(found, notes))
+        session.console.line(json_line(found, notes, is_estimate=bool(_mark(found))))
     else:
-        session.console.line("\n".join(report(found, notes)))
+        session.console.line("\n".join(report(found, notes, terminal_columns(STDOUT))))
 
 
 def _status(session: Session) -> StatusResponse:
@@ -111,44 +112,55 @@ def notes_of(found: UsageResponse, exact: bool) -> list[str]:
     return [text for applies, text in notes if applies]
 
 
-def report(found: UsageResponse, notes: list[str]) -> list[str]:
-    """Return the lines of the table format."""
-    total, other = found.total or Stored(), found.other or Stored()
-    rows = [_prefix_row(found, _prefix_name(each), each) for each in found.prefixes]
+def _mark(found: UsageResponse) -> str:
+    """Return the sign that precedes a sum: "~" for an estimate, and nothing for a count."""
+    return "~" if found.scanned_percent < 100 or found.is_compacting else ""
+
+
+def _marked(mark: str, cells: list[str]) -> list[str]:
+    return [cell if cell == "-" else mark + cell for cell in cells]
+
+
+def report(found: UsageResponse, notes: list[str], columns: int = 0) -> list[str]:
+    """Return the lines of the table format, with tables of up to `columns` (0: any width)."""
+    total, other, mark = found.total or Stored(), found.other or Stored(), _mark(found)
+    lower, upper = (">=", "<=") if found.has_many_prefixes and not mark else (mark, mark)
+    rows = [[_prefix_name(each), *_marked(lower, _sums(found, each))] for each in found.prefixes]
     if other.live_bytes or other.history_bytes:
-        rows.append(_prefix_row(found, "(other prefixes)", other))
-    rows.append(_prefix_row(found, "(total)", total))
+        rows.append(["(other prefixes)", *_marked(upper, _sums(found, other))])
+    rows.append(["(total)", *_marked(mark, _sums(found, total))])
     lines = _summary(found, total)
-    lines += table(("PREFIX", "KEYS", "LIVE", "HISTORY", "OF QUOTA", "WRITES/S"), rows)
+    titles = ("PREFIX", "KEYS", "LIVE", "HISTORY", "OF QUOTA", "WRITES/S")
+    lines += table(titles, rows, columns=columns)
     for title, keys in (
         ("LARGEST KEYS", found.largest_keys),
         ("KEYS WITH THE MOST HISTORY", found.history_keys),
         ("MOST REWRITTEN KEYS", found.rewritten_keys),
     ):
         header = (title, "LIVE", "HISTORY", "REWRITES", "WRITES/S")
-        lines += table(header, [_key_row(found, each) for each in keys])
+        lines += table(header, [_key_row(found, each) for each in keys], columns=columns)
     return lines + ([""] if notes else []) + [f"Note: {note}" for note in notes]
 
 
 def _summary(found: UsageResponse, total: Stored) -> list[str]:
-    in_use = found.db_in_use_bytes
+    in_use, mark = found.db_in_use_bytes, _mark(found)
     if not in_use:
         return ["Database: this user may not see the size"]
     quota = f"{_share(in_use, found)} of the {format_size(found.quota_bytes)} quota"
     if found.quota_bytes <= 0:
         quota = "no quota" if found.quota_bytes else "quota not reported"
-    parts = [f"{format_size(total.live_bytes)} live"]
+    parts = [f"{mark}{format_size(total.live_bytes)} live"]
     rest = "overhead"
     if found.is_live_only:
         rest = "history and overhead"
     else:
-        parts.append(f"{format_size(total.history_bytes)} history")
+        parts.append(f"{mark}{format_size(total.history_bytes)} history")
     if total.name or found.is_restricted:
         rest = "other keys and overhead"
     rest_bytes = max(0, in_use - total.live_bytes - total.history_bytes)
     return [
         f"Database: {format_size(in_use)} in use ({quota}), file {format_size(found.db_bytes)}",
-        f"Contents: {', '.join(parts)}, {format_size(rest_bytes)} {rest}",
+        f"Contents: {', '.join(parts)}, {mark}{format_size(rest_bytes)} {rest}",
     ]
 
 
@@ -166,9 +178,8 @@ def _history(found: UsageResponse, stored: Stored) -> str:
     return "-" if found.is_live_only else format_size(stored.history_bytes)
 
 
-def _prefix_row(found: UsageResponse, name: str, stored: Stored) -> list[str]:
+def _sums(found: UsageResponse, stored: Stored) -> list[str]:
     return [
-        name,
         f"{stored.keys:,}",
         format_size(stored.live_bytes),
         _history(found, stored),
@@ -180,12 +191,13 @@ def _prefix_row(found: UsageResponse, name: str, stored: Stored) -> list[str]:
 def _key_row(found: UsageResponse, stored: Stored) -> list[str]:
     live = "-" if stored.keys or stored.is_cut else "deleted"
     is_unknown = found.is_live_only and not stored.old_revisions
+    rewrites = "-" if is_unknown else f"{stored.old_revisions:,}"
+    past = [_history(found, stored), rewrites, per_second(stored.writes, found.window_ms)]
+    is_partial = found.scanned_percent < 100 or found.has_many_keys
     return [
         name_cell(stored.name + b"..." if stored.is_cut else stored.name),
         format_size(stored.live_bytes) if stored.live_bytes else live,
-        _history(found, stored),
-        "-" if is_unknown else f"{stored.old_revisions:,}",
-        per_second(stored.writes, found.window_ms),
+        *_marked(">=" if is_partial else _mark(found), past),
     ]
 
 
@@ -196,8 +208,9 @@ USAGE = Command(
 Shows which prefixes and keys fill the database, largest first.
 
 Live bytes are the current values. History bytes are the old revisions that compaction has not
-removed yet. A member responds within a second, with an estimate if its database is too large to
-read in that time. Against etcd, the command reads all keys and cannot show history.""",
+removed yet. A small database is always counted exactly. If a large one is slow to read, the
+figures are estimates, marked "~". Against etcd, the command reads all keys and cannot show
+history.""",
     (
         ("% usage", "show the top-level prefixes"),
         ("% usage /registry/", "show the prefixes under /registry/"),

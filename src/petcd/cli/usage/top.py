@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import itertools
-import shutil
+import os
+import textwrap
 import time
 from typing import Final
 
 from petcd.api.usage.traffic import DEPTH_DEFAULT
 from petcd.base.go_text.units import SECOND, format_size
+from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.output.progress import terminal_columns
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import DURATION, UINT, Flag
 from petcd.cli.keys.bar import STDOUT
 from petcd.cli.usage.options import options_of, shared_flags
-from petcd.cli.usage.output import json_line, name_cell, per_second, table
+from petcd.cli.usage.output import clipped, json_line, name_cell, per_second, table
 from petcd.cli.usage.watching import watch_writes
-from petcd.client.errors import Unimplemented
+from petcd.client.errors import ClientError, Unimplemented
 from petcd.wire.usage import TOP as TOP_PATH
 from petcd.wire.usage import TopRequest, TopResponse, Traffic
 
@@ -43,23 +45,37 @@ def run(session: Session) -> None:
         prefix=options.prefix, separator=options.separator, depth=options.depth, limit=options.limit
     )
     for number in itertools.count(1):
+        failure = ""
         try:
-            found = session.call(TOP_PATH, request, TopResponse, repeatable=True)
-        except Unimplemented:
-            found = watch_writes(session, request, interval_s)
-        if options.is_json:
-            console.line(json_line(found, notes_of(found)))
-        elif is_live and count != 1:
-            lines = fitted(found, options.limit, shutil.get_terminal_size().lines - 1)
+            found = _measure(session, request, interval_s)
+            measured_s = time.monotonic()
+        except (ClientError, CommandError) as error:
+            if number in (1, count) or (count and not is_live):
+                raise
+            failure = f"No report for {time.monotonic() - measured_s:.0f}s, retrying: {error}"
+        if is_live and count != 1:
+            lines = frame(found, options.limit, os.get_terminal_size(STDOUT), failure)
             console.write(_CLEAR_SCREEN)
             console.line("\n".join(lines))
+        elif failure:
+            session.warn(failure)
+        elif options.is_json:
+            console.line(json_line(found, notes_of(found), is_estimate=found.is_sampled))
         else:
-            console.line("\n".join(([""] if number > 1 else []) + report(found, options.limit)))
+            lines = report(found, options.limit, terminal_columns(STDOUT))
+            console.line("\n".join(([""] if number > 1 else []) + lines))
         console.flush()
         if number == count:
             return
-        if not found.is_writes_only:
+        if failure or not found.is_writes_only:
             time.sleep(interval_s)
+
+
+def _measure(session: Session, request: TopRequest, interval_s: float) -> TopResponse:
+    try:
+        return session.call(TOP_PATH, request, TopResponse, repeatable=True)
+    except Unimplemented:
+        return watch_writes(session, request, interval_s)
 
 
 def notes_of(found: TopResponse) -> list[str]:
@@ -82,16 +98,21 @@ def notes_of(found: TopResponse) -> list[str]:
     ]
 
 
-def fitted(found: TopResponse, limit: int, lines_max: int) -> list[str]:
-    """Return the report with as many rows per table as fit into `lines_max` lines, at least one."""
-    while len(lines := report(found, limit)) > lines_max and limit > 1:
+def frame(found: TopResponse, limit: int, size: os.terminal_size, failure: str = "") -> list[str]:
+    """Return one screen of the live view: `failure`, and as many rows per table as fit."""
+    columns = size.columns or 80
+    lines_max = (size.lines or 24) - 1  # The cursor needs the last line.
+    above = textwrap.wrap(failure, columns)
+    while len(lines := above + report(found, limit, columns)) > lines_max and limit > 1:
         found.is_truncated = True
         limit -= 1
-    return lines
+    if len(lines) > lines_max:
+        lines = [line for line in lines if line]
+    return [clipped(line, columns) for line in lines[:lines_max]]
 
 
-def report(found: TopResponse, limit: int) -> list[str]:
-    """Return the lines of the table format, with up to `limit` rows per table."""
+def report(found: TopResponse, limit: int, columns: int = 0) -> list[str]:
+    """Return the table format, with up to `limit` rows per table, in `columns` (0: any width)."""
 
     def rates(row: Traffic) -> list[str]:
         sizes = (row.received_bytes, row.sent_bytes)
@@ -103,7 +124,7 @@ def report(found: TopResponse, limit: int) -> list[str]:
             [*[name_cell(getattr(row, field)) for field in titles], *rates(row)]
             for row in rows[:limit]
         ]
-        return table((*titles.values(), *_RATES), cells, len(titles))
+        return table((*titles.values(), *_RATES), cells, len(titles), columns=columns)
 
     requests, writes, received, sent = rates(found.total or Traffic())
     totals = f"{requests} requests/s, {writes} writes/s, {received}/s in, {sent}/s out"
@@ -111,6 +132,8 @@ def report(found: TopResponse, limit: int) -> list[str]:
         totals = f"{writes} changed keys/s, {received}/s"
     lines = [f"Last {found.window_ms / 1000:g}s: {totals}"]
     lines += [f"Note: {note}" for note in notes_of(found)]
+    if columns:
+        lines = [part for line in lines for part in textwrap.wrap(line, columns)]
     busiest = {"user": "USER", "method": "METHOD", "prefix": "PREFIX"}
     lines += listed({"client": "CONNECTION", **busiest}, found.connections)
     lines += listed({"client": "CLIENT", **busiest}, found.clients)
@@ -118,16 +141,16 @@ def report(found: TopResponse, limit: int) -> list[str]:
         lines += listed({"user": "USER", "client": "CLIENT"}, found.users)
     if found.is_writes_only:
         rows = [[name_cell(row.prefix), *rates(row)[1:3]] for row in found.prefixes[:limit]]
-        return lines + table(("PREFIX", "WRITES/S", "IN/S"), rows)
+        return lines + table(("PREFIX", "WRITES/S", "IN/S"), rows, columns=columns)
     lines += listed({"prefix": "PREFIX", "client": "CLIENT", "user": "USER"}, found.prefixes)
-    return lines + _problems(found, limit)
+    return lines + _problems(found, limit, columns)
 
 
 def _cells(*names: str | bytes) -> list[str]:
     return [name_cell(name) for name in names]
 
 
-def _problems(found: TopResponse, limit: int) -> list[str]:
+def _problems(found: TopResponse, limit: int, columns: int) -> list[str]:
     slow = [
         [
             *_cells(each.method, each.key, each.client, each.user, each.member),
@@ -146,7 +169,8 @@ def _problems(found: TopResponse, limit: int) -> list[str]:
     ]
     slow_header = ("SLOW REQUEST", "KEY", "CONNECTION", "USER", "MEMBER", "TOOK", "ENDED")
     lagging_header = ("LAGGING WATCHER", "KEY", "USER", "MEMBER", "REVISIONS BEHIND", "UNSENT")
-    return table(slow_header, slow, 5) + table(lagging_header, lagging, 4)
+    lines = table(slow_header, slow, 5, columns=columns)
+    return lines + table(lagging_header, lagging, 4, columns=columns)
 
 
 TOP = Command(

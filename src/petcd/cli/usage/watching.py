@@ -12,7 +12,7 @@ from petcd.api.usage.traffic import load_of
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.client import methods
-from petcd.client.errors import DeadlineExceeded
+from petcd.client.errors import ClientError, DeadlineExceeded
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.usage import Stored, TopRequest, TopResponse, Traffic, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
@@ -20,6 +20,14 @@ from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 def watch_writes(session: Session, request: TopRequest, duration_s: float) -> TopResponse:
     """Watch the request's prefix for `duration_s`. Raises CommandError or ClientError."""
+    try:
+        return _watch_writes(session, request, duration_s)
+    except ClientError as error:
+        session.add_endpoint(error, "watch", session.channel)
+        raise
+
+
+def _watch_writes(session: Session, request: TopRequest, duration_s: float) -> TopResponse:
     prefix = request.prefix
     tally = Tally(UsageRequest(prefix=prefix, separator=request.separator, depth=request.depth))
     wanted = WatchCreateRequest(key=prefix or FROM_KEY, range_end=prefix_end(prefix), fragment=True)
@@ -48,7 +56,7 @@ def watch_writes(session: Session, request: TopRequest, duration_s: float) -> To
 
 def _count(message: bytes | None, tally: Tally) -> None:
     if message is None:
-        raise CommandError(ERROR, "the server closed the watch; run the command again")
+        raise CommandError(ERROR, "the server closed the watch")
     response = WatchResponse.decode(message)
     if response.canceled:
         raise CommandError(

@@ -10,14 +10,22 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from itertools import islice
 from typing import Final, TypeVar
 
 from petcd.client import methods
 from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
+from petcd.client.blocking.connection import Stream
 from petcd.client.codecs import BYTES
-from petcd.client.errors import ClientError, FailedPrecondition, PermissionDenied
+from petcd.client.errors import (
+    ClientError,
+    DeadlineExceeded,
+    FailedPrecondition,
+    PermissionDenied,
+    Unavailable,
+)
 from petcd.client.requests import kv, leases, txn
 from petcd.client.requests.call import Call
 from petcd.client.requests.listing import Listing
@@ -62,6 +70,19 @@ class Cluster:
         response = self._calls.send(call)
         self._calls.timeout_s = self._later_timeout_s
         return response
+
+    @contextmanager
+    def _stream(self, path: bytes, operation: str) -> Iterator[Stream]:
+        """Open a stream whose connection errors name `operation` and the endpoints."""
+        try:
+            stream = self._channel.stream(path, until=time.monotonic() + self.timeout_s)
+            try:
+                yield stream
+            finally:
+                stream.cancel()
+        except (DeadlineExceeded, Unavailable) as error:
+            error.during(operation, ", ".join(each.text for each in self._channel.endpoints))
+            raise
 
     def children(self, prefix: bytes, **options: object) -> Children[bytes]:
         """List the direct children of `prefix`. `options` are passed to `Listing`."""
@@ -148,16 +169,13 @@ class Cluster:
 
     def _streamed(self, prefix: bytes, revision: int) -> Iterator[list[tuple[Pair, int]]]:
         message = kv.range_message(self._view, Get(prefix=prefix, revision=revision))
-        stream = self._channel.stream(methods.RANGE_STREAM, until=time.monotonic() + self.timeout_s)
-        try:
+        with self._stream(methods.RANGE_STREAM, f"range prefix={prefix!r}") as stream:
             stream.send(message.encode(), last=True)
             while (response := stream.receive(self.timeout_s)) is not None:
                 if response:
                     start = read_varint(response, 1)[1]  # skip the tag and length of the only field
                     pairs = read_range(response[start:])[1]
                     yield [(Pair(pair[0], pair[4], pair[5]), pair[2]) for pair in pairs]
-        finally:
-            stream.cancel()
 
     def transact(self, transaction: Txn) -> TransactionResult[bytes]:
         """Run a transaction. Raises ClientError."""
@@ -190,10 +208,7 @@ class Cluster:
         """Renew the leases to their full TTL. Return the IDs of the leases that have expired."""
         ended: list[int] = []
         rest = iter(lease_ids)
-        stream = self._channel.stream(
-            methods.LEASE_KEEP_ALIVE, until=time.monotonic() + self.timeout_s
-        )
-        try:
+        with self._stream(methods.LEASE_KEEP_ALIVE, "lease renewal") as stream:
             while some := list(islice(rest, RENEWAL_BATCH)):
                 for lease_id in some:
                     stream.send(LeaseKeepAliveRequest(ID=lease_id).encode())
@@ -204,6 +219,4 @@ class Cluster:
                     response = LeaseKeepAliveResponse.decode(message)
                     if response.TTL <= 0:
                         ended.append(response.ID)
-        finally:
-            stream.cancel()
         return ended

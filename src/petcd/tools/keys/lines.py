@@ -87,7 +87,7 @@ def written(line: Line) -> bytes:
 
 def _fields(line: Line) -> dict[str, Any]:
     if isinstance(line, Pair):
-        fields: dict[str, Any] = {"key": _text(line.key), "value": _text(line.value)}
+        fields: dict[str, Any] = {"key": json_bytes(line.key), "value": json_bytes(line.value)}
         return {**fields, "lease": f"{line.lease:x}"} if line.lease else fields
     if isinstance(line, Node):
         what = {"dir": True} if line.value is None else {"value": line.value}
@@ -100,7 +100,8 @@ def _fields(line: Line) -> dict[str, Any]:
     return {"end": True}
 
 
-def _text(data: bytes) -> str | dict[str, str]:
+def json_bytes(data: bytes) -> str | dict[str, str]:
+    """Return `data` as a string, or as `{"base64": "..."}` if it is not UTF-8."""
     try:
         return data.decode()
     except UnicodeDecodeError:
