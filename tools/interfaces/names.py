@@ -96,11 +96,11 @@ class Names:
 
     def _describe_signature(self, name: str, function: Any) -> None:
         self._note_result(function)
-        for variant in [
-            function,
-            *(get_overloads(function) if inspect.isfunction(function) else ()),
-        ]:
-            self._describe_parameters(name, variant)
+        self._describe_parameters(name, function)
+        # Only its overloads name the positional parameters of a function that takes `*args`.
+        if inspect.isfunction(function) and function.__code__.co_flags & inspect.CO_VARARGS:
+            for variant in get_overloads(function):
+                self._describe_parameters(name, variant)
 
     def _describe_parameters(self, name: str, function: Any) -> None:
         parameters = inspect.signature(function).parameters.values()

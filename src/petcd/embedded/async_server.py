@@ -5,11 +5,12 @@ describe the behavior of both classes in full.
 """
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import Self
+from typing import Any, Self, TypeVar, overload
 
 from petcd.client.aio.client import AsyncClient
+from petcd.client.codecs import Codec
 from petcd.client.settings import Tls
 from petcd.client.simulated_time import report_advance
 from petcd.embedded import proposals
@@ -34,6 +35,8 @@ AGREEMENT_S = 10.0
 POLL_INTERVAL_S = 0.001
 NOT_FOR_TESTS = "wait() needs a production member: a test server runs until it is closed"
 UNUSABLE = (ConfigError, StorageError, DataUnusable, MemberRemoved, TlsError, OSError)
+
+V = TypeVar("V")
 
 
 class AsyncClock:
@@ -201,22 +204,51 @@ class AsyncServer:
         """The ID of the member's child process, or None if no child process is running."""
         return None
 
+    @overload
     def client(
-        self, *, user: str = "", password: str = "", tls: Tls | None = None
-    ) -> AsyncClient[str]:
+        self,
+        *,
+        user: str = ...,
+        password: str | Callable[[], str] = ...,
+        tls: Tls | None = ...,
+        namespace: str | bytes = ...,
+        timeout: float = ...,
+    ) -> AsyncClient[str]: ...
+
+    @overload
+    def client(
+        self,
+        *,
+        codec: Codec[V],
+        user: str = ...,
+        password: str | Callable[[], str] = ...,
+        tls: Tls | None = ...,
+        namespace: str | bytes = ...,
+        timeout: float = ...,
+    ) -> AsyncClient[V]: ...
+
+    def client(
+        self,
+        *,
+        user: str = "",
+        password: str | Callable[[], str] = "",
+        tls: Tls | None = None,
+        **options: Any,
+    ) -> AsyncClient[Any]:
         """Create an `AsyncClient` for this server's `endpoints`.
 
         Args:
             user: The user to log in as. The default is `root` if the server has `users`.
             password: The password of `user`.
             tls: The client's TLS settings. By default, the client trusts `ca`.
+            **options: The other arguments of `AsyncClient`: `codec`, `namespace` and `timeout`.
         """
         user, password, tls = self._credentials(user, password, tls)
-        return AsyncClient(self.endpoints, user=user, password=password, tls=tls)
+        return AsyncClient(self.endpoints, user=user, password=password, tls=tls, **options)
 
     def _credentials(
-        self, user: str, password: str, tls: Tls | None
-    ) -> tuple[str, str, Tls | None]:
+        self, user: str, password: str | Callable[[], str], tls: Tls | None
+    ) -> tuple[str, str | Callable[[], str], Tls | None]:
         """Fill in the defaults for the arguments of `client`."""
         if not user:
             user, password = self._options.root

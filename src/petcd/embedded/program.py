@@ -17,7 +17,7 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import NoReturn, Self
+from typing import Any, NoReturn, Self
 from urllib.parse import quote
 
 from petcd.client.blocking.client import Client
@@ -174,11 +174,15 @@ class EtcdProgram:
         """The names of all members, in the same order as `endpoints`."""
         return list(self._processes)
 
-    def client(self) -> Client[str]:
-        """Create a client for all members, logged in as `root` if the server has users."""
-        user, password = self._options.root
-        tls = Tls(ca=self.ca) if self.ca else None
-        return Client(self.endpoints, user=user, password=password, tls=tls)
+    def client(self, **options: Any) -> Client[Any]:
+        """Create a client for all members. `options` are the keyword arguments of `Client`.
+
+        By default, the client trusts `ca`, and logs in as `root` if the server has users.
+        """
+        if not options.get("user"):
+            options["user"], options["password"] = self._options.root
+        options["tls"] = options.get("tls") or (Tls(ca=self.ca) if self.ca else None)
+        return Client(self.endpoints, **options)
 
     def leader(self) -> str:
         """Poll the members until one reports that it is the leader, and return its name."""

@@ -4,12 +4,13 @@ import asyncio
 import os
 import sys
 import threading
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from os import PathLike
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, overload
 
 from petcd.client.blocking.client import Client
+from petcd.client.codecs import Codec
 from petcd.client.settings import Tls
 from petcd.embedded.async_server import NOT_FOR_TESTS, AsyncServer
 from petcd.embedded.errors import ServerError
@@ -19,6 +20,8 @@ from petcd.embedded.production_options import PRODUCTION_SETTINGS, production_op
 from petcd.transport.event_loop import new_event_loop
 
 ResultT = TypeVar("ResultT")
+
+V = TypeVar("V")
 
 
 class Clock:
@@ -256,19 +259,50 @@ class Server:
         """The ID of the member's child process, or None if no child process is running."""
         return self._members_on_loop.pid
 
-    def client(self, *, user: str = "", password: str = "", tls: Tls | None = None) -> Client[str]:
+    @overload
+    def client(
+        self,
+        *,
+        user: str = ...,
+        password: str | Callable[[], str] = ...,
+        tls: Tls | None = ...,
+        namespace: str | bytes = ...,
+        timeout: float = ...,
+    ) -> Client[str]: ...
+
+    @overload
+    def client(
+        self,
+        *,
+        codec: Codec[V],
+        user: str = ...,
+        password: str | Callable[[], str] = ...,
+        tls: Tls | None = ...,
+        namespace: str | bytes = ...,
+        timeout: float = ...,
+    ) -> Client[V]: ...
+
+    def client(
+        self,
+        *,
+        user: str = "",
+        password: str | Callable[[], str] = "",
+        tls: Tls | None = None,
+        **options: Any,
+    ) -> Client[Any]:
         """Create a client that is configured for this server.
 
         Args:
             user: The user to log in as. The default is `root` if the server has `users`.
             password: The password of `user`.
             tls: The client's TLS settings. By default, the client trusts `ca`.
+            **options: The other arguments of `Client`: `codec`, `namespace` and `timeout`.
 
         Returns:
             A client for `endpoints`, which the caller must close.
         """
         user, password, tls = self._members_on_loop._credentials(user, password, tls)
-        return Client(self.endpoints, user=user, password=password, tls=tls)
+        return Client(self.endpoints, user=user, password=password, tls=tls, **options)
 
     @property
     def members(self) -> list[str]:

@@ -238,3 +238,18 @@ def test_importing_petcd_loads_no_server():
     )
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert ended.stdout == "['petcd.version'] <class 'petcd.embedded.server.Server'>\n"
+
+
+def test_its_clients_take_the_options_of_a_client():
+    options = {"codec": petcd.JSON, "namespace": "app/", "timeout": 60}
+    secure = petcd.Server(tls=True, users={"root": "secret"})
+    with secure, secure.client(**options) as client, secure.client() as plain:
+        client["a"] = [1]
+        assert plain["app/a"] == "[1]"
+
+    async def main():
+        async with petcd.Server() as server, server.client(**options) as client:
+            await client.put("a", [1])
+            assert (await client.get("a")).value == [1]
+
+    asyncio.run(main())
