@@ -164,6 +164,10 @@ class SimIo(Io):
         """Seconds of this process."""
         return self.process.time()
 
+    def lease_time(self) -> float:
+        """Return `now`, which continues while the process is paused."""
+        return self.now()
+
     def random(self) -> float:
         """From the seed."""
         return self._random.random()
@@ -300,6 +304,9 @@ class SimStream:
         if self._status is not None and self._status[0]:
             raise e.error_of(*self._status)
         return self._status is not None
+
+    def tolerate_silence(self) -> None:
+        """Do nothing: simulated connections are not pinged."""
 
     def interrupt(self) -> None:
         """Whoever waits for the stream goes on."""

@@ -30,7 +30,7 @@ class VirtualIo(Io):
     """See the module."""
 
     def __init__(self) -> None:
-        self.time = 0.0
+        self.time = self.slept_s = 0.0
         self._ready: deque = deque()
         self._timers: list = []
         self._number = count()
@@ -38,6 +38,9 @@ class VirtualIo(Io):
 
     def now(self) -> float:
         return self.time
+
+    def lease_time(self) -> float:
+        return self.time + self.slept_s
 
     def random(self) -> float:
         return 0.5

@@ -1,7 +1,8 @@
 """Detects a frozen member within 3 s, independently of how long the member takes for a request.
 
 A connection that waits for the server sends a ping after `SILENCE_S` without data, and is abandoned
-if still nothing arrives within `TIMEOUT_S`.
+if still nothing arrives within `TIMEOUT_S`. A connection that was slow to open waits longer, so a
+client that abandons a slow link once can use that link afterwards.
 
 The ping is an empty HTTP/2 SETTINGS frame, which every server must acknowledge (RFC 9113, section
 6.5.3). PING frames cannot be used: gRPC servers close a connection that sends them more often than
@@ -15,6 +16,8 @@ from collections.abc import Callable
 
 SILENCE_S = 0.8
 TIMEOUT_S = 2.0
+SLOW_MARGIN = 1.5
+"""A response may take this many times as long as the last measured round trip."""
 LATE_S = 0.25
 """If the client itself checks this much too late, for example because its event loop was blocked,
 the server gets this much more time, once."""
@@ -29,12 +32,28 @@ class Liveness:
 
     `ping` sends a ping. `upload` returns how many bytes the connection has written in total, and
     how many of those bytes have not yet reached the server. In all methods, `heard_at` is the time
-    at which the server last sent data.
+    at which the server last sent data. `dial_s` is how long it took to open the connection.
     """
 
-    __slots__ = ("_backlog", "_delivered", "_due", "_ping", "_pinged_at", "_upload", "_was_late")
+    __slots__ = (
+        "_backlog",
+        "_delivered",
+        "_due",
+        "_ping",
+        "_pinged_at",
+        "_upload",
+        "_was_late",
+        "timeout_s",
+    )
 
-    def __init__(self, *, ping: Callable[[], None], upload: Callable[[], tuple[int, int]]) -> None:
+    def __init__(
+        self,
+        *,
+        ping: Callable[[], None],
+        upload: Callable[[], tuple[int, int]],
+        dial_s: float = 0.0,
+    ) -> None:
+        self.timeout_s = max(TIMEOUT_S, SLOW_MARGIN * dial_s)
         self._ping = ping
         self._upload = upload
         self._pinged_at = float("-inf")
@@ -54,11 +73,11 @@ class Liveness:
         written, backlog = self._upload()
         progress = min(written - backlog - self._delivered, self._backlog)
         if self._pinged_at <= heard_at:
-            self._pinged_at, self._due, self._was_late = now, now + TIMEOUT_S, False
+            self._pinged_at, self._due, self._was_late = now, now + self.timeout_s, False
             self._delivered, self._backlog = written - backlog, backlog
             self._ping()
         elif progress >= UPLOAD_BYTES_MIN:
-            self._due = now + TIMEOUT_S
+            self._due = now + self.timeout_s
             self._delivered, self._backlog = written - backlog, self._backlog - progress
         elif now > self._due + LATE_S and not self._was_late:
             self._due, self._was_late = now + LATE_S, True

@@ -1,4 +1,4 @@
-"""The `petcd.client` logger. It prints nothing until the application configures `logging`.
+"""The `petcd.client` logger. Until the application configures `logging`, it prints only errors.
 
 etcdctl does not use this logger: it writes the Go client's log lines, which `log` formats.
 """
@@ -6,4 +6,15 @@ etcdctl does not use this logger: it writes the Go client's log lines, which `lo
 import logging
 
 LOGGER = logging.getLogger("petcd.client")
-LOGGER.addHandler(logging.NullHandler())
+
+
+class _LastResort(logging.Handler):
+    """Passes a record to `logging.lastResort` if the application has no handler for it."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        is_inherited = LOGGER.propagate and LOGGER.parent and LOGGER.parent.hasHandlers()
+        if LOGGER.handlers == [self] and not is_inherited and logging.lastResort:
+            logging.lastResort.handle(record)
+
+
+LOGGER.addHandler(_LastResort(logging.ERROR))

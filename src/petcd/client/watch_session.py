@@ -31,6 +31,7 @@ watcher.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 
 from petcd.client.errors import COMPACTED
 from petcd.transport.grpc_status import status_message
@@ -55,13 +56,15 @@ class Watch:
     `next_revision` is the first undelivered revision, or 0 if unknown.
     """
 
-    __slots__ = ("ended", "id", "next_revision", "refusals", "request")
+    __slots__ = ("ended", "id", "next_revision", "on_created", "refusals", "request")
 
     def __init__(self, request: WatchCreateRequest) -> None:
         self.request = request
         self.next_revision = request.start_revision
         self.id: int | None = None
         self.ended = False
+        self.on_created: Callable[[int], None] | None = None
+        """Called with the member's revision each time that a member creates the watch."""
         self.refusals = 0
         """How many times in a row the server has rejected the request to create this watch."""
 
@@ -234,6 +237,8 @@ class WatchSession:
             self._drop(answer.watch_id)
         elif not watch.next_revision and answer.header is not None:
             watch.next_revision = answer.header.revision + 1
+        if watch.on_created is not None and not watch.ended:
+            watch.on_created(answer.header.revision if answer.header else 0)
         return []
 
     def _delivered(self, watch: Watch, answer: WatchResponse) -> WatchUpdate:

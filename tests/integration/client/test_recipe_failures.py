@@ -220,8 +220,8 @@ def test_a_cache_that_changes_during_an_iteration_shows_one_revision(
 
 def test_a_cache_never_shows_a_part_of_a_transaction(petcd_client: petcd.Client) -> None:
     with petcd_client.cache(prefix="c/") as cache:
-        seen, notify = [], cache._notify
-        cache._notify = lambda: (seen.append(len(cache)), notify())
+        seen, notify = [], cache._copy._notify
+        cache._copy._notify = lambda: (seen.append(len(cache)), notify())
         done = petcd_client.transaction(then=[petcd.Put(f"c/{n}", "") for n in range(20)])
         assert cache.reached(done.revision, timeout=20) and cache.changes == 20
     assert set(seen) == {20}

@@ -14,13 +14,13 @@ def test_a_renewal_is_due_at_once_and_then_after_a_third_of_the_time() -> None:
     session = RenewalSession(lease_id=7, now=100.0, ttl_s=3.0)
     assert (session.due, session.deadline) == (100.0, 103.0)
     assert LeaseKeepAliveRequest.decode(session.request(100.5)).ID == 7
-    session.received(LeaseKeepAliveResponse(ID=7, TTL=30))
+    session.received(LeaseKeepAliveResponse(ID=7, TTL=30), 100.5)
     assert (session.due, session.deadline) == (110.5, 130.5)
 
 
 def test_a_lease_that_is_gone_is_not_alive() -> None:
     session = RenewalSession(lease_id=7, now=0.0, ttl_s=3.0)
-    session.received(LeaseKeepAliveResponse(ID=7, TTL=0))
+    session.received(LeaseKeepAliveResponse(ID=7, TTL=0), 0.0)
     assert not session.alive
 
 

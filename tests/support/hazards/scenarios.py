@@ -298,7 +298,7 @@ class Queue(Scenario):
     is_delivered = is_acknowledged = is_unblocked = False
 
     def open(self, client, name):
-        return client.queue(name, ttl=self.ttl)
+        return client.queue(name, ttl=self.ttl, retry_delay=0)
 
     async def send(self, client, name, value):
         async with client.queue(name, ttl=self.ttl) as queue:
@@ -360,7 +360,7 @@ class Group(Queue):
     covers = ("topic.group", "topic.group.pull")
 
     def open(self, client, name):
-        return client.topic(name, ttl=self.ttl).group("group", after=0)
+        return client.topic(name, ttl=self.ttl).group("group", after=0, retry_delay=0)
 
     async def send(self, client, name, value):
         async with client.topic(name, ttl=self.ttl) as topic:

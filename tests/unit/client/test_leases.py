@@ -36,8 +36,13 @@ class FakeChannel:
         self.streams += 1
         return FakeStream(self)
 
-    def leave(self, connection, cause: str = "") -> None:
+    def leave(self, connection, cause: str = "", in_use: bool = False) -> None:
         self.left += 1
+
+    stream_failed = leave
+
+    async def prepare(self, until: float | None) -> None:
+        pass
 
 
 class FakeStream:
@@ -81,6 +86,8 @@ class FakeStream:
 
     def cancel(self) -> None:
         pass
+
+    tolerate_silence = cancel
 
 
 def run(channel: FakeChannel, main) -> None:

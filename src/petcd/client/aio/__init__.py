@@ -6,6 +6,7 @@
   watches                  iterators of events, without gaps
   watcher                  one watch stream, reopened whenever it breaks
   leases, renewer          background lease renewal over one stream
+  lifecycle                the states and retries of every background object
   channel, credentials     failover, retries and token refresh across endpoints
   pool                     assigns connections to requests                     (handwritten)
   connection               one socket driving the sans-IO HTTP/2 engine        (handwritten)

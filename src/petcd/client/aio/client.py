@@ -795,7 +795,8 @@ class AsyncClient(Items[V], Recipes[V]):
             start: Select a range that begins at this key (inclusive).
             end: End of the range (exclusive). Without `end`, the range has no upper bound.
             revision: The first revision to report. With 0, the watch reports the changes made after
-                its `with` block is entered or iteration begins.
+                its start. The blocking client starts the watch in this call. With the asyncio
+                client, enter or start the watch, or read it immediately.
             previous: Include the previous key-value pair in each event.
             only: Report only `"put"` or only `"delete"` events.
             compacted: What to do if events that the watch still needs have been compacted.
@@ -808,6 +809,7 @@ class AsyncClient(Items[V], Recipes[V]):
         Raises:
             Compacted: On entering or iterating, if the required history has been compacted.
             PermissionDenied: On entering or iterating, if the user cannot read the keys.
+            RuntimeError: On iterating, if the watch was not started and may have missed changes.
             TypeError: The keys are not selected in exactly one way.
 
         Example:
@@ -831,7 +833,10 @@ class AsyncClient(Items[V], Recipes[V]):
         )
         again = partial(reset, self._view) if compacted == "relist" else None
         what = f"watch {kv.shown(Get(key, prefix=prefix, start=start, end=end))}"
-        return self._watches.open(request, partial(events, self._view), again, what)
+        watch = self._watches.open(request, partial(events, self._view), again, what)
+        if not revision:
+            watch._start_now(self._calls.timeout_s)
+        return watch
 
     def _recipe_context(self) -> RecipeContext[V]:
         from petcd.client.aio.recipes.context import RecipeContext

@@ -33,7 +33,7 @@ from typing import cast
 
 from petcd.client.dialing import DialError, DialTimeout, error_text
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
-from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
+from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, Unavailable, error_of, raise_end
 from petcd.client.liveness import SILENCE_S, UNRESPONSIVE, Liveness, unacknowledged_bytes
 from petcd.client.methods import USER_AGENT, Metadata
 from petcd.client.tls import ClientTls, text_of
@@ -105,6 +105,8 @@ class Connection(asyncio.Protocol):
         """The next deadline scan must not run before this event loop time, even if a deadline
         passes earlier. This limits how often scans run."""
         self._written_bytes = 0
+        self.tolerant: set[ClientCall] = set()
+        """The calls that stay open when the server does not respond to pings."""
         self._liveness: Liveness | None = None
         self._liveness_timer: asyncio.TimerHandle | None = None
         """Runs only while the connection waits for the server."""
@@ -114,7 +116,7 @@ class Connection(asyncio.Protocol):
     @property
     def usable(self) -> bool:
         """Whether a new call can be made."""
-        return not self.engine.closed and self.engine.goaway is None
+        return not self.engine.closed and self.engine.goaway is None and not self.is_left
 
     # -- calls -------------------------------------------------------------------------------------
 
@@ -269,9 +271,9 @@ class Connection(asyncio.Protocol):
             self._waiting_since = self._loop.time()
             self._liveness_timer = self._loop.call_later(SILENCE_S, self._check_liveness)
 
-    def check_liveness(self) -> None:
+    def check_liveness(self, dial_s: float = 0.0) -> None:
         """From now on, abandon the connection within 3 s if the server is frozen."""
-        self._liveness = Liveness(ping=self._probe, upload=self._upload)
+        self._liveness = Liveness(ping=self._probe, upload=self._upload, dial_s=dial_s)
         self._schedule()
 
     def _probe(self) -> None:
@@ -313,6 +315,12 @@ class Connection(asyncio.Protocol):
         self._timer = self._loop.call_later(wait_s, self._check_keepalive)
 
     def _abort_unresponsive(self, reason: str) -> None:
+        if self.tolerant:
+            for call in [*self.engine.waiting, *self.engine.streams.values()]:
+                if isinstance(call, ClientCall) and call not in self.tolerant:
+                    call.cancel(Unavailable.code, reason)
+            self.leave()
+            return
         transport = self._transport
         self.engine.connection_lost(reason)
         if transport is not None:
@@ -392,6 +400,10 @@ class Stream:
         raise_end(self.call)
         return True
 
+    def tolerate_silence(self) -> None:
+        """Keep this stream open however long the server is silent."""
+        self.connection.tolerant.add(self.call)
+
     def interrupt(self) -> None:
         """Wake the task that waits for this stream."""
         if self._waiter is not None and not self._waiter.done():
@@ -401,6 +413,7 @@ class Stream:
         """Cancel the stream, so that no further messages arrive. It is safe to cancel a stream that
         has already ended."""
         self.call.cancel()
+        self.connection.tolerant.discard(self.call)
         if self.connection.is_left:
             self.connection.leave()
 

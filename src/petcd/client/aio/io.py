@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+import threading
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from petcd.client.aio.connection import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, Connection, connect_any
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import ClientError
+from petcd.client.lease_clock import lease_time
 from petcd.transport.dialing import Dialer
 from petcd.transport.name_lookups import run_in_thread
 
@@ -50,6 +52,10 @@ class Io:
         self._keepalive_s = keepalive_s
         self._keepalive_timeout_s = keepalive_timeout_s
         self._dialer = Dialer()
+        self._user: tuple[int, int, asyncio.AbstractEventLoop | None] = (0, 0, None)
+        """The process, thread and event loop that used the client last."""
+        self._moving: dict[int, threading.Lock] = {}
+        """The lock for `_user` by process ID, because a fork can leave a lock held."""
         self._running: set[asyncio.Task[None]] = set()
         """Strong references to the background tasks, because the event loop holds only weak ones.
         """
@@ -64,8 +70,27 @@ class Io:
 
     def home(self) -> object:
         """Return a value that identifies the current process and event loop. A connection can be
-        used only in the process and event loop that opened it."""
-        return os.getpid(), asyncio._get_running_loop()
+        used only in the process and event loop that opened it.
+
+        Raises RuntimeError if another event loop is still using the client.
+        """
+        process, loop = os.getpid(), asyncio._get_running_loop()
+        if loop is not self._user[2] and loop is not None:
+            self._move_to(process, loop)
+        return process, loop
+
+    def _move_to(self, process: int, loop: asyncio.AbstractEventLoop) -> None:
+        with self._moving.setdefault(process, threading.Lock()):
+            its_process, its_thread, other = self._user
+            if other is not None and its_process == process and its_thread != threading.get_ident():
+                # `asyncio.run` briefly stops its loop before it cancels the remaining tasks.
+                has_tasks = bool(self._running) and not other.is_closed()
+                if other.is_running() or has_tasks:
+                    raise RuntimeError(
+                        "this AsyncClient is in use by the event loop of another thread; create "
+                        "one AsyncClient per event loop, or share a petcd.Client"
+                    )
+            self._user = process, threading.get_ident(), loop
 
     def can_spawn(self) -> bool:
         """Return whether `spawn` can be called here, which requires a running event loop."""
@@ -85,6 +110,10 @@ class Io:
         """Return the monotonic time in seconds."""
         return time.monotonic()
 
+    def lease_time(self) -> float:
+        """Return the time on the clock of lease deadlines, which includes machine sleep."""
+        return lease_time()
+
     def random(self) -> float:
         """Return a random number in [0, 1)."""
         return random.random()
@@ -102,6 +131,7 @@ class Io:
         parameter exists for the blocking client's version of this method. This asyncio version
         ignores it, because an attempt that is no longer needed is stopped by cancelling its task.
         """
+        began = self.now()
         connection = await connect_any(
             endpoints,
             until=until,
@@ -111,7 +141,7 @@ class Io:
             keepalive_timeout_s=self._keepalive_timeout_s,
         )
         if self._checks_liveness:
-            connection.check_liveness()
+            connection.check_liveness(self.now() - began)
         return connection
 
     async def ask(self, function: Callable[[], T]) -> T:
@@ -128,6 +158,7 @@ class Io:
 
     def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> Job:
         """Run `work` in a background task."""
+        self.home()
         task = asyncio.get_running_loop().create_task(work())
         self._running.add(task)
         task.add_done_callback(self._running.discard)

@@ -6,9 +6,15 @@ blocking client. Only the asyncio client can await a callback, and only the bloc
 guard its `with` statements against signals.
 """
 
+import asyncio
+import threading
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from contextlib import AbstractAsyncContextManager
-from inspect import isawaitable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import copy_context
+from inspect import isawaitable, iscoroutinefunction
+from math import inf
 from types import TracebackType
 from typing import Any, Generic, TypeVar, cast
 
@@ -68,6 +74,70 @@ async def call_back(callback: Callable[..., object], *arguments: object) -> None
     result = callback(*arguments)
     if isawaitable(result):
         await result
+
+
+def run_now(function: Callable[..., object], *arguments: object) -> None:
+    """Do nothing: only the blocking client can send requests from a regular method."""
+
+
+class Moment:
+    """Lasts long enough to pass an object to a new task, but not for a request and its response,
+    which take at least three iterations of the event loop."""
+
+    def __init__(self) -> None:
+        self._count_down(3)
+
+    def _count_down(self, iterations: int) -> None:
+        loop = asyncio._get_running_loop()
+        self.has_passed = loop is None or not iterations
+        if loop is not None and iterations:
+            loop.call_soon(self._count_down, iterations - 1)
+
+
+class _ThreadLeadership:
+    """A `Leadership` whose `wait` blocks if it is called outside the event loop."""
+
+    CHECK_S = 0.1
+
+    def __init__(self, leadership: Any) -> None:
+        self._leadership = leadership
+        self.cancelled = threading.Event()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._leadership, name)
+
+    def wait(self, timeout: float | None = None) -> Any:
+        """Wait until the task must stop, even if the event loop is blocked."""
+        if asyncio._get_running_loop() is not None:
+            return self._leadership.wait(timeout)
+        until = inf if timeout is None else time.monotonic() + timeout
+        while not self._leadership.is_over and not self.cancelled.is_set():
+            if (left_s := until - time.monotonic()) <= 0:
+                return False
+            self.cancelled.wait(min(left_s, self.CHECK_S))
+        return True
+
+
+async def run_task(task: Callable[[Any], object], leadership: object) -> None:
+    """Run a singleton's task. A regular function runs in a thread, where it cannot block the lease
+    renewal. A thread cannot be cancelled, so a cancellation waits for the function to return."""
+    if iscoroutinefunction(task):
+        await task(leadership)
+        return
+    term, thread = _ThreadLeadership(leadership), ThreadPoolExecutor(1, "petcd singleton")
+    running = asyncio.wrap_future(thread.submit(copy_context().run, task, term))
+    thread.shutdown(wait=False)
+    try:
+        await asyncio.wait([running])
+    except asyncio.CancelledError:
+        term.cancelled.set()
+        while not running.done():
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait([running])
+        if isinstance(unstarted := running.result(), Coroutine):
+            unstarted.close()
+        raise
+    await call_back(running.result)
 
 
 def guarded_exit(method: F) -> F:

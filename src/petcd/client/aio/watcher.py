@@ -20,6 +20,8 @@ for update in await watcher.wait(): ...
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
@@ -51,9 +53,19 @@ _AUTH_ERRORS = (e.PERMISSION_DENIED, *e.STALE_TOKEN)
 
 
 class Watcher:
-    """Runs watches over one gRPC stream. Only one task or thread at a time may call `wait`."""
+    """Runs watches over one gRPC stream. Only one task or thread at a time may call `wait`.
 
-    def __init__(self, channel: Channel, *, persistent: bool = False) -> None:
+    `on_break` is called with the cause when a stream breaks and is going to be reopened.
+    """
+
+    def __init__(
+        self,
+        channel: Channel,
+        *,
+        persistent: bool = False,
+        on_break: Callable[[str], None] = lambda cause: None,
+    ) -> None:
+        self._on_break = on_break
         self.channel = channel
         self.session = WatchSession()
         self._persistent = persistent
@@ -247,7 +259,8 @@ class Watcher:
         if error.message in _AUTH_ERRORS:
             self.channel.distrust_token(self._logins)
         elif self._is_recoverable(error) and not self._interrupted:
-            self.channel.leave(stream.connection, error.message)
+            self.channel.stream_failed(stream.connection, error)
+            self._on_break(error.message)
         stream.cancel()
         if self._interrupted:
             return []
@@ -287,7 +300,9 @@ class Watcher:
             self._asked_at = now
             self.request_progress()
         elif self._supports_progress:
-            self.channel.leave(stream.connection, "the watch stream does not respond")
+            cause = "the watch stream does not respond"
+            self.channel.leave(stream.connection, cause)
+            self._on_break(cause)
             stream.cancel()
             self._stream = None
         else:

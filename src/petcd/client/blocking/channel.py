@@ -65,6 +65,9 @@ DIAL_MAX_S = 20.0
 UNRESPONSIVE_S = 0.9
 """If a request times out after waiting at least this many seconds for its response, the channel
 treats the endpoint as hung and fails over to the next endpoint."""
+STAY_FIRST_S, STAY_MAX_S = 0.25, 3.0
+"""If a failover from a member without a leader ends at that member again, no reachable member has
+a leader. Retries then reuse their connections for a time that doubles between these limits."""
 EARLY_S = 0.1
 """The server may report an expired deadline slightly before the client's own timer fires. A
 deadline or cancellation error that arrives within this many seconds of the deadline counts as a
@@ -135,6 +138,8 @@ class Channel:
         all the discovered endpoints fail. Empty if DNS discovery is not used."""
         self._pool = Pool(self.io)
         self._last_connection_error = ""
+        self._stays: dict[str, tuple[float, float]] = {}
+        """When the channel last left each endpoint for lack of a leader, and how long it stays."""
         self._closed = False
         self._children: set[Channel] = set()
         """Channels created by `child`, which are closed together with this channel."""
@@ -256,7 +261,8 @@ class Channel:
         )
         serves = not isinstance(error, e.Unavailable) and not hangs
         error.endpoint = _text_of(connection)
-        if serves and error.message != e.NOT_SUPPORTED_FOR_LEARNER:
+        serves = serves and error.message != e.NOT_SUPPORTED_FOR_LEARNER
+        if serves or self._awaits_leader(connection, error):
             self._pool.give(connection)
         else:
             self.leave(connection, error.message)
@@ -344,6 +350,11 @@ class Channel:
     def connect(self, until: float | None, wanted: Callable[[], bool] = _always) -> None:
         """Wait until there is a connection. Raises ClientError, as `_connected` does."""
         self._pool.give(self._connected(until, wanted))
+
+    def prepare(self, until: float | None) -> None:
+        """Connect and log in, so that the next request is sent immediately. Raises ClientError."""
+        self._log_in_first(until)
+        self.connect(until)
 
     def _connected(self, until: float | None, wanted: Callable[[], bool] = _always) -> Connection:
         """Return a connection for one request.
@@ -439,18 +450,42 @@ class Channel:
                 self.endpoints.append(endpoint)
                 self._order = [*self._order, endpoint]
 
-    def leave(self, connection: Connection, cause: str = "the connection was closed") -> None:
+    def stream_failed(self, connection: Connection, error: e.ClientError) -> None:
+        """Fail over after a stream's error, unless another member would respond alike."""
+        is_rejected = isinstance(error, e.PermissionDenied | e.Unauthenticated)
+        if not is_rejected and not self._awaits_leader(connection, error):
+            self.leave(connection, error.message)
+
+    def _awaits_leader(self, connection: Connection, error: e.ClientError) -> bool:
+        if error.message != e.NO_LEADER or connection.generation != self._pool.generation:
+            return False
+        now, endpoint = self.io.now(), _text_of(connection)
+        left_at, stay_s = self._stays.get(endpoint, (-INFINITE_S, 0.0))
+        if now < left_at + stay_s:
+            return True
+        is_same_outage = now < left_at + 2 * STAY_MAX_S
+        self._stays[endpoint] = now, min(2 * stay_s, STAY_MAX_S) if is_same_outage else STAY_FIRST_S
+        return False
+
+    def leave(
+        self,
+        connection: Connection,
+        cause: str = "the connection was closed",
+        *,
+        in_use: bool = False,
+    ) -> None:
         """Stop using `connection`, and fail over: make new requests try the next endpoint first.
 
         If the channel has already failed over since `connection` was opened, it only drops the
-        connection and does not skip another endpoint.
+        connection and does not skip another endpoint. With `in_use`, its stream stays open.
         """
         if connection.generation == self._pool.generation:
             self._pool.generation += 1
             self._order = _rotated_after(self._order, connection.endpoint)
             if self.monitor is not None and not self._closed:
                 self.monitor.left(_text_of(connection), cause, self._order[0].text)
-        self._pool.drop(connection)
+        if self.io.shares_connections or not in_use:
+            self._pool.drop(connection)
 
     def interrupted(self, connection: Connection) -> None:
         """Report that a signal or a cancellation interrupted a stream on `connection`."""

@@ -81,6 +81,7 @@ class Connection:
         "fault",
         "generation",
         "heard",
+        "is_pinged",
         "keepalive_s",
         "keepalive_timeout_s",
         "on_free",
@@ -97,6 +98,7 @@ class Connection:
         keepalive_s: float = 0.0,
         keepalive_timeout_s: float = 20.0,
         checks_liveness: bool = False,
+        dial_s: float = 0.0,
         clock: Clock = time.monotonic,
     ) -> None:
         self.sock = sock
@@ -121,9 +123,10 @@ class Connection:
         self._pinged_at: float | None = None
         self._writing = False
         self._written_bytes = 0
+        self.is_pinged = True
         self._liveness = None
         if checks_liveness:
-            self._liveness = Liveness(ping=self.engine.probe, upload=self._upload)
+            self._liveness = Liveness(ping=self.engine.probe, upload=self._upload, dial_s=dial_s)
         self._poll = new_poll()
         self._poll.register(sock.fileno(), READ)
         is_near = self._nowait_flag and should_busy_poll(sock)
@@ -302,6 +305,7 @@ class Connection:
 
     def freed(self) -> None:
         """Flush the output, and notify the pool that the connection is no longer in use."""
+        self.is_pinged = True
         self._write()
         if self.on_free is not None:
             self.on_free(self)
@@ -315,6 +319,8 @@ class Connection:
 
     def _keepalive_due(self) -> float | None:
         """When the next keepalive check is due, or None."""
+        if not self.is_pinged:
+            return None
         if self._liveness is not None and (self.engine.streams or self.engine.waiting):
             return self._liveness.due(self._read_at)
         if not self.keepalive_s or not self.engine.streams:
@@ -432,6 +438,10 @@ class Stream:
             return False
         raise_end(self.call)
         return True
+
+    def tolerate_silence(self) -> None:
+        """Keep this stream open however long the server is silent."""
+        self.connection.is_pinged = False
 
     def interrupt(self) -> None:
         """Abort the connection, to wake a thread that waits for this stream. Thread-safe."""

@@ -21,6 +21,7 @@ from petcd.client.blocking.connection import Connection, hello
 from petcd.client.dialing import Clock, DialError, DialTimeout, connect_any
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError
+from petcd.client.lease_clock import lease_time
 from petcd.client.methods import USER_AGENT
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
@@ -82,6 +83,10 @@ class Io:
         """Identify the current thread, as the owner of a reentrant lock."""
         return _thread.get_ident()
 
+    def lease_time(self) -> float:
+        """Return the time on the clock of lease deadlines, which includes machine sleep."""
+        return lease_time()
+
     def random(self) -> float:
         """Return a random number in [0, 1)."""
         from random import random  # rarely needed, and slow to import
@@ -101,6 +106,7 @@ class Io:
         """
         left = list(endpoints)
         while True:
+            began = self.now()
             endpoint, sock = connect_any(left, until, self.now, self._tls, hello(), wanted=wanted)
             try:
                 connection = Connection(
@@ -110,6 +116,7 @@ class Io:
                     keepalive_s=self._keepalive_s,
                     keepalive_timeout_s=self._keepalive_timeout_s,
                     checks_liveness=self._checks_liveness,
+                    dial_s=self.now() - began,
                     clock=self.now,
                 )
                 connection.endpoint = endpoint

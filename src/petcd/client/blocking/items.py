@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import _thread
 import os
+import time
 from collections.abc import Callable
 from functools import partial
 from inspect import iscoroutine, iscoroutinefunction
@@ -104,6 +105,21 @@ def call_back(callback: Callable[..., object], *arguments: object) -> None:
     if iscoroutine(result):
         result.close()
         raise TypeError(f"the callback {callback!r} returned a coroutine, and {_CANNOT_AWAIT}")
+
+
+run_now = run_task = call_back
+
+
+class Moment:
+    """Lasts long enough to pass an object to a new thread."""
+
+    def __init__(self) -> None:
+        self._until = time.monotonic() + 1.0
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether the moment is over."""
+        return time.monotonic() > self._until
 
 
 # A signal handler can raise at the first instruction of `__exit__`, where no `try` can catch the

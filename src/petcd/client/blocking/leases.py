@@ -15,7 +15,7 @@ All leases of a client share one keepalive stream and one background task (a thr
 client), which runs only while there are leases. A lease is lost when the server reports that it has
 expired, or when its TTL passes without a keepalive response. `lost` and `remaining()` compare the
 lease's deadline with the current time on every call. They are therefore correct right after a
-suspended process resumes, even before the background task has run.
+suspended process resumes or the machine wakes, even before the background task has run.
 
 A lease belongs to the process that granted it: a forked child neither renews nor revokes it. The
 code that the application's thread runs here takes no lock, because a signal handler can raise an
@@ -29,7 +29,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import Self
+from typing import TYPE_CHECKING, Self
 from warnings import warn
 from weakref import ref
 
@@ -38,14 +38,21 @@ from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Job
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
+from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.renewer import Renewer, renew_once
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.renewal_session import RenewalSession
 from petcd.client.requests import leases as requests
 
+if TYPE_CHECKING:
+    from petcd.client.blocking.lifecycle import Status
 
-class Lease:
+SLOW_GRANT_SHARE = 0.1
+"""A grant is slow if it takes more than this fraction of the TTL."""
+
+
+class Lease(Stateful):
     """A lease returned by `client.lease`.
 
     Keys attached to the lease are deleted when it expires or is revoked. Used as a context manager,
@@ -94,6 +101,15 @@ class Lease:
         """Whether the lease has been revoked or may have expired. This makes no request."""
         return self.remaining() <= 0
 
+    def _status(self) -> Status:
+        if self.lost:
+            return "closed", None
+        if self._renewal is None:
+            return "running", None
+        if self._renewal.is_stopped:
+            return "draining", None
+        return self._leases._renewer.lifecycle.status()
+
     def remaining(self) -> float:
         """Return the number of seconds before the lease can expire, or 0 if it is lost.
 
@@ -117,7 +133,7 @@ class Lease:
             return
         calls, sent_at = self._leases.calls, self._leases.now()
         timeout_s = calls.timeout_s if timeout is None else timeout
-        until = None if timeout_s == inf else sent_at + timeout_s
+        until = None if timeout_s == inf else calls.deadline(timeout_s)
         try:
             response = renew_once(calls.channel, self.id, until)
         except e.ClientError as error:
@@ -173,7 +189,7 @@ class Lease:
 
     def _revoke_until_expired(self) -> None:
         with suppress(e.ClientError):
-            self._revoke(self._session.deadline)
+            self._revoke(self._leases.io.now() + self._session.deadline - self._leases.now())
 
     def __enter__(self) -> Self:
         guard_block(self, self._leases.io, self.end)
@@ -266,7 +282,7 @@ class Leases:
 
     def now(self) -> float:
         """Return the current time on the clock that is used for lease deadlines."""
-        return self.io.now()
+        return self.io.lease_time()
 
     def skip(self, seconds: float) -> None:
         """Take `seconds` off the remaining time of every lease. May be called from any thread."""
@@ -285,8 +301,13 @@ class Leases:
     ) -> Lease:
         """Grant a lease, and keep it alive if `renew` is set. Raises ClientError."""
         check_callback("on_lost", on_lost)
+        call, until = requests.grant(ttl), self.calls.deadline(timeout)
+        try:  # The time to connect and log in must not count against the lease.
+            self.calls.channel.prepare(None if until == inf else until)
+        except e.ClientError as error:
+            raise self.calls.annotated(error, call) from error.__cause__
         asked_at = self.now()
-        lease_id, granted = self.calls.send(requests.grant(ttl), timeout)
+        lease_id, granted = self.calls.send_until(call, until)
         ttl_s = float(granted)
         if renew:
             return self.keep(lease_id, ttl_s, on_lost, asked_at)
@@ -327,6 +348,11 @@ class Leases:
         try:
             self._leases[lease_id] = renewal
             self._renewer.sessions[lease_id] = session
+            is_slow = asked_at is not None and self.now() > asked_at + ttl * SLOW_GRANT_SHARE
+            if is_slow and not self._renewer.routes:
+                # There may be no time to connect again, so take over the grant's connection.
+                with suppress(e.ClientError):
+                    self._renewer.open(self.now())
             self._renewer.wake()
             if self._renewing_at != self.io.home():
                 self._jobs = {job for job in self._jobs.copy() if job.is_running()}
@@ -392,7 +418,7 @@ class Leases:
             if renewal.is_stopped or renewal.lease() is None:
                 self.forget(renewal)
             elif not session.alive or now >= session.deadline:
-                cause = self._renewer.fault or "no renewal was confirmed within its TTL"
+                cause = self._renewer.lifecycle.error or "no renewal was confirmed within its TTL"
                 why = cause if session.alive else "it has expired or was revoked"
                 LOGGER.warning("lease %d is lost: %s", session.lease_id, why)
                 session.alive = False

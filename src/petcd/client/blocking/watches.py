@@ -12,7 +12,8 @@ watches.close()
 The `read` argument of `open` is a function that converts the server's protobuf events to the events
 that the application sees. A watch resumes after its last delivered event when a connection breaks,
 a member fails or an auth token expires. A watch raises an exception if the history it needs is
-compacted or the user cannot read its keys. Closing the client ends all watches.
+compacted or was rolled back. Other errors follow the rules of `lifecycle`. Closing the client ends
+all watches.
 
 In the asyncio client, all watches share one gRPC stream, and one of the tasks waiting for events
 reads the stream on behalf of all. In the blocking client, each watch has its own stream and
@@ -29,38 +30,45 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
 from math import inf
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 from warnings import warn
 
 from petcd.client import errors as e
-from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Event as Signal
-from petcd.client.blocking.items import guard_block, guarded_exit
-from petcd.client.blocking.watcher import BACKOFF_MAX_S, OPEN_MIN_S, OPEN_S, Watcher
+from petcd.client.blocking.items import Moment, guard_block, guarded_exit, run_now
+from petcd.client.blocking.lifecycle import Lifecycle, Stateful
+from petcd.client.blocking.relisting import Listing, current_revision
+from petcd.client.blocking.watcher import Watcher
 from petcd.client.watch_session import Watch as WatchState
 from petcd.client.watch_session import WatchUpdate
-from petcd.wire.kv import Event, KeyValue, RangeRequest, RangeResponse
+from petcd.wire.kv import Event
 from petcd.wire.watch import FilterType, WatchCreateRequest
+
+if TYPE_CHECKING:
+    from petcd.client.blocking.lifecycle import Status
 
 T = TypeVar("T")
 Read = Callable[[Sequence[Event]], Sequence[T]]
 
+ROLLED_BACK = "the cluster was reset or restored to an earlier revision; read the keys again"
 KEPT_EVENTS_MAX = 10_000
 """The maximum number of events that a watch buffers for the application. Beyond this number, the
 client pauses the watch until the application catches up."""
-PAGE_KEYS = 1000
-"""Keys per page when a watch reads all its keys again because the history that it needs was
-compacted."""
-PAGE_MAX_S = 300.0
 
 
 class Watches:
-    """Creates and tracks the watches of one client."""
+    """Creates and tracks the watches of one client.
 
-    def __init__(self, channel: Channel) -> None:
+    Without `recovers`, a running watch raises the errors that are not transient.
+    """
+
+    def __init__(self, channel: Channel, *, recovers: bool = True) -> None:
+        self._recovers = recovers
         self._channel = channel
         self._feeds: set[Feed] = set()
         """The feeds (watch streams) that have at least one active watch."""
@@ -81,7 +89,8 @@ class Watches:
         and continues with later events. `what` describes the watch in error messages.
         """
         watch = Watch(self._shared or Feed(self._channel, self._feeds), request, read, reset)
-        watch.what = what
+        watch.what = watch._lifecycle.what = what
+        watch._recovers = self._recovers
         return watch
 
     def close(self) -> None:
@@ -99,7 +108,7 @@ class Feed:
 
     def __init__(self, channel: Channel, feeds: set[Feed]) -> None:
         self.channel = channel
-        self.watcher = Watcher(channel, persistent=True)
+        self.watcher = Watcher(channel, persistent=True, on_break=self._broke)
         self.watches: dict[WatchState, Watch[Any]] = {}
         self._feeds = feeds
         self._reader: Watch[Any] | None = None
@@ -115,13 +124,17 @@ class Feed:
     def discard(self) -> None:
         """Forget the stream and its watches, whose state an interrupted read has left unknown."""
         self.watcher.close(is_damaged=True)
-        self.watcher, self.watches = Watcher(self.channel, persistent=True), {}
+        self.watcher, self.watches = (
+            Watcher(self.channel, persistent=True, on_break=self._broke),
+            {},
+        )
         self._reader = None
 
     def begin(self, watch: Watch[Any], request: WatchCreateRequest) -> WatchState:
         """Request a new watch from the server."""
         self._feeds.add(self)
         state = self.watcher.create(request)
+        state.on_created = partial(self._created, watch)
         self.watches[state] = watch
         self.watcher.send()
         return state
@@ -172,6 +185,15 @@ class Feed:
             if update.watch.ended:
                 self.watches.pop(update.watch, None)
 
+    def _created(self, watch: Watch[Any], revision: int) -> None:
+        watch._created(revision)
+        self._wake(watch)
+
+    def _broke(self, cause: str) -> None:
+        for watch in list(self.watches.values()):
+            watch._broke(e.Unavailable(cause).during(watch.what))
+            self._wake(watch)
+
     def _wake(self, watch: Watch[Any]) -> None:
         signal = self._waiting.pop(watch, None)
         if signal is not None:
@@ -217,7 +239,7 @@ class Feed:
         self.watcher.close()
 
 
-class Watch(Generic[T]):
+class Watch(Stateful, Generic[T]):
     """An iterator over the events of a watch, returned by `client.watch`.
 
     Entering the watch as a context manager waits until the server has created it, so no later
@@ -254,7 +276,36 @@ class Watch(Generic[T]):
         self._reading_from: int | None = None
         """While the watch reads from its feed, the first undelivered revision (0 if unknown). If
         the value is still set before the next read, the previous read was interrupted."""
-        self._listing: _Listing | None = None
+        self._listing: Listing | None = None
+        self._lifecycle = Lifecycle(feed.channel.io)
+        self._recovers = True
+        self._owner: Lifecycle | None = None
+        self._break: e.ClientError | None = None
+        """The failure of the stream that the watch has to raise to its owner."""
+        self._requested: Moment | None = None
+        """When the application asked for a watch "from now on" that has not been started yet."""
+        self._highest = 0
+        """The highest revision that the cluster is known to have reached."""
+        self._is_ahead = False
+        """Whether the member is below `_highest`: it lags, or the cluster was rolled back."""
+
+    def _status(self) -> Status:
+        return self._lifecycle.status()
+
+    def _start_now(self, timeout_s: float) -> None:
+        """Start the watch if the client can block. The first read raises any error."""
+        try:
+            with suppress(e.ClientError):
+                run_now(self.start, timeout_s)
+                self._requested = None if self._has_started() else Moment()
+        except BaseException:
+            self.cancel()
+            raise
+
+    def _serve(self, owner: Lifecycle) -> None:
+        """Leave recovery to a recipe that has just read the keys: raise every error, and also when
+        the stream breaks. A restored cluster reuses revisions, so only a new read is reliable."""
+        self._owner, self._highest = owner, self._request.start_revision - 1
 
     @property
     def cancelled(self) -> bool:
@@ -316,6 +367,7 @@ class Watch(Generic[T]):
             Compacted: The history that the watch needs has been compacted.
             PermissionDenied: The user cannot read the keys.
         """
+        self._requested = None
         if not self._ready:
             self._advance(self._until(timeout), for_creation=True)
         return not self._is_cancelled and (bool(self._ready) or self._has_started())
@@ -351,6 +403,12 @@ class Watch(Generic[T]):
 
     def _wait_for_event(self, until: float) -> bool:
         """Return True once `_ready` has an event, or False after a timeout or a cancellation."""
+        if self._requested is not None and self._requested.has_passed and not self._is_cancelled:
+            raise RuntimeError(
+                f"{self.what} was not started when it was created, so it may have missed changes; "
+                "enter it as a context manager or call start() first, or pass revision="
+            )
+        self._requested = None
         while not self._ready and not self._is_cancelled:
             if not self._has_started() and not self.revision:
                 self._advance(until, for_creation=True)
@@ -362,6 +420,8 @@ class Watch(Generic[T]):
 
     def _advance(self, until: float, *, for_creation: bool) -> None:
         """Read from the feed until there is an update, and process the update."""
+        if self._lifecycle.error is not None and not self._lifecycle.back_off(until):
+            return
         if self._reading_from is not None and not self._feed.channel.io.shares_connections:
             self._feed.discard()
             self._request.start_revision = self._reading_from
@@ -373,14 +433,41 @@ class Watch(Generic[T]):
             self._wait_for_update(until)
             if self._events and not for_creation:
                 self._convert()
-            elif self._end is not None and not self._events and not self._is_cancelled:
-                self._ended(self._end, until)
+            elif not self._events and not self._is_cancelled:
+                if self._break is not None:
+                    raise self._break
+                if self._is_ahead:
+                    self._check_history(until)
+                if self._end is not None:
+                    self._ended(self._end, until)
         except e.ClientError as error:
             if not self._is_cancelled:  # Closing the client also cancels its watches.
                 self._reading_from = None
-                error.during(self.what)
-                raise
+                self._failed(error.during(self.what))
         self._reading_from = None
+
+    def _failed(self, error: e.ClientError) -> None:
+        """Prepare the next attempt, or raise `error`."""
+        is_retried = self._owner is None and (self._recovers or e.is_transient(error))
+        if isinstance(error, e.Compacted) or not is_retried:
+            self._lifecycle.close(error)
+            raise error
+        self._lifecycle.failed(error)
+        if self._end is not None and not self._end.compact_revision:
+            self._request.start_revision = self._end.watch.next_revision
+            self._state, self._is_dropped = self._feed.begin(self, self._request), False
+            self._end, self._is_paused = None, False
+
+    def _check_history(self, until: float) -> None:
+        """End the watch like a compacted one if the cluster has lost revisions."""
+        revision = current_revision(self._feed.channel, self._request.key, until)
+        if 0 < revision < self._highest and (state := self._state):
+            if self._owner is not None:
+                raise e.Unavailable(ROLLED_BACK)
+            self._feed.drop(self, state)
+            self._end = WatchUpdate(state, None, None, revision, True, ROLLED_BACK)
+        self._is_ahead = False
+        self._lifecycle.running()
 
     def _convert(self) -> None:
         events = self._events
@@ -393,12 +480,24 @@ class Watch(Generic[T]):
     def cancel(self) -> None:
         """Cancel the watch and stop its iterator. Other tasks or threads may call this method."""
         self._is_cancelled = True
+        self._lifecycle.close()
         state = self._state
         if state is not None and not self._is_dropped:
             self._feed.drop(self, state)
             self._is_dropped = True
 
     # -- called by the feed ------------------------------------------------------------------------
+
+    def _created(self, revision: int) -> None:
+        self._is_ahead, self._highest = 0 < revision < self._highest, max(self._highest, revision)
+        if self._break is None:
+            (self._owner or self._lifecycle).running()
+
+    def _broke(self, error: e.ClientError) -> None:
+        if self._owner is None:
+            self._lifecycle.report(error)
+        else:
+            self._break = error
 
     def has_update(self) -> bool:
         """Return whether this watch's consumer can continue without another read from the stream.
@@ -407,6 +506,8 @@ class Watch(Generic[T]):
         consumer is waiting for the server to create the watch and the server has done so.
         """
         if self._events or self._end is not None or self._is_cancelled:
+            return True
+        if self._break is not None or self._is_ahead:
             return True
         return self._is_entering and self._state is not None and self._state.id is not None
 
@@ -417,6 +518,9 @@ class Watch(Generic[T]):
 
     def take(self, update: WatchUpdate) -> None:
         """Buffer an update from the server, and pause the watch if the buffer is full."""
+        if self._break is not None:
+            return
+        self._highest = max(self._highest, update.header.revision)
         self._events += update.events or ()
         if update.canceled:
             self._end = update
@@ -442,10 +546,10 @@ class Watch(Generic[T]):
         if not end.compact_revision:
             raise self._feed.watcher.fault or _error_of(end.message)
         if self._reset is None:
-            compacted = e.Compacted(e.COMPACTED)
+            compacted = e.Compacted(end.reason)
             compacted.revision = end.compact_revision
             raise compacted
-        listing = self._listing = self._listing or _Listing(self._feed.channel, self._request)
+        listing = self._listing = self._listing or Listing(self._feed.channel, self._request)
         if not listing.read(until, lambda: not self._is_cancelled) or self._is_cancelled:
             return
         ready = deque([self._reset(listing.revision)])
@@ -453,57 +557,10 @@ class Watch(Generic[T]):
             ready.extend(self._read([Event(kv=pair) for pair in listing.pairs]))
         before = [self.revision] * len(ready)
         self._request.start_revision = listing.revision + 1
+        self._highest = listing.revision
         self._end = self._listing = None
         self._state, self._is_dropped = self._feed.begin(self, self._request), False
         self._before, self._ready, self._reading_from = before, ready, None
-
-
-class _Listing:
-    """Reads all watched keys at one revision. After a timeout, `read` continues where it was."""
-
-    def __init__(self, channel: Channel, watched: WatchCreateRequest) -> None:
-        self.pairs: list[KeyValue] = []
-        self.revision = 0
-        self._channel = channel
-        self._watched = watched
-        self._page_s = OPEN_S
-        """The time limit for a page, which doubles after each timeout."""
-
-    def read(self, until: float, wanted: Callable[[], bool]) -> bool:
-        """Read the remaining pages. Return False at the deadline, or once `wanted()` is false."""
-        io = self._channel.io
-        while wanted():
-            try:
-                if self._read_page(max(until, io.now() + OPEN_MIN_S), wanted):
-                    return True
-            except e.Compacted:  # A compaction removed the revision being listed: start over.
-                self.pairs, self.revision = [], 0
-            except e.DeadlineExceeded:
-                self._page_s = min(2 * self._page_s, PAGE_MAX_S)
-            except (e.Unavailable, e.Cancelled, e.Overloaded):
-                io.sleep(BACKOFF_MAX_S)
-            if io.now() >= until:
-                break
-        return False
-
-    def _read_page(self, until: float, wanted: Callable[[], bool]) -> bool:
-        """Read the next page, and return whether it was the last."""
-        self._channel.connect(None if until == inf else until, wanted)
-        page = RangeRequest(
-            key=self.pairs[-1].key + b"\0" if self.pairs else self._watched.key,
-            range_end=self._watched.range_end,
-            limit=PAGE_KEYS,
-            revision=self.revision,
-        )
-        timeout_s = min(self._page_s, until - self._channel.io.now())
-        body = self._channel.unary(
-            methods.RANGE, page.encode(), timeout_s, methods.REQUIRE_LEADER, repeatable=True
-        )
-        response = RangeResponse.decode(body)
-        if not self.revision and response.header is not None:
-            self.revision = response.header.revision
-        self.pairs += response.kvs
-        return not response.more or not response.kvs
 
 
 def _before(event: Event) -> int:

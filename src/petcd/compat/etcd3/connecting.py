@@ -85,7 +85,7 @@ class Transport:
         self._watch_channel = Channel(
             endpoints=members, io=reconnecting, credentials=credentials, dial_timeout_s=inf
         )
-        self.watches = Watches(self._watch_channel)
+        self.watches = Watches(self._watch_channel, recovers=False)
 
     def call(self, path: bytes, request: Message, response: type[M]) -> M:
         """Send a unary request and return its response. Raises Etcd3Exception.

@@ -17,14 +17,18 @@ from contextlib import contextmanager, suppress
 from heapq import heapify, heapreplace
 from math import inf
 from types import TracebackType
-from typing import Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
+from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes.cache import Cache
 from petcd.client.aio.recipes.service import Service
 from petcd.client.forks import Owner
 from petcd.client.results import KeyValue
+
+if TYPE_CHECKING:
+    from petcd.client.aio.lifecycle import Status
 
 Policy = Literal["round robin", "least used", "weighted"]
 
@@ -103,11 +107,10 @@ class _Rotation:
                 del self._levels[before]
 
 
-class Balancer:
+class Balancer(Stateful):
     """A client-side load balancer, returned by `Registry.balancer`.
 
-    Enter it as a context manager before use. Picking an instance makes no request and is
-    thread-safe.
+    It starts and stops like a `Cache`. Picking an instance makes no request and is thread-safe.
     """
 
     def __init__(
@@ -133,6 +136,10 @@ class Balancer:
         self._owner = Owner()
 
     def _locked(self) -> LockType:
+        len(self._cache)  # This starts or resumes the cache, and raises if it is unreadable.
+        return self._lock()
+
+    def _lock(self) -> LockType:
         if self._owner.is_inherited:  # A thread of the parent may have been picking at the fork.
             self._reset()
         return self._choosing
@@ -187,11 +194,10 @@ class Balancer:
             yield service
         finally:
             if counted is not None:
-                with self._locked():
+                with self._lock():
                     counted.use(service.key, -1)
 
     def _known(self) -> list[Service]:
-        len(self._cache)  # This resumes the cache after a fork, and raises if its watch has failed.
         changes = self._cache.changes
         if changes != self._seen:
             self._services = self._decode(self._cache.pairs())
@@ -208,10 +214,21 @@ class Balancer:
             self._picker.update(self._services)
             return self._picker.next()
 
-    async def __aenter__(self) -> Self:
-        guard_block(self, self._cache._context.io, self._cache._stop)
-        await self._cache.__aenter__()
+    def _status(self) -> Status:
+        return self._cache._status()
+
+    async def start(self) -> None:
+        """Load the instances and keep them up to date, as entering the `with` block does."""
+        await self._cache.start()
         self._seen = -1
+
+    async def close(self) -> None:
+        """Stop updating the instances, as leaving the `with` block does."""
+        await self._cache.close()
+
+    async def __aenter__(self) -> Self:
+        guard_block(self, self._cache._context.io, self.close)
+        await self.start()
         return self
 
     @guarded_exit
@@ -221,4 +238,4 @@ class Balancer:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._cache.__aexit__(kind, error, traceback)
+        await self.close()

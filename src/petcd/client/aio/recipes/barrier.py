@@ -72,11 +72,13 @@ class Barrier:
         """
         wait, call = Wait(self._context, timeout), kv.page(self._context.raw, Get(self._name))
         try:
-            while page := await wait.send(call):
+            first = page = await wait.send(call)
+            while page and page[0].create_revision == first[0].create_revision:
                 event = await wait.event(self._context.deletions(self._name, after=page.revision))
                 if event is not None and event.kind == "delete":
                     break
                 wait.check()
+                page = await wait.send(call)
         except WaitOver:
             return False
         return True

@@ -6,22 +6,29 @@
 from __future__ import annotations
 
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
-from functools import partial
+from contextlib import suppress
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from weakref import finalize
 
 from petcd.client import errors as e
-from petcd.client.aio.background import Reader
-from petcd.client.aio.items import guard_block, guarded_exit
+from petcd.client.aio.items import guard_block, guarded_exit, run_now
+from petcd.client.aio.lifecycle import Stateful
+from petcd.client.aio.recipes.background import Background
 from petcd.client.aio.recipes.cache_contents import Contents
 from petcd.client.aio.recipes.context import RecipeContext
-from petcd.client.aio.recipes.waiting import Wait
+from petcd.client.aio.recipes.waiting import GRACE_S
 from petcd.client.aio.watches import Watch
 from petcd.client.requests.scan import Scan
 from petcd.client.results import Event, KeyValue
 from petcd.client.transactions import Get
 
+if TYPE_CHECKING:
+    from petcd.client.aio.lifecycle import Status
+
 V = TypeVar("V")
+_UNREADABLE = (e.PermissionDenied, e.Unauthenticated, e.ClientClosed)
+"""The errors during which a cache does not serve its last contents."""
 
 
 class _Items(ItemsView[str, V]):
@@ -41,20 +48,21 @@ class _Values(ValuesView[V]):
         return value in list(self)
 
 
-class Cache(Mapping[str, V], Generic[V]):
+class Cache(Mapping[str, V], Stateful, Generic[V]):
     """A read-only mapping of the keys with a prefix, returned by `client.cache`.
 
-    Entering the cache as a context manager loads all keys and starts a watch. Reads make no
-    request. Changes arrive in order, typically a few milliseconds after they are made. While the
-    cluster is unreachable, and after the block exits, the cache keeps its last contents.
+    Entering the cache as a context manager, or `start`, loads all keys and starts a watch. The
+    blocking client also does so on the first read, where the asyncio client raises `RuntimeError`.
+    Later reads make no request. Changes arrive in order, typically within a few milliseconds. While
+    the cluster is unreachable, and after the block exits, the cache keeps its last contents.
 
     Every read sees one revision, never a part of a transaction. This includes iterating,
     `items()`, `values()` and `dict(cache)`. Two separate lookups can see different revisions; to
     read several keys consistently, read them from `dict(cache)`. The cache is also kept up to date
     in a forked child.
 
-    If the watch fails permanently, reading the cache raises the cause: for example,
-    `PermissionDenied` if the user can no longer read the keys, or `ClientClosed`.
+    Reading raises `PermissionDenied` for as long as the user cannot read the keys, and
+    `ClientClosed` if the client was closed before the cache.
 
     Example:
         ```python
@@ -66,16 +74,23 @@ class Cache(Mapping[str, V], Generic[V]):
     """
 
     def __init__(self, context: RecipeContext[V], prefix: str | bytes) -> None:
-        self.revision = 0
-        """The revision up to which all changes have been applied to the cache."""
-        self.changes = 0
-        """The number of events applied so far. Pass it to `changed` to wait for the next one."""
         self._context = context
         self._prefix = prefix
-        self._contents: Contents[V] = Contents(context.io)
-        self._error: e.ClientError | None = None
-        self._changed = context.io.event()
-        self._following: tuple[Wait, Reader] | None = None
+        self._copy = _Copy(context, prefix, changes=0)
+        self._starting = context.io.lock()
+
+    def _status(self) -> Status:
+        return self._copy.status()
+
+    @property
+    def revision(self) -> int:
+        """The revision up to which all changes have been applied to the cache."""
+        return self._current().revision
+
+    @property
+    def changes(self) -> int:
+        """The number of changes applied so far. Pass it to `changed` to wait for the next one."""
+        return self._current().changes
 
     # -- reading -----------------------------------------------------------------------------------
 
@@ -104,14 +119,28 @@ class Cache(Mapping[str, V], Generic[V]):
         return self._known().size
 
     def __repr__(self) -> str:
-        return f"Cache(prefix={self._prefix!r}, revision={self.revision})"
+        return f"Cache(prefix={self._prefix!r}, revision={self._copy.revision})"
+
+    def _current(self) -> _Copy[V]:
+        if not self._copy.has_run:
+            run_now(self._start_unattended)
+        self._copy.resume()
+        return self._copy
+
+    def _loaded(self) -> _Copy[V]:
+        copy = self._current()
+        if not copy.has_run:
+            raise RuntimeError(
+                f"the keys under {self._prefix!r} are not loaded; enter the cache or balancer as a "
+                "context manager, or call its start() method first"
+            )
+        return copy
 
     def _known(self) -> Contents[V]:
-        if following := self._following:
-            following[1].resume()
-        if self._error is not None:
-            raise self._error
-        return self._contents
+        copy = self._loaded()
+        if isinstance(error := copy.error, _UNREADABLE):
+            raise error.with_traceback(None)
+        return copy.contents
 
     async def reached(self, revision: int, timeout: float | None = None) -> bool:
         """Wait until the cache reflects a revision, for example to read your own write.
@@ -128,7 +157,7 @@ class Cache(Mapping[str, V], Generic[V]):
 
         Raises:
             ClientClosed: The client is closed, or the revision has not been reached and the cache
-                is outside its `with` block, where it receives no updates.
+                is closed.
         """
         return await self._wait(lambda: self.revision >= revision, timeout)
 
@@ -143,41 +172,68 @@ class Cache(Mapping[str, V], Generic[V]):
             `True` if the cache has changed, `False` if the timeout expired first.
 
         Raises:
-            ClientClosed: The client is closed, or nothing has changed and the cache is outside its
-                `with` block, where it receives no updates.
+            ClientClosed: The client is closed, or nothing has changed and the cache is closed.
         """
         return await self._wait(lambda: self.changes > since, timeout)
 
     async def _wait(self, condition: Callable[[], bool], timeout: float | None) -> bool:
         until = self._context.until(timeout)
         while True:
-            # `_notify` replaces `_changed` on every change. Read the attribute before testing the
+            # `_notify` replaces `changed` on every change. Read the attribute before testing the
             # condition, so that a change between the test and the wait still ends the wait.
-            changed = self._changed
-            self._known().unpin()
+            copy = self._loaded()
+            changed = copy.changed
+            copy.contents.unpin()
+            if isinstance(error := copy.error, e.ClientClosed):
+                raise error.with_traceback(None)
             if condition():
                 return True
-            if self._following is None:
-                raise e.ClientClosed("the cache is updated only inside its `with` block")
+            if copy.is_ended:
+                raise e.ClientClosed("the cache is closed, or outside its `with` block")
             if not await self._context.wait(changed, until):
                 return False
 
     # -- watching ----------------------------------------------------------------------------------
 
-    async def __aenter__(self) -> Self:
-        guard_block(self, self._context.io, self._stop)
-        while True:
-            try:
-                await self._read()
-                break
-            except e.Compacted:  # A compaction removed the revision being listed: start over.
-                continue
-        self._error, wait = None, Wait(self._context)
+    async def start(self) -> None:
+        """Load the keys and keep them up to date, unless the cache is already doing so.
+
+        Raises:
+            ClientError: The keys could not be read within the client's timeout.
+        """
+        holder = object()
         try:
-            self._following = wait, Reader(self._context.io, partial(self._follow, wait))
+            until = self._context.finite(self._context.deadline(None))
+            if not await self._starting.acquire(until, holder):
+                raise e.DeadlineExceeded("waiting for the cache to load", local=True)
+            if self._copy.is_ended or not self._copy.has_run:
+                await self._replace_copy()
+        finally:
+            self._starting.release(holder)
+
+    async def _replace_copy(self) -> None:
+        before = self._copy
+        copy = _Copy(self._context, self._prefix, changes=before.changes)
+        try:
+            await copy.load()
+            copy.start()
+            self._copy = copy
         except BaseException:
-            wait.end()
+            copy.end()
+            self._copy = before
             raise
+
+    async def _start_unattended(self) -> None:
+        await self.start()
+        finalize(self, self._copy.end).atexit = False
+
+    async def close(self) -> None:
+        """Stop updating the cache, as leaving its `with` block does."""
+        await self._copy.stop(self._context.until(GRACE_S))
+
+    async def __aenter__(self) -> Self:
+        guard_block(self, self._context.io, self.close)
+        await self.start()
         return self
 
     @guarded_exit
@@ -187,63 +243,72 @@ class Cache(Mapping[str, V], Generic[V]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._stop()
+        await self.close()
 
-    async def _stop(self) -> None:
-        if following := self._following:
-            wait, reader = following
-            reader.stop()
-            wait.end()
-            self._following = None
-            self._notify()
-            await reader.join()
 
-    async def _read(self) -> None:
-        pairs: dict[str, KeyValue[V] | None] = {}
-        scan = Scan(self._context.view, Get(prefix=self._prefix))
-        revision = 0
-        while scan.call is not None:
-            page = await self._context.send(scan.call)
-            revision = revision or page.revision
-            pairs.update((kv.key, kv) for kv in page)
-            scan.received(page)
-        self._contents.replace(pairs)
-        self._contents.unpin()
-        self.revision = revision
+class _Copy(Background, Generic[V]):
+    """The contents of a cache and the work that updates them, from `start` to `close`."""
 
-    async def _follow(self, wait: Wait) -> None:
-        """Keep the cache up to date. A forked child runs this method again from the start."""
-        failure: e.ClientError = e.ClientClosed()
-        watch = self._context.client.watch(
-            prefix=self._prefix, revision=self.revision + 1, compacted="relist"
-        )
-        try:
-            with wait.watching(watch):
-                await self._apply(watch)
-        except e.ClientError as error:
-            failure = error
-        if not wait.is_ended:  # The watch ended before the cache's `with` block exited.
-            self._error = failure
-            self.changes += 1
-            self._notify()
+    is_reader = True
+
+    def __init__(self, context: RecipeContext[V], prefix: str | bytes, *, changes: int) -> None:
+        super().__init__(context, f"the cache of {prefix!r}")
+        self.contents: Contents[V] = Contents(context.io)
+        self.revision = 0
+        self.changes = changes
+        self.changed = context.io.event()
+        self._prefix = prefix
+
+    def end(self) -> None:
+        """Also wake the callers that wait for a change."""
+        super().end()
+        self._notify()
+
+    async def load(self) -> None:
+        """Read all keys, and count those that differ from the last contents as changes."""
+        pairs, revision = await self._read()
+        self.check()
+        old = {pair.key: pair._pair for pair in self.contents.pairs()}
+        self.contents.replace({pair.key: pair for pair in pairs})
+        differences = sum(old.pop(pair.key, None) != pair._pair for pair in pairs) + len(old)
+        changes = self.changes + (differences if self.has_run else 0)
+        self.running()
+        self.changes, self.revision = changes, revision
+        self._notify()
+
+    async def _read(self) -> tuple[list[KeyValue[V]], int]:
+        while True:
+            pairs: list[KeyValue[V]] = []
+            scan, revision = Scan(self._context.view, Get(prefix=self._prefix)), 0
+            with suppress(e.Compacted):  # The revision being listed was compacted: start over.
+                while scan.call is not None:
+                    page = await self._context.send(scan.call)
+                    revision = revision or page.revision
+                    pairs += page
+                    scan.received(page)
+                return pairs, revision
+
+    async def step(self) -> None:
+        """Follow the keys until the watch fails."""
+        if self.error is not None:
+            await self.load()
+        watch = self._context.client.watch(prefix=self._prefix, revision=self.revision + 1)
+        with self.watching(watch):
+            await self._apply(watch)
+        self.check()
+        raise e.ClientClosed()
 
     async def _apply(self, watch: Watch[Event[V]]) -> None:
         """Collect the events of each revision, and apply them together."""
         changes: dict[str, KeyValue[V] | None] = {}
-        events = relisted_at = 0
         async for event in watch:
-            events += 1
-            if event.kind == "reset":  # After a compaction, the watch lists all keys again.
-                changes, relisted_at = {}, event.revision
-            else:
-                changes[event.key] = event.kv if event.kind == "put" else None
-            if watch.revision >= (relisted_at or event.revision):
-                (self._contents.replace if relisted_at else self._contents.apply)(changes)
-                self.changes += events
-                self.revision = max(self.revision, watch.revision)
-                changes, events, relisted_at = {}, 0, 0
+            changes[event.key] = event.kv if event.kind == "put" else None
+            if watch.revision >= event.revision:
+                self.contents.apply(changes)
+                self.changes += len(changes)
+                self.revision, changes = watch.revision, {}
                 self._notify()
 
     def _notify(self) -> None:
-        changed, self._changed = self._changed, self._context.io.event()
+        changed, self.changed = self.changed, self.io.event()
         changed.set()

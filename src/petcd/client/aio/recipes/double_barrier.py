@@ -111,6 +111,7 @@ class DoubleBarrier:
         before = await self._count_before(since, wait)
         if before >= self._count:
             raise e.ResourceExhausted(f"{self!r} is full: {self._count} others have entered")
+        after = 0
         while True:
             state = await self._send(Txn([Key(key).version > 0], [Get(self._ready)]), wait)
             if not state.succeeded:
@@ -122,12 +123,15 @@ class DoubleBarrier:
                 return written.revision if written.succeeded else 0
             if lease.lost:
                 return 0
+            after = min(after, state.revision) or state.revision  # Resume after a broken stream.
             watch = self._context.client.watch(
-                self._ready, revision=state.revision + 1, only="put", compacted="relist"
+                self._ready, revision=after + 1, only="put", compacted="relist"
             )
             event = await wait.event(watch)
             if event is not None and event.kind == "put":
                 return event.revision  # Do not reread `ready`: it may be deleted by now.
+            if event is not None:
+                after = 0
 
     async def _count_before(self, since: int, wait: Wait) -> int:
         """Return the number of participants that joined before the revision `since`."""

@@ -26,6 +26,8 @@ SEATS = 2
 """The number of idle workers that watch the queue. With two, one stalled worker delays no job."""
 TTL_S = 3
 """How long jobs can be delayed if all workers that watch the queue die."""
+TTL_READS = 4
+"""On a slow link, the TTL is instead this many times the duration of a read of the queue."""
 IDLE_S = 0.25
 """How long a worker waits for a job before it joins the semaphore."""
 SHORT_WAIT_S = 2.0
@@ -49,7 +51,7 @@ class IdleWorker:
         self._has_watched = is_crowded
         self._can_join = True
 
-    async def wait_for(self, watch: Watch[Event[Any]], wanted: Wanted) -> None:
+    async def wait_for(self, watch: Watch[Event[Any]], wanted: Wanted, read_s: float) -> None:
         """Wait until the queue is worth reading again. Raises WaitOver or ClientError."""
         wait, seat = self._wait, None if self._waiter is None else self._waiter.ownership
         wait.check()
@@ -62,14 +64,14 @@ class IdleWorker:
         elif not self._can_join or (seat is not None and not seat.lost):
             await wait.event(watch, wanted=wanted)
         else:
-            await self._take_seat()
+            await self._take_seat(max(TTL_S, TTL_READS * read_s))
 
-    async def _take_seat(self) -> None:
+    async def _take_seat(self, ttl: float) -> None:
         await self.leave()
         self._waiter = Waiter(self._context, self._queue, self._wait, on_lost=self._wait.wake)
         try:
             with suppress(WaitOver):  # The caller reads the queue once more before it gives up.
-                await self._waiter.take(TTL_S)
+                await self._waiter.take(ttl)
             self.is_crowded = self._waiter.was_blocked
         except (e.PermissionDenied, e.ResourceExhausted):
             self._can_join = False

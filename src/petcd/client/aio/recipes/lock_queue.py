@@ -99,7 +99,8 @@ class Waiter:
         Raises WaitOver or ClientError.
         """
         while True:
-            self._lease = await self.wait.retry(partial(self._context.grant, ttl, self._lost))
+            if self._lease is None or self._lease.lost:  # A retry keeps its position in the queue.
+                self._lease = await self.wait.retry(partial(self._context.grant, ttl, self._lost))
             with suppress(e.NotFound):
                 if ownership := await self._wait_with(self._lease):
                     return ownership
@@ -124,6 +125,7 @@ class Waiter:
         since = await self.wait.send(lock_queue.join(key, self._value, lease.id))
         call = lock_queue.predecessors(key, since, before=before, seats=self._queue.seats)
         while (found := await self.wait.send(call)).is_queued and not lease.lost:
+            self.wait.running()
             if len(found.keys) < self._queue.seats:
                 name = to_text(raw.inner(key))
                 self.ownership = Ownership(

@@ -6,17 +6,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from petcd.client import errors as e
 from petcd.client.aio.items import call_back
 from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.recipes.background import Background
 from petcd.client.aio.recipes.context import RecipeContext
-from petcd.client.aio.recipes.waiting import Wait, WaitOver
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv
 from petcd.client.transactions import Comparison, Get, Key
+
+if TYPE_CHECKING:
+    from petcd.client.aio.lifecycle import Status
 
 WATCH_DELAY_S = 0.2
 """How long a lock is held before its key is watched. Most locks are released sooner, and never pay
@@ -48,7 +50,7 @@ class Ownership:
         self._context = context
         self._on_lost = [on_lost]
         """Emptied by the first task or thread that ends the ownership. `pop` is atomic."""
-        self._watching = Wait(context)
+        self._watching = _KeyWatch(context, self)
 
     @property
     def lost(self) -> bool:
@@ -62,35 +64,14 @@ class Ownership:
 
     def watch(self, delay_s: float = WATCH_DELAY_S) -> None:
         """Watch the key in the background, starting after `delay_s`."""
-        self._context.io.spawn(partial(self._watch, delay_s))
+        self._watching.delay_s = delay_s
+        self._watching.start()
 
-    async def _watch(self, delay_s: float) -> None:
-        try:
-            await self._watching.pause(delay_s)
-            await self._wait_for_deletion()
-        except WaitOver:
-            return
-        except e.ClientClosed:
-            self.over.set()
-        except e.ClientError as error:
-            LOGGER.warning("cannot watch %r, so its deletion is not noticed: %s", self.key, error)
-        else:
-            if not self.lost:
-                LOGGER.warning("lost %r: the key was deleted", self.key)
-            await self.lose()
-
-    async def _wait_for_deletion(self) -> None:
-        revision = self.token
-        while True:
-            self._watching.check()
-            watch = self._context.deletions(self.key, after=revision)
-            event = await self._watching.event(watch)
-            if event is not None and event.kind == "delete":
-                return
-            page = await self._watching.send(kv.page(self._context.raw, Get(self.key)))
-            if not page or page[0].create_revision > self.token:
-                return
-            revision = page.revision
+    def status(self) -> Status:
+        """Return the combined state of the lease and the watch."""
+        if self.lost or self._watching.is_ended:
+            return "closed", None
+        return self.lease._status() if self.lease.error else self._watching.status()
 
     async def lose(self) -> None:
         """Give up the lease and call `on_lost`, unless the ownership has already ended."""
@@ -119,3 +100,44 @@ class Ownership:
     def _stop(self) -> None:
         self._watching.end()
         self.over.set()
+
+
+class _KeyWatch(Background):
+    """Ends an ownership when its key is deleted."""
+
+    def __init__(self, context: RecipeContext[Any], ownership: Ownership) -> None:
+        super().__init__(context, f"watching {ownership.key!r}")
+        self.delay_s = 0.0
+        self._ownership = ownership
+        self._is_first = True
+        self.running()
+
+    async def step(self) -> None:
+        """Check that the key exists, and watch it until that is in doubt."""
+        ownership = self._ownership
+        revision = ownership.token
+        if self._is_first:
+            self._is_first = False
+            await self.pause(self.delay_s)
+            self.check()
+        else:
+            page = await self.send(kv.page(self._context.raw, Get(ownership.key)))
+            if not page or page[0].create_revision > ownership.token:
+                await self._deleted()
+                return
+            revision = page.revision
+        event = await self.event(self._context.deletions(ownership.key, after=revision))
+        if event is not None and event.kind == "delete":
+            await self._deleted()
+
+    async def _deleted(self) -> None:
+        if not self._ownership.lost:
+            LOGGER.warning("lost %r: the key was deleted", self._ownership.key)
+        self.end()
+        self.io.spawn(self._ownership.lose)
+
+    def close(self, error: e.ClientError | None = None) -> None:
+        """Also wake the owner if the client is closed."""
+        super().close(error)
+        if error is not None:
+            self._ownership.over.set()

@@ -22,125 +22,42 @@ priority. The `max_age` and `max_jobs` limits keep a queue without workers from 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 from petcd.client import errors as e
-from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes import job_keys
 from petcd.client.aio.recipes.backlog import EXTRA_CANDIDATES, Backlog
 from petcd.client.aio.recipes.batching import BATCH_CALLS
-from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext, check_limits
+from petcd.client.aio.recipes.context import RecipeContext, check_limits
 from petcd.client.aio.recipes.idle_worker import IdleWorker
+from petcd.client.aio.recipes.job import Claims, Sent
+from petcd.client.aio.recipes.job import Job as Job
 from petcd.client.aio.recipes.key_count import KeyCount
-from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
-from petcd.client.aio.recipes.writer import Writer
-from petcd.client.forks import Owner
-from petcd.client.logger import LOGGER
-from petcd.client.requests import kv, txn
+from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
+from petcd.client.requests import kv
 from petcd.client.results import Event, KeyValue, Page
-from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
+from petcd.client.transactions import Delete, Get, Key, Put, Txn
+
+if TYPE_CHECKING:
+    from petcd.client.aio.lifecycle import Status
 
 V = TypeVar("V")
 
 PRIORITY, PRIORITY_MAX = 5, 999
-Sent = list[tuple[AsyncLease, str, str]]
-"""The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
 
 
-class Job(Generic[V]):
-    """A job that this worker has claimed, returned by `Queue.pull` or by iterating over a queue.
-
-    Used as a context manager, the job is acknowledged when the block exits, or requeued if the
-    block raises. A child that was forked inside the block does neither.
-
-    Attributes:
-        attempts (int): How many times the job has been delivered, including this time.
-        pair (KeyValue): The job's key and value in the store.
-    """
-
-    def __init__(self, queue: Queue[V], pair: KeyValue[V], lease: AsyncLease, token: int) -> None:
-        self.token = token
-        """A fencing token that increases each time the job is delivered."""
-        self.attempts = job_keys.deliveries(pair)
-        self.pair = pair
-        self._queue = queue
-        self._lease = lease
-        self._block = Owner()
-
-    @property
-    def value(self) -> V:
-        """The value that was pushed. Raises `BadValue` if the client's codec cannot decode it."""
-        return self.pair.value
-
-    @property
-    def lost(self) -> bool:
-        """Whether this worker's lease may have expired, so that another worker may have the job."""
-        return self._lease.lost
-
-    @property
-    def guard(self) -> Comparison:
-        """A transaction condition that holds only while this worker's claim on the job exists."""
-        return Key(self._queue.claim_of(self.pair.key)).create_revision == self.token
-
-    async def done(self) -> bool:
-        """Acknowledge the job and remove it from the queue.
-
-        During a cluster outage, the call retries for as long as the claim can be valid.
-
-        Returns:
-            `True` if the job was removed and will never be delivered again. `False` if the claim
-            had expired, so that another worker may have the job.
-
-        Raises:
-            OutcomeUnknown: The write could not be confirmed. It may have been applied.
-        """
-        return await self._queue.finish(self, [Delete(self.pair.key)])
-
-    async def again(self) -> bool:
-        """Requeue the job, so that any worker can pull it.
-
-        Returns:
-            `True` if the job was requeued. `False` if the claim had expired, or expired while the
-            cluster was unreachable; the job is redelivered in that case too.
-        """
-        return await self._queue.give_back(self)
-
-    async def __aenter__(self) -> Self:
-        guard_block(self, self._queue._context.io, partial(self._queue.drop_claim, self))
-        self._block = Owner()
-        return self
-
-    @guarded_exit
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        if self._block.is_inherited:
-            return
-        if kind is not None:
-            with suppress(e.ClientError):  # Propagate the block's exception instead.
-                await self.again()
-            return
-        try:
-            await self.done()
-        except e.TRANSIENT as failure:
-            LOGGER.warning("job %r may be delivered again: %s", self.pair.key, failure)
-
-
-class Queue(Generic[V]):
+class Queue(Stateful, Generic[V]):
     """A job queue, returned by `client.queue`. Tasks or threads may share it.
 
-    Iterating over the queue pulls jobs, waiting for new ones until the queue or the client is
-    closed.
+    Iterating over the queue pulls jobs, waiting for new ones until the queue is stopped or closed,
+    or the client is closed. Once the loop has started, it retries every error.
     """
 
     def __init__(
@@ -152,7 +69,10 @@ class Queue(Generic[V]):
         attempts: int,
         max_jobs: int,
         max_age: int,
+        retry_delay: float = 0,
     ) -> None:
+        if not 0 <= retry_delay < inf:
+            raise e.invalid(f"retry_delay={retry_delay}: must be 0 or more seconds")
         check_limits(attempts=attempts, max_jobs=max_jobs, max_age=max_age)
         self._context = context
         self._name = name
@@ -164,16 +84,23 @@ class Queue(Generic[V]):
         self._dead = f"{name}/dead/"
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
-        self.writer = Writer(context, name, ttl)
+        self._held = Claims(context, name, ttl=ttl, attempts=attempts, retry_delay=retry_delay)
+        self.writer = self._held.writer
         self._backlog = Backlog(context, jobs=self._jobs, claims=self._claims)
         self._count = KeyCount(context, self._jobs, BATCH_CALLS)
         self._batcher = context.batcher(name, "push", max_jobs, max_age)
         self._searching = context.io.lock()
         """Held while a pull finds and claims a job, so that this object's pulls do not collide."""
         self._pulls = Waits(context)
-        self._cleanups: dict[Signal, Owner] = {}
-        """An event for the end of each cleanup that runs in the background."""
-        self._is_closed = self._is_crowded = False
+        self._is_closed = self._is_stopped = self._is_crowded = self._has_run = False
+
+    def _status(self) -> Status:
+        pulls = self._pulls.own()
+        if self._is_closed or self._is_stopped:
+            return "draining" if pulls or self._held.running() else "closed", None
+        if pulls:
+            return max(pulls, key=lambda pull: pull.error is not None).status()
+        return "running" if self._has_run else "starting", None
 
     # -- pushing -----------------------------------------------------------------------------------
 
@@ -207,18 +134,17 @@ class Queue(Generic[V]):
         before = await self._count.read(self._jobs_max - len(jobs), until)
         fitting = jobs[: max(self._jobs_max - before.keys, 0)]
         if fitting:
-            age = await self.writer.expiry_lease(self._age_s, until)
 
-            def pushing(lease: AsyncLease) -> Txn:
+            def pushing(age: int, lease: AsyncLease) -> Txn:
                 name = f"{before.revision:016x}-{self.writer.new_name(lease)}"
                 names = [name, *(f"{name}.{index:02}" for index in range(1, len(fitting)))]
                 puts = [
                     Put(f"{self._jobs}{priority:03}/{name}", data, lease=age)
                     for name, (priority, data) in zip(names, fitting, strict=True)
                 ]
-                return Txn([], puts)
+                return Txn([], [*puts, self.writer.headroom()])
 
-            written = await self.writer.write(pushing, until)
+            written = await self.writer.write_expiring(pushing, self._age_s, until)
             assert written is not None
             self._count.added(before, len(fitting), written.revision)
         full, call = f"the queue is full (max_jobs={self._jobs_max})", f"push to {self._name!r}"
@@ -242,11 +168,11 @@ class Queue(Generic[V]):
             timeout: Seconds to wait for a job. 0 does not wait, and `None` waits forever.
 
         Returns:
-            The claimed job, or `None` if none became available in time or `close` was called.
+            The claimed job, or `None` after the timeout, `stop` or `close`.
 
         Raises:
-            ClientError: A request failed permanently, or `timeout` is 0 and the cluster was
-                unavailable for the client's timeout.
+            ClientError: The first requests were rejected, a later rejection lasted until the
+                timeout, or `timeout` is 0 and the cluster was unavailable for the client's timeout.
 
         Example:
             ```python
@@ -256,37 +182,48 @@ class Queue(Generic[V]):
                 await job.done()
             ```
         """
-        return await self._pull(Wait(self._context, timeout))
+        return await self._pull(Wait(self._context, timeout, repr(self)))
 
     async def _pull(self, wait: Wait, *, is_iterating: bool = False) -> Job[V] | None:
         idle, job = IdleWorker(self._context, self._name, wait, is_crowded=self._is_crowded), None
         sent: Sent = []
         try:
             self._pulls.add(wait)
-            if not (is_iterating and self._is_closed):
+            wait.has_run = is_iterating and self._has_run
+            if not (self._is_stopped or (is_iterating and self._is_closed)):
                 with suppress(WaitOver):
-                    job = await self._wait_for_job(wait, idle, sent)
+                    job = await wait.persist(partial(self._wait_for_job, wait, idle, sent))
+                self._has_run = self._has_run or wait.has_run or job is not None
             self._is_crowded = idle.is_crowded
             await idle.leave()
             if wait.is_ended:
                 job = None
-                self._undo(sent)
+                self._held.undo(sent)
             self._pulls.remove(wait)
             return job
         except BaseException:  # The caller will not get the job.
-            self._undo(sent)
+            self._held.undo(sent)
             self._pulls.remove(wait)
             await idle.leave()
             raise
 
     async def _wait_for_job(self, wait: Wait, idle: IdleWorker, sent: Sent) -> Job[V]:
-        while isinstance(found := await wait.retry(partial(self._search, sent)), int):
+        while True:
+            began = self._context.io.now()
+            try:
+                found = await wait.retry(partial(self._search, sent))
+            except e.ResourceExhausted as error:
+                # At a tenant limit, the jobs that other workers finish make room for the claim.
+                wait.has_run = wait.has_run or error.unprocessed
+                raise
+            if not isinstance(found, int):
+                return found
             start, end = self._watched
             watch = self._context.client.watch(
                 start=start, end=end, revision=found + 1, compacted="relist"
             )
-            await idle.wait_for(watch, self._may_be_work)
-        return found
+            read_s = min(self._context.io.now() - began, self._held.ttl / 3)
+            await idle.wait_for(watch, self._may_be_work, read_s)
 
     async def _search(self, sent: Sent, until: float) -> Job[V] | int:
         """Claim a job. If there is none, return the revision after which a job may appear."""
@@ -298,7 +235,7 @@ class Queue(Generic[V]):
             self._searching.release(holder)
         except BaseException:
             self._searching.release(holder)
-            self._undo(sent)
+            self._held.undo(sent)
             raise
         return found
 
@@ -320,8 +257,8 @@ class Queue(Generic[V]):
                 return job
             else:
                 pair = job.pair
-                dead = Put(self._dead_letter_key(pair.key), pair.raw_value, lease=pair.lease)
-                await self._end(job, [Delete(pair.key), dead], until)
+                dead = Put(self._held.dead_letter_key(pair.key), pair.raw_value, lease=pair.lease)
+                await self._held.end(job, [Delete(pair.key), dead], until)
             sent.clear()
 
     async def _free(self, until: float) -> tuple[list[KeyValue[bytes]], int]:
@@ -332,7 +269,7 @@ class Queue(Generic[V]):
 
         The claim is recorded in `sent` before it is sent, so that the caller can undo it.
         """
-        key, claim = found.key, self.claim_of(found.key)
+        key, claim = found.key, self._held.claim_of(found.key)
 
         def claiming(lease: AsyncLease) -> Txn:
             name = self.writer.new_name(lease)
@@ -357,131 +294,12 @@ class Queue(Generic[V]):
             pair = await self._context.send(kv.get(self._context.raw, key), until)
             if pair is None:  # The job reached `max_age` in the meantime.
                 return None
-        return Job(self, self._context.with_codec(pair), lease, written.revision)
-
-    def _undo(self, sent: Sent) -> None:
-        """Undo the claim in `sent`, if any, in the background."""
-        for lease, key, name in sent:
-            self._clean_up(lease, partial(self._unclaim, key, name))
-        sent.clear()
-
-    async def _unclaim(self, key: str, name: str, until: float) -> None:
-        """Delete the claim on the job `key` if its value is `name`, and discount the delivery."""
-        claim = self.claim_of(key)
-        is_ours = Key(claim).value == name
-        # Any write of this writer makes the claim fail if it is still in flight.
-        written = await self.writer.write(Txn(), until)
-        reading = txn.transaction(self._context.raw, Txn([is_ours], [Get(key)]))
-        read = await self._context.send(reading, until)
-        if written is None or not read.succeeded:
-            return
-        moving: list[Txn] = []
-        if pair := read.responses[0]:
-            moved = Put(job_keys.unclaimed(pair), pair.raw_value, lease=pair.lease)
-            moving = [Txn([Key(key).revision == pair.revision], [Delete(key), moved])]
-        await self.writer.write(Txn([is_ours], [Delete(claim), *moving]), until)
-
-    def _clean_up(self, lease: AsyncLease, work: Callable[[float], Awaitable[object]]) -> None:
-        """Run `work` on a claim in the background, until it succeeds or the lease is lost."""
-        finished = self._context.io.event()
-
-        async def clean_up() -> None:
-            try:
-                await self.writer.settle(lease, work)
-            finally:
-                finished.set()
-                self._cleanups.pop(finished, None)
-
-        if not lease.lost:
-            self._cleanups[finished] = Owner()
-            self._context.io.finish_later(clean_up)
+        return Job(self._held, self._context.with_codec(pair), lease, written.revision)
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._jobs):
             return event.kind == "put" and event.kv.version == 1
         return event.kind == "delete" and event.key.startswith(self._claims)
-
-    def claim_of(self, key: str) -> str:
-        """Return the claim key for a job key. For internal use."""
-        return self._claims + key.removeprefix(self._jobs)
-
-    async def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
-        """Delete a job's claim and run the operations in `then`, atomically. For internal use.
-
-        Return False, without running the operations, if this worker has lost the claim.
-        """
-        try:
-            return await self._finish(job, then)
-        except BaseException as error:
-            if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
-                self._clean_up(job._lease, partial(self._end, job, then))
-            raise
-
-    async def _finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
-        unknown: e.OutcomeUnknown | None = None
-        try:
-            while True:
-                try:
-                    if await self._end(job, then, self._context.deadline(None)):
-                        return True
-                    break
-                except e.TRANSIENT as error:
-                    unknown = error if isinstance(error, e.OutcomeUnknown) else unknown
-                    if job.lost:
-                        break
-                    await self._context.io.sleep(PAUSE_S)
-            return unknown is not None and await self._was_finished(job)
-        except e.ClientError as error:
-            if unknown is None:
-                raise
-            raise unknown from error
-
-    async def _was_finished(self, job: Job[V]) -> bool:
-        """Find out whether a request to finish `job` that got no response was applied.
-
-        The claim may still exist in the cluster, so delete the claim: the request then fails if it
-        is still in flight. If the claim is already gone, and the job is in neither the queue nor
-        the dead-letter queue, assume that the request was applied.
-        """
-        key = job_keys.original(job.pair.key)
-        keys = [key, self._dead_letter_key(key)]
-        places = [*map(Get, keys), *(Get(prefix=f"{each}~") for each in keys)]
-        leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], places)
-        left = await self._context.send(txn.transaction(self._context.raw, leaving))
-        return not left.succeeded and not any(left.responses)
-
-    async def give_back(self, job: Job[V]) -> bool:
-        """Requeue a job by deleting its claim. For internal use.
-
-        Transient errors are retried until the claim's lease is lost. Return False if the claim or
-        its lease was lost first.
-        """
-        try:
-            while not job.lost:
-                with suppress(*e.TRANSIENT):
-                    until = self._context.until(job._lease.remaining() + 2 * PAUSE_S)
-                    return await self._end(job, [], until)
-            return False
-        except BaseException as error:
-            if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
-                self._clean_up(job._lease, partial(self._end, job, []))
-            raise
-
-    async def drop_claim(self, job: Job[V]) -> None:
-        """Requeue a job whose `with` block was interrupted. For internal use.
-
-        This can run during `close`, so it avoids the writer, which would grant a new session lease.
-        """
-        dropping = Txn([job.guard], [Delete(self.claim_of(job.pair.key))])
-        call = txn.transaction(self._context.raw, dropping)
-        await self.writer.settle(job._lease, partial(self._context.send, call))
-
-    async def _end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
-        ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
-        return await self.writer.write(ending, until) is not None
-
-    def _dead_letter_key(self, key: str) -> str:
-        return self._dead + key.removeprefix(self._jobs)
 
     # -- dead letters ------------------------------------------------------------------------------
 
@@ -511,35 +329,44 @@ class Queue(Generic[V]):
     async def _page(self, wanted: Get, until: float | None = None) -> Page[bytes]:
         return await self._context.send(kv.page(self._context.raw, wanted), until)
 
-    async def close(self) -> None:
-        """Requeue all jobs that this object has claimed, by revoking its lease.
+    def stop(self) -> None:
+        """Take no more jobs, but keep the claims of the current jobs, so that they can finish.
+
+        `for` loops over this object end, and `pull` returns `None` from now on. The method returns
+        immediately, and may be called from a signal handler.
+        """
+        self._is_stopped = True
+        for pull in self._pulls.own():
+            pull.end()
+
+    async def close(self, timeout: float | None = None) -> None:
+        """Let the jobs inside their `with` blocks finish, and requeue the other claimed jobs.
 
         Waiting `pull` calls return `None`, and `for` loops over the queue end.
+
+        Args:
+            timeout: Seconds to wait for running jobs. `None` uses the client's timeout. A job that
+                runs longer keeps its claim, and the queue closes when that job ends.
         """
         self._is_closed = True
         try:
-            await self._close()
+            await self._close(timeout)
         except BaseException:
-            self._context.io.finish_later(self._close)
+            self._context.io.finish_later(partial(self._close, timeout))
             raise
 
-    async def _close(self) -> None:
-        until = self._context.deadline(None)
+    async def _close(self, timeout: float | None) -> None:
+        until = self._context.deadline(timeout)
         await self._pulls.end()
-        for finished, owner in self._cleanups.copy().items():
-            if not owner.is_inherited:
-                await self._context.wait(finished, until)
-        await self.writer.close(
-            None if until == inf else max(until - self._context.io.now(), GRACE_S)
-        )
+        await self._held.close(until)
 
     def __aiter__(self) -> Self:
-        self._is_closed = False
+        self._is_closed = self._held.is_closing = False
         return self
 
     async def __anext__(self) -> Job[V]:
         with suppress(e.ClientClosed):
-            if job := await self._pull(Wait(self._context), is_iterating=True):
+            if job := await self._pull(Wait(self._context, what=repr(self)), is_iterating=True):
                 return job
         raise StopAsyncIteration
 

@@ -21,36 +21,29 @@ from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
 from types import TracebackType
-from typing import Any, Self, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from petcd.client import errors as e
-from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.items import check_callback, guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.lifecycle import Stateful
+from petcd.client.aio.recipes.background import Background
 from petcd.client.aio.recipes.balancer import Balancer, Policy
 from petcd.client.aio.recipes.cache import Cache
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.ownership import Ownership
 from petcd.client.aio.recipes.service import Service
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait
-from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
 
+if TYPE_CHECKING:
+    from petcd.client.aio.lifecycle import Status
+
 CHECK_S = 5.0
 """Default interval between health checks."""
-RETRY_S = 1.0
-"""The pause after a failed attempt to register again."""
-
-
-class _RetryingCache(Cache[Any]):
-    """A cache whose `with` block waits for the end of an outage instead of raising an error."""
-
-    async def _read(self) -> None:
-        read = super()._read
-        await Wait(self._context).retry(lambda until: read())
 
 
 class Registry:
@@ -131,16 +124,20 @@ class Registry:
         Yields:
             The full list of instances: once immediately, then after each change.
         """
-        async with _RetryingCache(self._context, self.below(name)) as cache:
-            seen: list[Service] | None = None
+        cache, wait = self.cache(name), Wait(self._context)
+        seen: list[Service] | None = None
+        try:
+            await wait.persist(cache.start)
             with suppress(e.ClientClosed):
                 while True:
                     changes = cache.changes
-                    services = services_of(self.prefix, name, cache.pairs())
+                    services = services_of(self.prefix, name, cache._copy.contents.pairs())
                     if services != seen:
                         seen = services
                         yield services
                     await cache.changed(changes)
+        finally:
+            await cache.close()
 
     def balancer(self, name: str, policy: Policy = "round robin") -> Balancer:
         """Create a client-side load balancer for a service.
@@ -152,7 +149,7 @@ class Registry:
                 instance with the fewest active `Balancer.using()` blocks.
 
         Returns:
-            The balancer. Enter it as a context manager before use.
+            The balancer. With the asyncio client, enter it as a context manager before use.
 
         Raises:
             TypeError: `policy` is unknown.
@@ -179,7 +176,7 @@ class Registry:
         return f"{self.prefix}{name}/" if name else self.prefix
 
 
-class Registration:
+class Registration(Stateful):
     """A context manager that keeps one instance registered. Returned by `Registry.register`.
 
     If the lease is lost or the key is deleted, the instance is registered again as soon as the
@@ -204,6 +201,9 @@ class Registration:
         self._new_keeper = partial(_Keeper, context, service, ttl=ttl, check=check, every=every)
         self._keeper = self._new_keeper()
 
+    def _status(self) -> Status:
+        return self._keeper.status()
+
     @property
     def is_registered(self) -> bool:
         """Whether the instance's key exists and its lease is not lost. This makes no request."""
@@ -211,11 +211,11 @@ class Registration:
 
     async def __aenter__(self) -> Self:
         keeper = self._keeper = self._new_keeper()
-        guard_block(self, self._context.io, keeper.stop)
+        guard_block(self, self._context.io, keeper.leave)
         try:
-            await keeper.start()
+            await keeper.enter()
         except BaseException:
-            await keeper.stop(GRACE_S)
+            await keeper.leave(GRACE_S)
             raise
         return self
 
@@ -226,10 +226,10 @@ class Registration:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._keeper.stop()
+        await self._keeper.leave()
 
 
-class _Keeper:
+class _Keeper(Background):
     """Keeps an instance registered during one `with` block."""
 
     def __init__(
@@ -241,17 +241,14 @@ class _Keeper:
         check: Callable[[], object] | None,
         every: float,
     ) -> None:
-        self._context = context
+        super().__init__(context, f"registering {service.key!r}")
         self._service = service
         self._ttl = ttl
         self._check = check
         self._every = every
-        self._owner = Owner()
         self._lease: AsyncLease | None = None
         self._ownership: Ownership | None = None
         self._wake = context.io.event()
-        self._finished: Signal | None = None
-        self._is_stopped = False
 
     @property
     def is_registered(self) -> bool:
@@ -259,65 +256,55 @@ class _Keeper:
         ownership = self._ownership
         return ownership is not None and not ownership.lost
 
-    async def start(self) -> None:
+    def status(self) -> Status:
+        """Also report the errors of the lease and of the key's watch."""
+        ownership = self._ownership
+        return super().status() if ownership is None or ownership.lost else ownership.status()
+
+    async def enter(self) -> None:
         """Register the instance if it is healthy, and start the background job."""
         await self._adjust()
-        finished = self._context.io.event()
-        self._context.io.spawn(partial(self._keep, finished))
-        self._finished = finished
+        self.running()
+        self.start()
 
-    async def stop(self, wait_s: float | None = None) -> None:
+    async def leave(self, wait_s: float | None = None) -> None:
         """Deregister the instance. Idempotent, and a no-op in a forked child."""
-        if self._owner.is_inherited:
-            return
-        self._is_stopped = True
-        self._wake.set()
-        until = self._context.deadline(wait_s)
-        await self._deregister(wait_s)
-        if self._finished is not None:
-            await self._context.wait(self._finished, until)
+        if not self.owner.is_inherited:
+            self.end()
+            self._wake.set()
+            until = self._context.deadline(wait_s)
+            await self._deregister(wait_s)
+            await self.stop(until)
 
-    async def _keep(self, finished: Signal) -> None:
-        """Run the health checks, and register again after the lease or the key is lost."""
-        every_s = pause_s = None if self._check is None else self._every
+    async def step(self) -> None:
+        """Wait for the next health check or for the loss of the key, and then adjust."""
         try:
-            while not self._is_stopped:
-                await self._context.wait(self._wake, self._context.until(pause_s))
-                self._wake.clear()
-                if self._is_stopped or self._owner.is_inherited:
-                    break
-                try:
-                    await self._adjust()
-                    pause_s = every_s
-                except e.ClientClosed:
-                    break
-                # There is no caller to raise a permanent error to, and its cause (such as a missing
-                # permission) may be fixed later.
-                except e.ClientError as error:
-                    LOGGER.warning("cannot register %r, retrying: %s", self._service.key, error)
-                    pause_s = RETRY_S
-        finally:
-            try:
-                await self._deregister(GRACE_S)
-            finally:
-                finished.set()
+            if self.error is None:
+                every_s = None if self._check is None else self._every
+                await self._context.wait(self._wake, self._context.until(every_s))
+            self._wake.clear()
+            self.check()
+            await self._adjust()
+            self.running()
+            self.check()
+        except BaseException:
+            await self._deregister(GRACE_S)
+            raise
 
     async def _adjust(self) -> None:
         """Register or deregister the instance according to its health."""
         if not await self._is_healthy():
             await self._deregister(None)
-        elif not self.is_registered and not self._is_stopped:
+        elif not self.is_registered and not self.is_ended:
+            if self._ownership is not None:
+                self.report(e.Unavailable("the registration's lease or key was lost"))
             await self._deregister(GRACE_S)
             context, key, until = self._context, self._service.key, self._context.deadline(None)
             lease = self._lease = await context.retry(
                 partial(context.grant, self._ttl, self._lost), until
             )
-            try:
-                call = kv.put_value(context.raw, key, _value(self._service), lease)
-                put = await context.send(call, until)
-            except e.ClientError:
-                await self._deregister(GRACE_S)
-                raise
+            call = kv.put_value(context.raw, key, _value(self._service), lease)
+            put = await context.send(call, until)
             ownership = Ownership(
                 context, lease, key, revision=put.revision, on_lost=self._wake.set
             )

@@ -14,22 +14,29 @@ from collections.abc import Callable
 from functools import partial
 from socket import gethostname
 from types import TracebackType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from petcd.client import errors as e
-from petcd.client.aio.items import call_back, check_callback, guard_block, guarded_exit
+from petcd.client.aio.items import check_callback, guard_block, guarded_exit, run_task
+from petcd.client.aio.lifecycle import Stateful
+from petcd.client.aio.recipes.background import Background
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.lock_queue import LockQueue, Waiter
 from petcd.client.aio.recipes.ownership import Ownership
-from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver
-from petcd.client.forks import Owner
+from petcd.client.aio.recipes.waiting import GRACE_S
+from petcd.client.lease_clock import WAKE_CHECK_S
 from petcd.client.logger import LOGGER
 from petcd.client.requests.leases import whole_seconds
 from petcd.client.transactions import Comparison
 
+if TYPE_CHECKING:
+    from petcd.client.aio.lifecycle import Status
+
 STOP_SHARE = 0.2
 """The task is stopped when only this fraction of the lease's TTL remains, so that the task can end
 before another process is elected."""
+START_S = 5.0
+"""The longest time that a `with` statement waits to raise an error at the start."""
 RESTART_S = 1.0
 """The pause before a process campaigns again after its task raised an exception."""
 
@@ -71,7 +78,7 @@ class Leadership:
         while not self.is_over:
             if context.io.now() >= until:
                 return False
-            await context.wait(over, min(until, context.until(self._left_s())))
+            await context.wait(over, min(until, context.until(min(self._left_s(), WAKE_CHECK_S))))
         if not self._ownership.lease.is_inherited:
             over.set()  # A renewal that arrives late must not restart the term.
         return True
@@ -84,73 +91,51 @@ class Leadership:
 Task = Callable[[Leadership], object]
 
 
-class _Candidacy:
+class _Candidacy(Background):
     """The background job of a `Singleton` in one process, from `start` to `stop`."""
 
     def __init__(
         self, context: RecipeContext[Any], queue: LockQueue, ttl: float, task: Task
     ) -> None:
-        self.owner = Owner()
-        self.finished = context.io.event()
-        self.error: e.ClientError | None = None
+        super().__init__(context, f"singleton {queue.name.decode(errors='replace')!r}")
         self.leadership: Leadership | None = None
         self.runner: object = None
         """The thread or asyncio task that is running the singleton's task."""
-        self._context = context
         self._queue = queue
         self._ttl = ttl
         self._task = task
-        self._name = queue.name.decode(errors="replace")
-        self._wait = Wait(context)
         self._has_failed = False
 
-    def stop(self) -> None:
+    def end(self) -> None:
         """Tell the job to stop the task and resign."""
-        self._wait.end()
+        super().end()
         if leadership := self.leadership:
             leadership._ownership.over.set()
 
-    async def end(self, until: float) -> None:
-        """Stop the job, and wait until the job has resigned or the deadline `until` has passed."""
-        self.stop()
-        await self._context.wait(self.finished, until)
-
-    async def run(self) -> None:
-        """Campaign and lead, again and again."""
-        try:
-            while not self.owner.is_inherited:
-                await self._serve_term()
-                if self._has_failed:
-                    await self._wait.pause(RESTART_S)
-        except (WaitOver, e.ClientClosed):
-            pass
-        except e.ClientError as error:
-            LOGGER.error("singleton %r has stopped campaigning: %s", self._name, error)
-            self.error = error
-        finally:
-            self.finished.set()
-
-    async def _serve_term(self) -> None:
+    async def step(self) -> None:
+        """Campaign, and lead for one term."""
         identity = f"{gethostname()}:{os.getpid()}".encode()
-        waiter = Waiter(self._context, self._queue, self._wait, value=identity)
+        waiter = Waiter(self._context, self._queue, self, value=identity)
         self._has_failed = False
         try:
             ownership = await waiter.take(self._ttl)
             ownership.watch(0)
             self.leadership = Leadership(self._context, ownership)
-            self._wait.check()
+            self.check()
             await self._lead(self.leadership)
-        except e.ResourceExhausted as error:  # For example, the storage quota is exceeded.
-            LOGGER.warning("singleton %r cannot campaign, retrying: %s", self._name, error)
-            self._has_failed = True
+        except e.ResourceExhausted:
+            self.has_run = True  # A full quota does not mean that the singleton is misconfigured.
+            raise
         finally:
             self.leadership = None
             await waiter.leave(GRACE_S)
+        if self._has_failed:
+            await self.pause(RESTART_S)
 
     async def _lead(self, leadership: Leadership) -> None:
         if leadership.is_over:
             return
-        LOGGER.info("singleton %r: this process is the leader", self._name)
+        LOGGER.info("%s: this process is the leader", self.what)
         job = self._context.io.spawn(partial(self._run_task, leadership))
         try:
             await leadership.wait()
@@ -159,23 +144,23 @@ class _Candidacy:
             if cancel := getattr(job, "cancel", None):  # A thread cannot be cancelled.
                 cancel()
             await job.join()
-        LOGGER.info("singleton %r: the task has stopped", self._name)
+        LOGGER.info("%s: the task has stopped", self.what)
 
     async def _run_task(self, leadership: Leadership) -> None:
         try:
             self.runner = self._context.io.caller()
-            await call_back(self._task, leadership)
+            await run_task(self._task, leadership)
         except BaseException as error:
             self._has_failed = isinstance(error, Exception) or not leadership.is_over
             leadership._ownership.over.set()
             if not isinstance(error, Exception):
                 raise
-            LOGGER.exception("singleton %r: the task failed; resigning", self._name)
+            LOGGER.exception("%s: the task failed; resigning", self.what)
         finally:
             self.runner = None
 
 
-class Singleton:
+class Singleton(Stateful):
     """A task that runs in one process at a time, returned by `client.singleton`.
 
     Used as a context manager, it calls `start` on entry and `stop` on exit. Used as a decorator, it
@@ -204,6 +189,14 @@ class Singleton:
         candidacy = self._candidacy
         return None if candidacy is None or candidacy.owner.is_inherited else candidacy
 
+    def _status(self) -> Status:
+        candidacy = self._own()
+        if candidacy is None:
+            return "starting", None
+        if (leadership := candidacy.leadership) and not leadership.is_over:
+            return leadership._ownership.status()
+        return candidacy.status()
+
     @property
     def is_leader(self) -> bool:
         """Whether this process is the one that runs the task. This makes no request."""
@@ -220,14 +213,14 @@ class Singleton:
         """
         if self._task is None:
             raise TypeError(f"{self!r} has no task; pass a function, or use it as a decorator")
-        if (running := self._own()) and not running.finished.is_set():
+        if (running := self._own()) and not running.closed.is_set():
             raise RuntimeError(f"{self!r} is already running; call stop() first")
         candidacy = _Candidacy(self._context, self._queue, self._ttl, self._task)
         try:
             self._candidacy = candidacy
-            self._context.io.spawn(candidacy.run)
+            candidacy.start()
         except BaseException:
-            candidacy.stop()
+            candidacy.end()
             self._candidacy = None
             raise
 
@@ -243,17 +236,17 @@ class Singleton:
             resigns when the task ends.
 
         Raises:
-            ClientError: The process had stopped campaigning because of a permanent error.
+            ClientError: The process could not become a candidate.
         """
         if candidacy := self._own():
             io, until = self._context.io, self._context.until(timeout)
             try:
-                candidacy.stop()
+                candidacy.end()
                 if candidacy.runner is not None and candidacy.runner == io.caller():
                     return False
-                await self._context.wait(candidacy.finished, until)
+                await self._context.wait(candidacy.closed, until)
             except BaseException:  # The client waits for this cleanup before it closes.
-                io.finish_later(partial(candidacy.end, until))
+                io.finish_later(partial(candidacy.stop, until))
                 raise
         return await self.join(0)
 
@@ -267,23 +260,34 @@ class Singleton:
             `True` if this process is no longer a candidate, `False` if the timeout expired first.
 
         Raises:
-            ClientError: The process has stopped campaigning because of a permanent error.
+            ClientError: The process could not become a candidate.
         """
         candidacy = self._own()
         if candidacy is None:
             return True
-        is_finished = await self._context.wait(candidacy.finished, self._context.until(timeout))
-        if candidacy.error is not None:
-            raise candidacy.error
+        is_finished = await self._context.wait(candidacy.closed, self._context.until(timeout))
+        error = candidacy.error
+        if is_finished and error is not None and not isinstance(error, e.ClientClosed):
+            raise error
         return is_finished
 
     async def _abandon(self, before: _Candidacy | None) -> None:
         if (candidacy := self._own()) and candidacy is not before:
-            await candidacy.end(self._context.deadline(None))
+            await candidacy.stop(self._context.deadline(None))
 
     async def __aenter__(self) -> Self:
         guard_block(self, self._context.io, partial(self._abandon, self._candidacy))
         self.start()
+        candidacy, until = self._candidacy, self._context.deadline(None)
+        assert candidacy is not None
+        try:
+            await self._context.wait(candidacy.started, min(until, self._context.until(START_S)))
+            if candidacy.closed.is_set():
+                await self.join(0)
+        except BaseException:
+            candidacy.end()
+            self._context.io.finish_later(partial(candidacy.stop, until))
+            raise
         return self
 
     @guarded_exit

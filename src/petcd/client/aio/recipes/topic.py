@@ -125,13 +125,12 @@ class Topic(Generic[V]):
         until = self._context.deadline(timeout)
         data = self._context.view.codec.encode(value)
         before = await self._count.read(self._messages_max * (1 + SPARE_SHARE) - 1, until)
-        age = await self._writer.expiry_lease(self._age_s, until)
 
-        def publishing(lease: AsyncLease) -> Txn:
+        def publishing(age: int, lease: AsyncLease) -> Txn:
             key = f"{self.messages}{before.revision:016x}-{self._writer.new_name(lease)}"
             return Txn([], [Put(key, data, lease=age)])
 
-        written = await self._writer.write(publishing, until)
+        written = await self._writer.write_expiring(publishing, self._age_s, until)
         assert written is not None
         await self._trim(before.keys + 1, until)
         return written.revision
@@ -159,7 +158,8 @@ class Topic(Generic[V]):
         """Receive the topic's messages in order, until the topic or the client is closed.
 
         No message is delivered twice. A message is skipped only if it was trimmed or expired before
-        the subscriber read it.
+        the subscriber read it. If the cluster is reset or restored to an earlier revision, the
+        subscription starts again with the oldest retained message.
 
         Args:
             after: Start after this position. 0 replays all retained messages. `None` delivers only
@@ -171,28 +171,36 @@ class Topic(Generic[V]):
         return self._receive(Start(self._context, self.messages, after), self._closes)
 
     async def _receive(self, start: Start, closes: int) -> AsyncIterator[Message[V]]:
-        wait = Wait(self._context)
+        wait = Wait(self._context, what=f"the subscription to {self._name!r}")
         try:
             self._subscriptions.add(wait, has_cleanup=False)
             if closes != self._closes:  # The topic was closed before the first read.
                 return
-            after = await wait.retry(start.position)
+            after, reached = await wait.retry(start.position), 0
             while True:
-                page = await wait.retry(partial(self.behind, after, PAGE_MESSAGES))
-                for pair in page:
-                    wait.check()
-                    after = pair.create_revision
-                    yield Message(self._context.with_codec(pair))
-                if page.more:
-                    continue
-                watch = self._context.client.watch(
-                    prefix=self.messages, revision=page.revision + 1, only="put"
-                )
-                # If the watch's next revision is compacted, read the retained messages instead.
-                with wait.watching(watch), suppress(e.Compacted):
-                    async for event in watch:
-                        after = event.revision
-                        yield Message(event.kv)
+                try:
+                    page = await wait.retry(partial(self.behind, after, PAGE_MESSAGES))
+                    wait.running()
+                    if page.revision < reached:  # A reset or restored cluster reuses positions.
+                        after = reached = 0
+                        continue
+                    reached = page.revision
+                    for pair in page:
+                        wait.check()
+                        after = pair.create_revision
+                        yield Message(self._context.with_codec(pair))
+                    if page.more:
+                        continue
+                    watch = self._context.client.watch(
+                        prefix=self.messages, revision=page.revision + 1, only="put"
+                    )
+                    # If the watch's next revision is compacted, read the retained messages instead.
+                    with wait.watching(watch), suppress(e.Compacted):
+                        async for event in watch:
+                            after = reached = event.revision
+                            yield Message(event.kv)
+                except e.ClientError as error:
+                    await wait.recover(error)
         except (e.ClientClosed, WaitOver):
             return
         finally:
@@ -211,7 +219,9 @@ class Topic(Generic[V]):
     async def _page(self, wanted: Get, until: float | None) -> Page[bytes]:
         return await self._context.send(kv.page(self._context.raw, wanted), until)
 
-    def group(self, name: str, *, after: int | None = None, attempts: int = 5) -> Group[V]:
+    def group(
+        self, name: str, *, after: int | None = None, attempts: int = 5, retry_delay: float = 2
+    ) -> Group[V]:
         """Join a consumer group. Each message is delivered to one member of the group.
 
         Args:
@@ -220,6 +230,8 @@ class Topic(Generic[V]):
                 and `None` only those published after this call. Ignored if the group already
                 exists.
             attempts: Maximum number of deliveries of a message before it is dead-lettered.
+            retry_delay: Seconds before a job whose `with` block raised an exception is delivered
+                again. The delay doubles with each attempt, up to 5 minutes. 0 disables it.
 
         Returns:
             A queue whose jobs are the topic's messages, with at-least-once delivery.
@@ -240,6 +252,7 @@ class Topic(Generic[V]):
             attempts=attempts,
             max_jobs=self._messages_max,
             max_age=self._age_s,
+            retry_delay=retry_delay,
         ).feed_from(self, after)
 
     async def close(self) -> None:
@@ -311,10 +324,13 @@ class Group(Queue[V]):
             last = pair.create_revision
             jobs.append(Put(f"{self._jobs}{PRIORITY:03}/{last:016x}", pair.raw_value, lease=age))
         if jobs:
-            moved = Txn([Key(key).revision == position.revision], [*jobs, Put(key, b"%d" % last)])
+            moved = Txn(
+                [Key(key).revision == position.revision],
+                [*jobs, Put(key, b"%d" % last), self.writer.headroom()],
+            )
             # It does not matter whether this transaction was applied if its response is lost: the
-            # next call reads the group's position key again.
-            with suppress(e.OutcomeUnknown):
+            # next call reads the group's position key again. It also replaces a missing lease.
+            with suppress(e.OutcomeUnknown, e.NotFound):
                 await self.writer.write(moved, until)
         return bool(jobs)
 
@@ -322,7 +338,10 @@ class Group(Queue[V]):
         """Return the group's position key, and create the key if the group is new."""
         key, raw = f"{self._name}/position", self._context.raw
         while (position := await self._context.send(kv.get(raw, key), until)) is None:
-            first = Put(key, b"%d" % await self._start.position(until))
+            after = await self._start.position(until)
+            if after and after > await self._context.revision(key, until):
+                after = 0  # The position is from before a reset of the cluster.
+            first = Put(key, b"%d" % after)
             await self._context.send(txn.create(raw, first), until)
         return position
 

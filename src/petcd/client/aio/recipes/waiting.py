@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.aio.io import Event as Signal
+from petcd.client.aio.lifecycle import Lifecycle
 from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext
 from petcd.client.aio.watches import Watch
 from petcd.client.forks import Owner
@@ -38,12 +39,14 @@ class WaitOver(Exception):
     """The timeout has expired, or `Wait.end` was called. Recipes return False or None instead."""
 
 
-class Wait:
+class Wait(Lifecycle):
     """The state of one waiting call. Other tasks or threads may call `end` and `wake`."""
 
-    def __init__(self, context: RecipeContext[Any], timeout: float | None = None) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], timeout: float | None = None, what: str = ""
+    ) -> None:
+        super().__init__(context.io, what)
         self.until = context.until(timeout)
-        self.is_ended = False
         self._context = context
         self._is_one_try = timeout is not None and timeout <= 0
         self._requests_until = (
@@ -52,7 +55,6 @@ class Wait:
             else max(self.until, context.until(REQUESTS_MIN_S))
         )
         self._is_woken = False
-        self._ended = context.io.event()
         self._watches: Sequence[Watch[Any]] = ()
 
     @property
@@ -63,8 +65,7 @@ class Wait:
 
     def end(self) -> None:
         """Make the call give up."""
-        self.is_ended = True
-        self._ended.set()
+        super().end()
         self.wake()
 
     def wake(self) -> None:
@@ -78,9 +79,19 @@ class Wait:
         if self.is_ended or self._context.io.now() >= self.until:
             raise WaitOver
 
-    async def pause(self, seconds: float) -> None:
-        """Sleep for `seconds`, or until `end` is called."""
-        await self._context.wait(self._ended, self._context.until(seconds))
+    async def persist(self, step: Callable[[], Awaitable[T]]) -> T:
+        """Call `step` until it succeeds, and recover from its errors.
+
+        Raises WaitOver, an error at the start, or the error that lasted until the timeout.
+        """
+        while True:
+            try:
+                return await step()
+            except e.ClientError as error:
+                await self.recover(error, self.until)
+                if self.io.now() >= self.until:
+                    raise
+            self.check()
 
     async def send(self, call: Call[T]) -> T:
         """Send an idempotent request. Raises WaitOver or ClientError."""
@@ -104,7 +115,7 @@ class Wait:
                         raise
                     await self.pause(self.until - self._context.io.now())
                     break
-            await self.pause(PAUSE_S)
+                await self.recover(error, self._requests_until - PAUSE_S)
         raise WaitOver
 
     async def event(
@@ -112,9 +123,9 @@ class Wait:
     ) -> Event[Any] | None:
         """Return the first event that `wanted` accepts or that reports a compaction.
 
-        Return None if the timeout or `until` passes, `wake` or `end` is called, or the client is
-        closed. The caller then reads the state again. The watches are cancelled on return. Raises
-        WaitOver if the call had to give up before it started to wait, or ClientError.
+        Return None if the timeout or `until` passes, `wake` or `end` is called, the stream breaks
+        or the client is closed. The caller then reads the state again. The watches are cancelled
+        on return. Raises WaitOver if the call had to give up before it waited, or ClientError.
         """
         self.check()
         found: list[Event[Any] | e.ClientError] = []
@@ -125,13 +136,21 @@ class Wait:
             await follow(watches[0])
         first = found[0] if found else None
         if isinstance(first, e.ClientError):
-            raise first
+            if not e.is_transient(first):
+                raise first
+            await self.recover(first, self.until)
+            return None
         return first
 
     @contextmanager
     def watching(self, *watches: Watch[Any]) -> Iterator[None]:
-        """Cancel `watches` when `wake` or `end` is called, or when the block exits."""
+        """Cancel `watches` when `wake` or `end` is called, or when the block exits.
+
+        The watches raise all errors, after which the caller must read the keys again.
+        """
         try:
+            for watch in watches:
+                watch._serve(self)
             self._watches = watches
             if self._is_woken or self.is_ended:
                 self.wake()
@@ -180,6 +199,10 @@ class Waits:
         """Unregister a wait whose call has cleaned up. Idempotent."""
         if entry := self._active.pop(wait, None):
             entry[2].set()
+
+    def own(self) -> list[Wait]:
+        """Return the waits of this process."""
+        return [wait for wait, each in self._active.copy().items() if not each[0].is_inherited]
 
     async def end(self) -> None:
         """End the waits of this process, and give their calls `GRACE_S` to clean up."""

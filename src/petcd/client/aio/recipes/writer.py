@@ -220,14 +220,27 @@ class Writer:
         """Return an ID for the current write that is unique across all writers."""
         return f"{lease.id:x}-{self._number}"
 
+    def headroom(self) -> Txn:
+        """Return an operation that writes nothing, but needs the space of a worker's claim and
+        marker. A tenant limit admits a transaction only if all of its branches fit."""
+        return Txn([], [], [Put(f"{self._below}{name}", bytes(64)) for name in ("claim", "marker")])
+
+    async def write_expiring(
+        self, build: Callable[[int, AsyncLease], Txn], age_s: int, until: float
+    ) -> Written | None:
+        """Like `write`, but first pass `build` the ID of a lease that expires after `age_s`."""
+        with suppress(e.NotFound):  # The lease was revoked, or the cluster was reset.
+            return await self.write(partial(build, await self.expiry_lease(age_s, until)), until)
+        return await self.write(partial(build, await self.expiry_lease(age_s, until)), until)
+
     async def expiry_lease(self, age_s: int, until: float) -> int:
         """Return the ID of a lease for keys that should expire after `age_s` seconds.
 
         The lease is never renewed or revoked, so it does not depend on this process.
         """
         lease_id, good_until = self._context.expiry_leases.get(age_s, (0, 0.0))
-        if self._context.io.now() >= good_until:
-            good_until = self._context.io.now() + age_s * AGE_SHARE
+        if self._context.io.lease_time() >= good_until:
+            good_until = self._context.io.lease_time() + age_s * AGE_SHARE
             call = leases.grant(int(age_s * (1 + AGE_SHARE)) + 1)
             lease_id, _ = await self._context.send(call, until)
             self._context.expiry_leases[age_s] = (lease_id, good_until)

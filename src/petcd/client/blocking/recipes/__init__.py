@@ -12,10 +12,11 @@
   cache, cache_contents          a local copy of a key range
   barrier, double_barrier        barriers
   counter                        an atomic counter
-  queue, topic                   job queues and publish/subscribe
+  queue, job, topic              job queues and publish/subscribe
   backlog, job_keys, idle_worker how a queue finds jobs, counts deliveries and lets workers wait
   batching, key_count            combined writes, and size limits without counting keys
   writer                         idempotent transactions
+  background                     the loop of every recipe that has a task or thread
   waiting                        the timeout of a call that waits, and ending the call early
   context                        access to the client, with retries and deadlines
 ```

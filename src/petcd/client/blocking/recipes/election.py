@@ -9,12 +9,13 @@ their candidates can compete with this module's candidates in one election.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from math import inf
+from functools import partial
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
+from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes.context import PAUSE_S, RecipeContext
 from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
@@ -23,10 +24,13 @@ from petcd.client.requests.call import Call
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get, Key, Put, Txn
 
+if TYPE_CHECKING:
+    from petcd.client.blocking.lifecycle import Status
+
 V = TypeVar("V")
 
 
-class Election(Holder, Generic[V]):
+class Election(Holder, Stateful, Generic[V]):
     """One candidate in, or observer of, a leader election. Returned by `client.election`.
 
     Used as a context manager, it resigns on exit. While this candidate is the leader, use `guard`
@@ -46,9 +50,17 @@ class Election(Holder, Generic[V]):
         check_callback("on_lost", on_lost)
         self._on_lost = on_lost
         self._campaigns = Waits(context)
+        self._has_campaigned = False
+
+    def _status(self) -> Status:
+        if campaigns := self._campaigns.own():
+            return campaigns[0].status()
+        if ownership := self._ownership:
+            return ownership.status()
+        return "closed" if self._has_campaigned else "starting", None
 
     def campaign(self, value: V | str | bytes, timeout: float | None = None) -> bool:
-        """Wait until this candidate is elected leader. Transient errors are retried.
+        """Wait until this candidate is elected leader.
 
         Args:
             value: The value that observers see while this candidate leads, such as its address.
@@ -60,17 +72,19 @@ class Election(Holder, Generic[V]):
 
         Raises:
             RuntimeError: This candidate is already the leader.
-            ClientError: A request failed permanently.
+            ClientError: The candidate could not join the election, or a later error lasted until
+                the timeout.
         """
         if not self.lost:
             raise RuntimeError(f"{self!r}: already the leader; use proclaim() to change the value")
-        wait, data = Wait(self._context, timeout), self._context.view.codec.encode(value)
+        wait, self._has_campaigned = Wait(self._context, timeout, repr(self)), True
+        data = self._context.view.codec.encode(value)
         waiter = Waiter(self._context, self._queue, wait, value=data, on_lost=self._notify)
         try:
             try:
                 self._campaigns.add(wait)
                 self._step_down(GRACE_S)  # Revoke the lease of a leadership that was lost.
-                self._ownership = waiter.take(self._ttl)
+                self._ownership = wait.persist(partial(waiter.take, self._ttl))
                 self._ownership.watch()
                 if wait.is_ended:
                     raise WaitOver
@@ -186,24 +200,31 @@ class Election(Holder, Generic[V]):
                 print(leader.value)
             ```
         """
-        try:
-            while True:
-                leader, revision = self._context.send(self._first(), inf)
+        wait = Wait(self._context, what=f"observing {self!r}")
+        last: KeyValue[V] | None = None
+        while True:
+            try:
+                leader, revision = wait.send(self._first())
+                wait.running()
                 if leader is None:
-                    self._wait_for_candidate(revision)
+                    self._wait_for_candidate(wait, revision)
                     continue
-                yield leader
-                with self._context.client.watch(
+                if last is None or leader._pair != last._pair:
+                    yield (last := leader)
+                events = self._context.client.watch(
                     leader.raw_key, revision=revision + 1, compacted="relist"
-                ) as events:
+                )
+                with wait.watching(events):
                     for event in events:
                         if event.kind != "put":
                             break
-                        yield event.kv
-        except e.ClientClosed:
-            return
+                        yield (last := event.kv)
+            except e.ClientClosed:
+                return
+            except e.ClientError as error:
+                wait.recover(error)
 
-    def _wait_for_candidate(self, revision: int) -> None:
+    def _wait_for_candidate(self, wait: Wait, revision: int) -> None:
         """Wait until a candidate joins after `revision`."""
         watch = self._context.client.watch(
             prefix=self._queue.name + b"/",
@@ -211,7 +232,7 @@ class Election(Holder, Generic[V]):
             only="put",
             compacted="relist",
         )
-        Wait(self._context).event(watch)
+        wait.event(watch)
 
     def _notify(self) -> None:
         if self._on_lost is not None:

@@ -317,7 +317,8 @@ class Recipes(Generic[V]):
         Args:
             name: The election's name. Store no other keys under `name/`.
             task: A function that is called with a `Leadership` each time this process is elected.
-                In the asyncio client, it may be `async`. Omit it to use the result as a decorator.
+                In the asyncio client, it may be `async`, and a regular function runs in a thread.
+                Omit it to use the result as a decorator.
             ttl: Lease TTL in seconds. If the leader dies or loses contact with the cluster, another
                 process takes over after this long. A leader that cannot renew its lease stops its
                 task a fifth of `ttl` earlier.
@@ -374,7 +375,8 @@ class Recipes(Generic[V]):
             prefix: The prefix of the keys to cache.
 
         Returns:
-            A read-only mapping from full keys to values. Enter it as a context manager to load it.
+            A read-only mapping from full keys to values. With the asyncio client, enter it as a
+            context manager before use.
 
         Example:
             ```python
@@ -394,6 +396,7 @@ class Recipes(Generic[V]):
         attempts: int = 5,
         max_jobs: int = 100_000,
         max_age: int = WEEK_S,
+        retry_delay: float = 2,
     ) -> Queue[V]:
         """Create a distributed job queue with priorities and at-least-once delivery.
 
@@ -408,6 +411,8 @@ class Recipes(Generic[V]):
             max_jobs: Maximum number of jobs in the queue. `push` fails when the queue is full.
             max_age: Seconds after which a job is deleted even if it is unfinished, one week by
                 default. The deletion may happen up to 10% of `max_age` late.
+            retry_delay: Seconds before a job whose `with` block raised an exception is delivered
+                again. The delay doubles with each attempt, up to 5 minutes. 0 disables it.
 
         Returns:
             The queue. Close it, or use it as a context manager, to requeue the jobs that this
@@ -434,6 +439,7 @@ class Recipes(Generic[V]):
             attempts=attempts,
             max_jobs=max_jobs,
             max_age=max_age,
+            retry_delay=retry_delay,
         )
 
     def topic(

@@ -1,0 +1,338 @@
+"""A claimed job, and the ways in which its claim ends. `queue` describes the keys.
+
+To delay a retry, a worker moves its claim to a lease that is never renewed. The delay therefore
+needs no clock, outlasts the worker, and is respected by the workers of every release.
+
+`petcd.client.blocking.recipes.job` is generated from this file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from math import inf
+from types import TracebackType
+from typing import Any, Generic, Self, TypeVar
+
+from petcd.client import errors as e
+from petcd.client.aio.io import Event as Signal
+from petcd.client.aio.items import guard_block, guarded_exit
+from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.recipes import job_keys
+from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext
+from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver
+from petcd.client.aio.recipes.writer import Writer
+from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
+from petcd.client.requests import leases, txn
+from petcd.client.results import KeyValue
+from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
+
+V = TypeVar("V")
+
+RETRY_DELAY_MAX_S = 300
+"""The retry delay stops doubling at this value."""
+Sent = list[tuple[AsyncLease, str, str]]
+"""The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
+
+
+class Job(Generic[V]):
+    """A job that this worker has claimed, returned by `Queue.pull` or by iterating over a queue.
+
+    Used as a context manager, the job is acknowledged when the block exits, or requeued after
+    `retry_delay` if the block raises. A child that was forked inside the block does neither.
+
+    Attributes:
+        attempts (int): How many times the job has been delivered, including this time.
+        pair (KeyValue): The job's key and value in the store.
+    """
+
+    def __init__(self, claims: Claims, pair: KeyValue[V], lease: AsyncLease, token: int) -> None:
+        self.token = token
+        """A fencing token that increases each time the job is delivered."""
+        self.attempts = job_keys.deliveries(pair)
+        self.pair = pair
+        self._claims = claims
+        self._lease = lease
+        self._block = Owner()
+
+    @property
+    def value(self) -> V:
+        """The value that was pushed. Raises `BadValue` if the client's codec cannot decode it."""
+        return self.pair.value
+
+    @property
+    def lost(self) -> bool:
+        """Whether this worker's lease may have expired, so that another worker may have the job."""
+        return self._lease.lost
+
+    @property
+    def guard(self) -> Comparison:
+        """A transaction condition that holds only while this worker's claim on the job exists."""
+        return Key(self._claims.claim_of(self.pair.key)).revision == self.token
+
+    @property
+    def retry_delay(self) -> float:
+        """The seconds for which the job is held back if its `with` block raises an exception."""
+        return self._claims.retry_delay(self.attempts)
+
+    async def done(self) -> bool:
+        """Acknowledge the job and remove it from the queue.
+
+        During a cluster outage, the call retries for as long as the claim can be valid.
+
+        Returns:
+            `True` if the job was removed and will never be delivered again. `False` if the claim
+            had expired, so that another worker may have the job.
+
+        Raises:
+            OutcomeUnknown: The write could not be confirmed. It may have been applied.
+        """
+        return await self._claims.finish(self, [Delete(self.pair.key)])
+
+    async def again(self, delay: float = 0) -> bool:
+        """Requeue the job, so that any worker can pull it.
+
+        Args:
+            delay: The least number of seconds before the job is delivered again.
+
+        Returns:
+            `True` if the job was requeued. `False` if the claim had expired, or expired while the
+            cluster was unreachable; the job is redelivered in that case too.
+        """
+        return await self._claims.give_back(self, delay)
+
+    async def __aenter__(self) -> Self:
+        guard_block(self, self._claims._context.io, partial(self._claims.drop_claim, self))
+        self._block = Owner()
+        self._claims.enter(self)
+        return self
+
+    @guarded_exit
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        if self._block.is_inherited:
+            return
+        try:
+            delay = self.retry_delay if isinstance(error, Exception) else 0
+            await self._settle(self.done if kind is None else partial(self.again, delay))
+        except e.ClientClosed:
+            if kind is None:  # Otherwise propagate the block's exception.
+                raise
+        finally:
+            self._claims.leave(self)
+
+    async def _settle(self, action: Callable[[], Awaitable[bool]]) -> None:
+        """Retry `action` for one TTL. A failure gives up the claim, but does not end the worker."""
+        context = self._claims._context
+        wait = Wait(context, self._lease.remaining(), f"finishing job {self.pair.key!r}")
+        wait.running()
+        try:
+            await wait.persist(action)
+        except e.ClientClosed:
+            raise
+        except (e.ClientError, WaitOver):
+            LOGGER.warning("job %r may be delivered again: %s", self.pair.key, wait.error)
+            context.io.finish_later(partial(self._claims.drop_claim, self))
+
+
+class Claims:
+    """The claims that one queue object holds."""
+
+    def __init__(
+        self,
+        context: RecipeContext[Any],
+        name: str,
+        *,
+        ttl: float,
+        attempts: int,
+        retry_delay: float,
+    ) -> None:
+        self.writer = Writer(context, name, ttl)
+        self.ttl = ttl
+        self.is_closing = False
+        """Whether the last running job has to revoke the lease."""
+        self._context = context
+        self._jobs, self._claims, self._dead = f"{name}/jobs/", f"{name}/claims/", f"{name}/dead/"
+        self._attempts_max = attempts
+        self._retry_delay = retry_delay
+        self._running: dict[Job[Any], tuple[Owner, object, Signal]] = {}
+        """The jobs inside their `with` blocks: process, task or thread, and the end event."""
+        self._cleanups: dict[Signal, Owner] = {}
+        """An event for the end of each cleanup that runs in the background."""
+
+    def claim_of(self, key: str) -> str:
+        """Return the claim key for a job key."""
+        return self._claims + key.removeprefix(self._jobs)
+
+    def retry_delay(self, attempts: int) -> float:
+        """Return the delay after a job's delivery number `attempts` has failed."""
+        if attempts >= self._attempts_max:
+            return 0.0
+        doubled = self._retry_delay * 2.0 ** min(attempts - 1, 32)
+        return max(min(doubled, RETRY_DELAY_MAX_S), self._retry_delay)
+
+    def running(self) -> list[tuple[Owner, object, Signal]]:
+        """Return the records of the jobs that are running in this process."""
+        return [each for each in self._running.copy().values() if not each[0].is_inherited]
+
+    def enter(self, job: Job[V]) -> None:
+        """Record that the job's `with` block has started."""
+        self._running[job] = Owner(), self._context.io.caller(), self._context.io.event()
+
+    def leave(self, job: Job[V]) -> None:
+        """Record that the job's `with` block has ended. Idempotent."""
+        if entry := self._running.pop(job, None):
+            entry[2].set()
+        if self.is_closing and not self.running():
+            self._context.io.finish_later(partial(self.close, self._context.deadline(None)))
+
+    async def close(self, until: float) -> None:
+        """Revoke the lease of all claims, or leave that to a job that still runs at `until`."""
+        context = self._context
+        for _, caller, finished in self.running():
+            if caller != context.io.caller():  # A signal handler cannot wait for its thread.
+                await context.wait(finished, until)
+        self.is_closing = True
+        if self.running():
+            return
+        self.is_closing = False
+        for finished, owner in self._cleanups.copy().items():
+            if not owner.is_inherited:
+                await context.wait(finished, until)
+        await self.writer.close(None if until == inf else max(until - context.io.now(), GRACE_S))
+
+    def undo(self, sent: Sent) -> None:
+        """Undo the claim in `sent`, if any, in the background."""
+        for lease, key, name in sent:
+            self._clean_up(lease, partial(self._unclaim, key, name))
+        sent.clear()
+
+    async def _unclaim(self, key: str, name: str, until: float) -> None:
+        """Delete the claim on the job `key` if its value is `name`, and discount the delivery."""
+        claim = self.claim_of(key)
+        is_ours = Key(claim).value == name
+        # Any write of this writer makes the claim fail if it is still in flight.
+        written = await self.writer.write(Txn(), until)
+        reading = txn.transaction(self._context.raw, Txn([is_ours], [Get(key)]))
+        read = await self._context.send(reading, until)
+        if written is None or not read.succeeded:
+            return
+        moving: list[Txn] = []
+        if pair := read.responses[0]:
+            moved = Put(job_keys.unclaimed(pair), pair.raw_value, lease=pair.lease)
+            moving = [Txn([Key(key).revision == pair.revision], [Delete(key), moved])]
+        await self.writer.write(Txn([is_ours], [Delete(claim), *moving]), until)
+
+    def _clean_up(self, lease: AsyncLease, work: Callable[[float], Awaitable[object]]) -> None:
+        """Run `work` on a claim in the background, until it succeeds or the lease is lost."""
+        finished = self._context.io.event()
+
+        async def clean_up() -> None:
+            try:
+                await self.writer.settle(lease, work)
+            finally:
+                finished.set()
+                self._cleanups.pop(finished, None)
+
+        if not lease.lost:
+            self._cleanups[finished] = Owner()
+            self._context.io.finish_later(clean_up)
+
+    async def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
+        """Delete a job's claim and run the operations in `then`, atomically.
+
+        Return False, without running the operations, if this worker has lost the claim.
+        """
+        try:
+            return await self._finish(job, then)
+        except BaseException as error:
+            if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
+                self._clean_up(job._lease, partial(self.end, job, then))
+            raise
+
+    async def _finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
+        unknown: e.OutcomeUnknown | None = None
+        try:
+            while True:
+                try:
+                    if await self.end(job, then, self._context.deadline(None)):
+                        return True
+                    break
+                except e.TRANSIENT as error:
+                    unknown = error if isinstance(error, e.OutcomeUnknown) else unknown
+                    if job.lost:
+                        break
+                    await self._context.io.sleep(PAUSE_S)
+            return unknown is not None and await self._was_finished(job)
+        except e.ClientError as error:
+            if unknown is None:
+                raise
+            raise unknown from error
+
+    async def _was_finished(self, job: Job[V]) -> bool:
+        """Find out whether a request to finish `job` that got no response was applied.
+
+        The claim may still exist in the cluster, so delete the claim: the request then fails if it
+        is still in flight. If the claim is already gone, and the job is in neither the queue nor
+        the dead-letter queue, assume that the request was applied.
+        """
+        key = job_keys.original(job.pair.key)
+        keys = [key, self.dead_letter_key(key)]
+        places = [*map(Get, keys), *(Get(prefix=f"{each}~") for each in keys)]
+        leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], places)
+        left = await self._context.send(txn.transaction(self._context.raw, leaving))
+        return not left.succeeded and not any(left.responses)
+
+    async def give_back(self, job: Job[V], delay: float) -> bool:
+        """Requeue a job by ending its claim after `delay` seconds.
+
+        Transient errors are retried until the claim's lease is lost. Return False if the claim or
+        its lease was lost first.
+        """
+        try:
+            while not job.lost:
+                with suppress(*e.TRANSIENT):
+                    until = self._context.until(job._lease.remaining() + 2 * PAUSE_S)
+                    if delay > 0:
+                        with suppress(e.ResourceExhausted, e.NotFound):
+                            return await self._hold_back(job, delay, until)
+                    return await self.end(job, [], until)
+            return False
+        except BaseException as error:
+            if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
+                self._clean_up(job._lease, partial(self.end, job, []))
+            raise
+
+    async def _hold_back(self, job: Job[V], delay: float, until: float) -> bool:
+        timer, _ = await self._context.send(leases.grant(delay), until)
+        holding = Txn([job.guard], [Put(self.claim_of(job.pair.key), b"", lease=timer)])
+        return await self.writer.write(holding, until) is not None
+
+    async def drop_claim(self, job: Job[V]) -> None:
+        """Requeue a job whose `with` block was interrupted.
+
+        This can run during `close`, so it avoids the writer, which would grant a new session lease.
+        """
+        dropping = Txn([job.guard], [Delete(self.claim_of(job.pair.key))])
+        call = txn.transaction(self._context.raw, dropping)
+        await self.writer.settle(job._lease, partial(self._context.send, call))
+        self.leave(job)
+
+    async def end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
+        """Try once to delete a job's claim together with the operations in `then`."""
+        ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
+        try:
+            return await self.writer.write(ending, until) is not None
+        except e.ResourceExhausted:  # A full store accepts deletions, but not the writer's marker.
+            call = txn.transaction(self._context.raw, ending)
+            return (await self._context.once(call, until)).succeeded
+
+    def dead_letter_key(self, key: str) -> str:
+        """Return the dead-letter key for a job key."""
+        return self._dead + key.removeprefix(self._jobs)

@@ -1,0 +1,78 @@
+"""The reads of a watch whose history may be gone.
+
+`petcd.client.blocking.relisting` is generated from this file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+
+from petcd.client import errors as e
+from petcd.client import methods
+from petcd.client.aio.channel import Channel
+from petcd.client.aio.watcher import BACKOFF_MAX_S, OPEN_MIN_S, OPEN_S
+from petcd.wire.kv import KeyValue, RangeRequest, RangeResponse
+from petcd.wire.watch import WatchCreateRequest
+
+PAGE_KEYS = 1000
+"""Keys per page when a watch reads all its keys again because the history that it needs was
+compacted."""
+PAGE_MAX_S = 300.0
+
+
+class Listing:
+    """Reads all watched keys at one revision. After a timeout, `read` continues where it was."""
+
+    def __init__(self, channel: Channel, watched: WatchCreateRequest) -> None:
+        self.pairs: list[KeyValue] = []
+        self.revision = 0
+        self._channel = channel
+        self._watched = watched
+        self._page_s = OPEN_S
+        """The time limit for a page, which doubles after each timeout."""
+
+    async def read(self, until: float, wanted: Callable[[], bool]) -> bool:
+        """Read the remaining pages. Return False at the deadline, or once `wanted()` is false."""
+        io = self._channel.io
+        while wanted():
+            try:
+                if await self._read_page(max(until, io.now() + OPEN_MIN_S), wanted):
+                    return True
+            except e.Compacted:  # A compaction removed the revision being listed: start over.
+                self.pairs, self.revision = [], 0
+            except e.DeadlineExceeded:
+                self._page_s = min(2 * self._page_s, PAGE_MAX_S)
+            except (e.Unavailable, e.Cancelled, e.Overloaded):
+                await io.sleep(BACKOFF_MAX_S)
+            if io.now() >= until:
+                break
+        return False
+
+    async def _read_page(self, until: float, wanted: Callable[[], bool]) -> bool:
+        """Read the next page, and return whether it was the last."""
+        await self._channel.connect(None if until == inf else until, wanted)
+        page = RangeRequest(
+            key=self.pairs[-1].key + b"\0" if self.pairs else self._watched.key,
+            range_end=self._watched.range_end,
+            limit=PAGE_KEYS,
+            revision=self.revision,
+        )
+        timeout_s = min(self._page_s, until - self._channel.io.now())
+        body = await self._channel.unary(
+            methods.RANGE, page.encode(), timeout_s, methods.REQUIRE_LEADER, repeatable=True
+        )
+        response = RangeResponse.decode(body)
+        if not self.revision and response.header is not None:
+            self.revision = response.header.revision
+        self.pairs += response.kvs
+        return not response.more or not response.kvs
+
+
+async def current_revision(channel: Channel, key: bytes, until: float) -> int:
+    """Return the cluster's revision from a linearizable read of `key`. Raises ClientError."""
+    request = RangeRequest(key=key, count_only=True).encode()
+    timeout_s = min(max(until - channel.io.now(), OPEN_MIN_S), OPEN_S)
+    body = await channel.unary(methods.RANGE, request, timeout_s, methods.REQUIRE_LEADER, True)
+    header = RangeResponse.decode(body).header
+    return 0 if header is None else header.revision
