@@ -118,7 +118,7 @@ class Lock(Holder):
         return await self._acquire(self._acquisition(timeout if blocking else 0, is_block=False))
 
     def _acquisition(self, timeout: float | None, *, is_block: bool) -> _Acquisition:
-        wait = Wait(self._context, None if timeout == FOREVER else timeout)
+        wait = Wait(self._context, None if timeout == FOREVER else timeout, repr(self))
         waiter = Waiter(self._context, self._queue, wait, on_lost=self._notify)
         return _Acquisition(self._context, waiter, is_block=is_block)
 
@@ -144,7 +144,7 @@ class Lock(Holder):
             self._admit()
             if not await new.admitted.wait(self._context.finite(new.waiter.wait.until)):
                 raise WaitOver
-            ownership = await new.waiter.take(self._ttl)
+            ownership = await new.waiter.wait.persist(partial(new.waiter.take, self._ttl))
             ownership.watch()
         self._acquired.append(new)
 
