@@ -223,7 +223,8 @@ class Writer:
     def headroom(self) -> Txn:
         """Return an operation that writes nothing, but needs the space of a worker's claim and
         marker. A tenant limit admits a transaction only if all of its branches fit."""
-        return Txn([], [], [Put(f"{self._below}{name}", bytes(64)) for name in ("claim", "marker")])
+        keys = [f"{self._below}{name}" for name in ("claim", "marker")]
+        return Txn([Key(keys[0]).version < 0], [Put(key, bytes(64)) for key in keys])
 
     async def write_expiring(
         self, build: Callable[[int, AsyncLease], Txn], age_s: int, until: float
