@@ -1,6 +1,7 @@
 // Command go_recipes uses the recipes of etcd's Go client, beside programs in Python.
 //
 //	go_recipes ENDPOINT lock|election|read_and_write NAME ROUNDS   appends "g" to a key so often
+//	go_recipes ENDPOINT keep NAME TTL                              holds a lock until it is lost
 //	go_recipes ENDPOINT hold|release NAME                          closes and opens a barrier
 //	go_recipes ENDPOINT services NAME ADDRESS                      registers one, and lists all
 package main
@@ -120,6 +121,14 @@ func main() {
 		fmt.Println("in")
 		check(both.Leave())
 		fmt.Println("out")
+	case "keep":
+		ttl, err := strconv.Atoi(os.Args[4])
+		check(err)
+		session, err := concurrency.NewSession(client, concurrency.WithTTL(ttl))
+		check(err)
+		check(concurrency.NewMutex(session, name).Lock(ctx))
+		fmt.Println("held")
+		<-session.Done()
 	case "services":
 		register(client, name, os.Args[4])
 	default:
