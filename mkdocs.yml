@@ -98,6 +98,7 @@ nav:
   - Python library:
       - Client: python/client.md
       - Recipes: python/recipes.md
+      - FastAPI service: python/fastapi.md
       - Testing: python/testing.md
       - Embedding a member: python/embedding.md
       - Migrate from other clients: python/etcd3.md

@@ -1,0 +1,98 @@
+"""The service of the FastAPI guide, in two uvicorn workers, with TLS and authentication."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+
+import petcd
+from testkit.polling import wait_until
+from testkit.ports import free_port
+
+ROOT = Path(__file__).resolve().parents[2]
+EXAMPLE = ROOT / "examples" / "fastapi_service"
+WAIT_S = 120
+
+
+def test_the_guide_shows_the_whole_example():
+    guide = (ROOT / "docs/python/fastapi.md").read_text()
+    blocks = re.findall(r"^```python\n(.*?)^```$", guide, re.MULTILINE | re.DOTALL)
+    assert "\n\n".join(blocks) == (EXAMPLE / "app.py").read_text().split('"""\n\n', 1)[1]
+
+
+class Service:
+    def __init__(self, server):
+        self.port = free_port()
+        options = ["--workers=2", f"--port={self.port}", f"--timeout-worker-healthcheck={WAIT_S}"]
+        variables = {
+            "ETCDCTL_ENDPOINTS": server.endpoint,
+            "ETCDCTL_CACERT": server.ca,
+            "ETCDCTL_USER": "root:secret",
+            "ETCDCTL_COMMAND_TIMEOUT": f"{WAIT_S}s",
+        }
+        command = [sys.executable, "-m", "uvicorn", "app:app", "--no-access-log", *options]
+        self.process = subprocess.Popen(
+            command, cwd=EXAMPLE, env=os.environ | variables, start_new_session=True
+        )
+
+    def request(self, method, path):
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=WAIT_S)) as connection:
+            connection.request(method, path)
+            return json.load(connection.getresponse())
+
+    def close(self):
+        with suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+
+
+def eventually(condition):
+    return wait_until(condition, timeout_s=WAIT_S)
+
+
+@pytest.mark.timeout(600)
+def test_workers_share_settings_a_scheduler_and_jobs_and_shut_down_cleanly(capfd):
+    with (
+        petcd.Server(tls=True, users={"root": "secret"}) as server,
+        server.client(namespace="shop/", timeout=WAIT_S) as client,
+        closing(Service(server)) as service,
+    ):
+
+        def candidates():
+            found = sorted(client.range(prefix="scheduler/"), key=lambda kv: kv.create_revision)
+            return [int(re.findall(r"\d+", kv.value)[-1]) for kv in found]
+
+        def status():
+            with suppress(ConnectionError):
+                return service.request("GET", "/status")
+            return {}
+
+        eventually(lambda: len(candidates()) == 2)
+        leader, follower = candidates()
+        client["settings/interval"], client["settings/title"] = "0.5", "Sales"
+        eventually(lambda: status().get("title") == "Sales")
+        eventually(lambda: (one := status())["is_scheduler"] == (one["worker"] == leader))
+
+        os.kill(leader, signal.SIGTERM)  # uvicorn replaces the worker.
+        eventually(lambda: len(now := candidates()) == 2 and now[0] == follower)
+        client.delete("reports/summary")
+        eventually(lambda: service.request("GET", "/reports/summary") == "Sales, attempt 1")
+
+        with client.lock("building/slow", ttl=WAIT_S):  # Keeps the job running.
+            service.request("POST", "/reports/slow")
+            eventually(lambda: len(client.range(prefix="building/slow/")) == 2)
+            service.process.terminate()
+            eventually(lambda: not candidates())
+        assert service.process.wait(WAIT_S) == 0
+        assert client["reports/slow"] == "Sales, attempt 1"
+        assert "slow" not in [kv.value for kv in client.range(prefix="jobs/jobs/")]
+        assert not client.range(prefix="jobs/claims/") and not client.range(prefix="building/")
+    log = capfd.readouterr().err
+    assert "Traceback" not in log, log
