@@ -12,8 +12,14 @@ class _LastResort(logging.Handler):
     """Passes a record to `logging.lastResort` if the application has no handler for it."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        is_inherited = LOGGER.propagate and LOGGER.parent and LOGGER.parent.hasHandlers()
-        if LOGGER.handlers == [self] and not is_inherited and logging.lastResort:
+        logger: logging.Logger | None = LOGGER
+        while logger is not None:
+            if any(
+                not isinstance(each, _LastResort | logging.NullHandler) for each in logger.handlers
+            ):
+                return
+            logger = logger.parent if logger.propagate else None
+        if logging.lastResort is not None:
             logging.lastResort.handle(record)
 
 

@@ -2,6 +2,8 @@
 
 import io
 import socket
+import subprocess
+import sys
 from collections.abc import Callable
 
 import pytest
@@ -157,3 +159,14 @@ def test_a_cluster_that_is_not_there_is_reported_in_time() -> None:
     assert code == 2
     assert err.getvalue().startswith(b"Error: ")
     assert err.getvalue().count(b"\n") == 1
+
+
+def test_a_draining_worker_finishes_its_job_on_sigterm(command: Run, petcd_server) -> None:
+    command("queue", "push", "mails", "first", "second")
+    words = ["queue", "pull", f"--endpoints={petcd_server.endpoint}", "--each", "--drain", "mails"]
+    job = ["sh", "-c", "kill -TERM $PPID; sleep 0.1; cat"]
+    assert (
+        subprocess.check_output([sys.executable, "-m", "petcd.cli.petcd", *words, "--", *job])
+        == b"first"
+    )
+    assert command("queue", "list", "mails")[1].split() == ["5", "waiting", "second"]

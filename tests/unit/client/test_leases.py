@@ -22,6 +22,7 @@ class FakeChannel:
 
     dial_timeout_s = 2.0
     logins = 0
+    round_trip_s = 0.0
 
     def __init__(self, answer) -> None:
         self.io = VirtualIo()
@@ -34,6 +35,8 @@ class FakeChannel:
         if until <= self.io.now():
             raise e.out_of_time("", unprocessed=True)
         self.streams += 1
+        if self.round_trip_s:
+            await self.io.sleep(self.round_trip_s)
         return FakeStream(self)
 
     def leave(self, connection, cause: str = "", in_use: bool = False) -> None:
@@ -61,7 +64,17 @@ class FakeStream:
         if isinstance(answer, e.ClientError):
             self.error = answer
         elif answer is not SILENT:
-            self.answers.append(LeaseKeepAliveResponse(ID=lease_id, TTL=answer).encode())
+            response = LeaseKeepAliveResponse(ID=lease_id, TTL=answer).encode()
+            if self.channel.round_trip_s:
+                self.channel.io.spawn(lambda: self.deliver_late(response))
+            else:
+                self.answers.append(response)
+
+    async def deliver_late(self, response: bytes) -> None:
+        await self.channel.io.sleep(self.channel.round_trip_s)
+        self.answers.append(response)
+        self.event.set()
+        self.event.clear()
 
     async def ready(self, timeout_s: float) -> bool:
         if not self.answers and self.error is None:
@@ -279,3 +292,37 @@ def test_many_leases_come_and_go_while_one_turn_waits() -> None:
         renewer.add(2, 9)
 
     channel.io.run(main())
+
+
+@pytest.mark.parametrize("ttl", [2, 4, 10, 60])
+@pytest.mark.parametrize("share", [0.1, 0.2, 0.33, 0.5, 0.6, 0.7])
+def test_a_late_renewal_counts_from_the_time_it_was_sent(ttl: int, share: float) -> None:
+    channel = FakeChannel(lambda lease_id: ttl)
+
+    async def main(leases: Leases) -> None:
+        lease = await leases.keep(7, ttl, asked_at=0.0)
+        await channel.io.sleep(0.3)
+        channel.round_trip_s = share * ttl
+        await channel.io.sleep(ttl)
+        for _ in range(100):
+            await channel.io.sleep(ttl / 17)
+            assert lease.lost == (share > 2 / 3)
+            assert lease.remaining() <= ttl - channel.round_trip_s + 1e-6
+
+    run(channel, main)
+    assert channel.streams <= 2
+
+
+def test_the_time_that_the_machine_slept_counts_against_a_lease() -> None:
+    lost = []
+    channel = FakeChannel(lambda lease_id: lease_id)
+
+    async def main(leases: Leases) -> None:
+        short, long = await leases.keep(60, 60, lost.append), await leases.keep(100, 100)
+        await channel.io.sleep(1)
+        channel.io.slept_s = 90
+        assert short.state == "closed" and long.remaining() == 9
+        await channel.io.sleep(1.1)
+        assert lost == [short] and long.remaining() > 98
+
+    run(channel, main)

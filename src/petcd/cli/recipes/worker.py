@@ -2,13 +2,14 @@
 the job is acknowledged as done.
 
 If the user gives no command, each job is printed and then acknowledged. The current job is requeued
-if a signal arrives or if stdout is closed.
+if stdout is closed or a signal arrives, except for SIGTERM with `--drain`.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
@@ -23,6 +24,7 @@ from petcd.client.errors import ClientError, OutcomeUnknown
 
 FLAGS = (
     Flag("each", BOOL, False, "keep processing jobs, even after the command fails"),
+    Flag("drain", BOOL, False, "on SIGTERM, finish the current job and then exit with 0"),
     Flag("wait", DURATION, 0, "exit if no job arrives within this time (0: wait forever)"),
     Flag("ttl", DURATION, 10 * SECOND, "time until a dead worker's job is redelivered"),
     Flag("attempts", UINT, 5, "delivery attempts before a job is moved to the dead-letter queue"),
@@ -39,14 +41,18 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
     """Process one job, or all jobs with `--each`. Raises CommandError or ClientError."""
     flags = session.flags
     is_endless = flags.boolean("each")
+    # A worker that exits when the queue is idle would leave a delayed job unprocessed.
+    delays = is_endless and not flags.seconds("wait")
+    if flags.boolean("drain"):
+        signal.signal(signal.SIGTERM, lambda *_: queue.stop())
     while True:
         job = queue.pull(flags.seconds("wait") or None)
-        if job is None and is_endless:
+        if job is None and (is_endless or queue.state == "closed"):
             return
         if job is None:
             raise CommandError(ERROR, "timed out waiting for a job")
         try:
-            _do(session, job, command)
+            _do(session, job, command, delays=delays)
         except Failed as failure:
             if not is_endless:
                 raise CommandError(failure.code, str(failure)) from None
@@ -55,16 +61,16 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
             return
 
 
-def _do(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
+def _do(session: Session, job: Job[bytes], command: Sequence[str], *, delays: bool) -> None:
     try:
         if command:
             _run(command, job)
         else:
             session.console.line(job.value)
             session.console.flush()
-    except BaseException:
+    except BaseException as error:
         with suppress(ClientError):  # if requeueing fails, the job is redelivered after --ttl
-            job.again()
+            job.again(job.retry_delay if delays and isinstance(error, Failed) else 0)
         raise
     try:
         is_done = job.done()

@@ -38,7 +38,7 @@ from petcd.client.aio.calls import Calls
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Job
 from petcd.client.aio.items import call_back, check_callback, guard_block, guarded_exit
-from petcd.client.aio.lifecycle import Stateful
+from petcd.client.aio.lifecycle import Lifecycle, Stateful
 from petcd.client.aio.renewer import Renewer, renew_once
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
@@ -184,12 +184,20 @@ class AsyncLease(Stateful):
             await self._revoke(self._leases.calls.deadline(wait_s))
         except e.ClientError as error:
             LOGGER.warning("a lease is left to expire: %s", error)
-            if e.is_transient(error):
+            if not isinstance(error, e.ClientClosed):
                 self._leases.io.spawn(self._revoke_until_expired)
 
     async def _revoke_until_expired(self) -> None:
-        with suppress(e.ClientError):
-            await self._revoke(self._leases.io.now() + self._session.deadline - self._leases.now())
+        io, lifecycle = self._leases.io, Lifecycle(self._leases.io)
+        until = io.now() + self._session.deadline - self._leases.now()
+        lifecycle.running()
+        with suppress(e.ClientClosed):
+            while io.now() < until:
+                try:
+                    await self._revoke(until)
+                    break
+                except e.ClientError as error:
+                    await lifecycle.recover(error, until)
 
     async def __aenter__(self) -> Self:
         guard_block(self, self._leases.io, self.end)

@@ -38,7 +38,7 @@ from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Job
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
-from petcd.client.blocking.lifecycle import Stateful
+from petcd.client.blocking.lifecycle import Lifecycle, Stateful
 from petcd.client.blocking.renewer import Renewer, renew_once
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
@@ -184,12 +184,20 @@ class Lease(Stateful):
             self._revoke(self._leases.calls.deadline(wait_s))
         except e.ClientError as error:
             LOGGER.warning("a lease is left to expire: %s", error)
-            if e.is_transient(error):
+            if not isinstance(error, e.ClientClosed):
                 self._leases.io.spawn(self._revoke_until_expired)
 
     def _revoke_until_expired(self) -> None:
-        with suppress(e.ClientError):
-            self._revoke(self._leases.io.now() + self._session.deadline - self._leases.now())
+        io, lifecycle = self._leases.io, Lifecycle(self._leases.io)
+        until = io.now() + self._session.deadline - self._leases.now()
+        lifecycle.running()
+        with suppress(e.ClientClosed):
+            while io.now() < until:
+                try:
+                    self._revoke(until)
+                    break
+                except e.ClientError as error:
+                    lifecycle.recover(error, until)
 
     def __enter__(self) -> Self:
         guard_block(self, self._leases.io, self.end)
