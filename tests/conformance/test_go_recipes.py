@@ -4,8 +4,10 @@ The Go program is in `clients/go_recipes`. Its first build takes about a minute 
 caches the result for later runs.
 """
 
+import asyncio
 import contextlib
 import fcntl
+import os
 import subprocess
 import time
 from collections.abc import Iterator
@@ -14,6 +16,7 @@ from pathlib import Path
 import pytest
 from external_tools import missing_tool, require_tool
 from peers import start
+from slow_link import SlowLink
 
 import petcd
 from testkit.servers import ROOT
@@ -151,3 +154,39 @@ def test_go_and_python_find_the_services_of_each_other(
         assert found == "10.0.0.7:80 map[weight:3]\n10.0.0.8:80 map[weight:2]\n"
         services = {each.address: each.metadata for each in registry.discover("web")}
     assert services == {"10.0.0.7:80": {"weight": 3}, "10.0.0.8:80": {"weight": 2}}
+
+
+def test_a_lock_survives_every_slow_link_that_the_go_lock_survives(program: str) -> None:
+    """Beyond two thirds of the TTL, no response can confirm a lease before it may have expired.
+
+    PETCD_SLOW_LINKS lists other round-trip times, as fractions of the TTL.
+    """
+    ttl, shares = 12, os.environ.get("PETCD_SLOW_LINKS", "0.2 0.33 0.9").split()
+
+    async def holders(link: SlowLink, share: str) -> list[bool]:
+        command = [program, link.endpoints[0], "keep", f"go-{share}", str(ttl)]
+        async with contextlib.AsyncExitStack() as stack:
+            process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+            stack.callback(process.kill)
+            assert await asyncio.to_thread(process.stdout.readline) == b"held\n"
+            blocking = stack.enter_context(petcd.Client(link.endpoints))
+            aio = await stack.enter_async_context(petcd.AsyncClient(link.endpoints))
+            locks = [each.lock(f"{id(each)}", ttl=ttl) for each in (blocking, aio)]
+            await asyncio.gather(asyncio.to_thread(locks[0].acquire), locks[1].acquire())
+            await asyncio.sleep(1)
+            link.set_round_trip(float(share) * ttl)
+            await asyncio.sleep(1.75 * ttl)
+            return [process.poll() is None, *(not lock.lost for lock in locks)]
+
+    async def main() -> list[list[bool]]:
+        return await asyncio.gather(*map(holders, links, shares))
+
+    with contextlib.closing(start("petcd")) as peer, contextlib.ExitStack() as stack:
+        links = [
+            stack.enter_context(contextlib.closing(SlowLink(peer.server.port))) for _ in shares
+        ]
+        results = dict(zip(map(float, shares), asyncio.run(main()), strict=True))
+    print("kept by Go, Client and AsyncClient:", results)
+    assert results[min(results)][0], "the Go client has lost its lock on the fastest link"
+    for share, (by_go, *by_python) in results.items():
+        assert not any(by_python) if share > 2 / 3 else all(by_python) or not by_go, share

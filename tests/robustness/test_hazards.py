@@ -4,6 +4,7 @@ The table has a cell for each server, hazard, kind of client and recipe. The fir
 cell starts two worker processes, one blocking and one asyncio, which run all recipes through one
 occurrence of the hazard. `tests/support/hazards/` has the scenarios and the checks.
 
+By default, the hazards in `DEFAULT` run. PETCD_HAZARDS=all runs every hazard on both servers.
 To run only some recipes, list them in PETCD_HAZARD_RECIPES, separated by spaces. The blocking
 client is interrupted at random times, and at every point of each `__enter__` and `__exit__`. Set
 PETCD_HAZARD_FUNCTIONS=. to interrupt it at every point of every function, which takes minutes.
@@ -14,22 +15,24 @@ import contextlib
 import functools
 import inspect
 import json
+import mmap
 import os
 import pkgutil
 import re
 import secrets
-import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 
 import pytest
 from external_tools import etcd_kind
+from hazards import faults
+from hazards.faults import FAULTS, TOKEN_TTL_S, Site, endpoints_of
 from hazards.scenarios import SCENARIOS
+from slow_link import SlowLink
 
 import petcd
 from petcd.client.aio import recipes
@@ -38,67 +41,27 @@ from testkit.clusters import Cluster, fresh_members
 SUPPORT = Path(__file__).resolve().parents[1] / "support"
 RECIPES = os.environ.get("PETCD_HAZARD_RECIPES", "").split() or list(SCENARIOS)
 MODES = ("blocking", "asyncio")
-TOKEN_TTL_S = 3
 FLAGS = ("--unsafe-no-fsync", "--bcrypt-cost=4")
-
-
-@contextlib.contextmanager
-def expired_token(members) -> Iterator[None]:
-    yield
-    time.sleep(TOKEN_TTL_S + 0.5)
-
-
-@contextlib.contextmanager
-def frozen_member(members) -> Iterator[None]:
-    members[0].process.send_signal(signal.SIGSTOP)
-    yield
-
-
-@contextlib.contextmanager
-def outage(members) -> Iterator[None]:
-    """The member that the clients use stays up without a quorum, for longer than the TTL."""
-    for member in members[1:]:
-        member.kill()
-    yield
-    start_again(members[1:])
-
-
-@contextlib.contextmanager
-def restart(members) -> Iterator[None]:
-    for member in members:
-        member.kill()
-    yield
-    start_again(members)
-
-
-CLUSTER_FAULTS = {
-    "expired token": expired_token,
-    "frozen member": frozen_member,
-    "outage": outage,
-    "restart": restart,
+HAZARDS = ("fork", "cancellation", "interrupt", *FAULTS)
+IN_BOTH = ("expired token", "frozen member", "outage", "restart")
+DEFAULT = {
+    "petcd": ("fork", "cancellation", "interrupt", *IN_BOTH, "reset"),
+    "etcd-3.7": (*IN_BOTH, "denial", "machine sleep"),
 }
-HAZARDS = ("fork", "cancellation", "interrupt", *CLUSTER_FAULTS)
-
-
-def endpoints_of(members) -> list[str]:
-    return [f"127.0.0.1:{member.port}" for member in members]
-
-
-def start_again(members) -> None:
-    """Returns when every member serves a linearizable read."""
-    for member in members:
-        member.spawn()
-    for endpoint in endpoints_of(members):
-        with petcd.Client(endpoint, user="root", password="secret", timeout=60) as client:
-            client.get("ready")
+COLUMNS = [
+    (server, hazard)
+    for server, hazards in DEFAULT.items()
+    for hazard in (HAZARDS if os.environ.get("PETCD_HAZARDS") == "all" else hazards)
+]
 
 
 class Worker:
-    def __init__(self, mode: str, hazard: str, members, log) -> None:
+    def __init__(self, mode: str, hazard: str, members, log, environment) -> None:
         command = [sys.executable, "-m", "hazards.worker", mode, hazard]
         self.process = subprocess.Popen(
             [*command, ",".join(endpoints_of(members)), *RECIPES],
             cwd=SUPPORT,
+            env=os.environ | environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log,
@@ -117,13 +80,14 @@ class Worker:
         os.write(self.process.stdin.fileno(), b"\n")
 
 
-def run_fault(hazard: str, members, workers: list[Worker], log) -> None:
+def run_fault(hazard: str, site: Site, workers: list[Worker], log) -> None:
     for worker in workers:
         ports = worker.wait()
         # On an overloaded machine, a client may have left the first member before the fault.
         has_left = b"failing over" in os.pread(log.fileno(), 1 << 20, 0)
-        assert members[0].port in ports or has_left, "no connection to break"
-    with CLUSTER_FAULTS[hazard](members):
+        first = site.link.ports[0] if site.link else site.members[0].port
+        assert first in ports or has_left, "no connection to break"
+    with FAULTS[hazard](site):
         for worker in workers:
             worker.resume()
         for worker in workers:
@@ -136,7 +100,7 @@ def run_fault(hazard: str, members, workers: list[Worker], log) -> None:
 def cluster_for(server: str, hazard: str) -> Iterator[list]:
     """Yields the members. The first member of three is a follower, and the three have users."""
     kind = "petcd" if server == "petcd" else etcd_kind("3.7")
-    cluster = Cluster(fresh_members([kind] * (3 if hazard in CLUSTER_FAULTS else 1), *FLAGS))
+    cluster = Cluster(fresh_members([kind] * (3 if hazard in FAULTS else 1), *FLAGS))
     try:
         if hazard == "expired token":  # Unlike a simple token, a JWT expires while it is in use.
             key = cluster.members[0].folder / "key"
@@ -144,18 +108,33 @@ def cluster_for(server: str, hazard: str) -> Iterator[list]:
             options = f"jwt,priv-key={key},sign-method=HS256,ttl={TOKEN_TTL_S}s"
             for member in cluster.members:
                 member.flags += (f"--auth-token={options}",)
+        if hazard == "full quota":
+            for member in cluster.members:
+                member.flags += (f"--quota-backend-bytes={faults.QUOTA_BYTES}",)
         asyncio.run(cluster.start())
         leader = asyncio.run(cluster.leader())
-        if hazard in CLUSTER_FAULTS:
-            with petcd.Client(endpoints_of(cluster.members), timeout=30) as client:
-                client.users.add("root", "secret")
-                client.users.grant("root", "root")
-                client.users.enable()
+        if hazard == "reset":
+            asyncio.run(faults.advance_revision(cluster.members))
+        if hazard in FAULTS:
+            faults.enable_authentication(cluster.members)
         yield sorted(cluster.members, key=lambda member: member is leader)
     finally:
         for member in cluster.members:
             member.kill()
         cluster.close()
+
+
+def site_for(hazard: str, members, stack: contextlib.ExitStack) -> tuple[Site, dict[str, str]]:
+    """Returns the site, and the environment that describes the site to the workers."""
+    path = members[0].folder / "slept"
+    path.write_bytes(bytes(8))
+    with path.open("r+b") as file:
+        site = Site(members, None, stack.enter_context(mmap.mmap(file.fileno(), 8)))
+    if hazard != "latency":
+        return site, {"HAZARD_SLEPT": str(path)}
+    site.link = SlowLink(*(member.port for member in members))
+    stack.callback(site.link.close)
+    return site, {"HAZARD_LINK": ",".join(site.link.endpoints)}
 
 
 @functools.cache
@@ -165,12 +144,14 @@ def results_of(server: str, hazard: str) -> tuple[dict[str, dict[str, str]], str
     with tempfile.TemporaryFile("w+") as log:
         try:
             with cluster_for(server, hazard) as members, contextlib.ExitStack() as stack:
+                site, environment = site_for(hazard, members, stack)
                 for mode in MODES:
-                    workers[mode] = Worker(mode, hazard, members, log)
+                    workers[mode] = Worker(mode, hazard, members, log, environment)
+                    site.workers.append(workers[mode].process)
                     stack.enter_context(workers[mode].process)
                     stack.callback(workers[mode].process.kill)
-                if hazard in CLUSTER_FAULTS:
-                    run_fault(hazard, members, list(workers.values()), log)
+                if hazard in FAULTS:
+                    run_fault(hazard, site, list(workers.values()), log)
                 for worker in workers.values():
                     worker.wait()
         except Exception as error:  # The cells without a result fail, and do not run again.
@@ -182,8 +163,7 @@ def results_of(server: str, hazard: str) -> tuple[dict[str, dict[str, str]], str
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("recipe", [*RECIPES, "leaks"])
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("hazard", HAZARDS)
-@pytest.mark.parametrize("server", ["petcd", "etcd-3.7"])
+@pytest.mark.parametrize(("server", "hazard"), COLUMNS)
 def test_a_recipe_survives_a_hazard(server: str, hazard: str, mode: str, recipe: str) -> None:
     failures, log = results_of(server, hazard)
     if failure := failures.get(mode, {}).get(recipe, "the worker did not finish this cell"):

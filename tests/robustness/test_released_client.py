@@ -1,4 +1,4 @@
-"""The client of release 0.1.0 shares every recipe with this one, and its programs still run."""
+"""The client of each release shares every recipe with this one, and its programs still run."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from external_tools import etcd_kind
-from released import extract_release
+from released import RELEASES, extract_release
 
 import petcd
 from testkit.servers import Server
@@ -77,6 +77,14 @@ SHARED = {
         a election.resign()
         b assert waiter.result(30)
         a assert election.leader().value == "b"
+    """,
+    "singleton": """
+        a task = client.singleton("name", lambda term: term.wait()); task.start()
+        a while not task.is_leader: task.join(0.01)
+        b task = client.singleton("name", lambda term: term.wait()); task.start()
+        b assert not task.join(0.3) and not task.is_leader
+        a task.stop()
+        b while not task.is_leader: task.join(0.01)
     """,
     "barrier": """
         a assert client.barrier("name").hold()
@@ -153,14 +161,21 @@ EXAMPLES = {
 }
 
 
+@pytest.fixture(scope="module", params=RELEASES)
+def version(request) -> str:
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def release(tmp_path_factory) -> Path:
-    return extract_release(tmp_path_factory.mktemp("release"), "src", "docs", "examples")
+def release(version: str, tmp_path_factory) -> Path:
+    directory = tmp_path_factory.mktemp("release")
+    return extract_release(directory, "src", "docs", "examples", version=version)
 
 
-@pytest.fixture(scope="module", params=["petcd", "etcd-3.7"])
-def server(request) -> Iterator[Server]:
-    kind = "petcd" if request.param == "petcd" else etcd_kind("3.7")
+@pytest.fixture(scope="module")
+def server(version: str) -> Iterator[Server]:
+    """Only the clients know the recipes' keys, so one kind of server per release is enough."""
+    kind = etcd_kind("3.7") if version == "0.1.0" else "petcd"
     with contextlib.closing(Server(kind, "--unsafe-no-fsync")) as started:
         asyncio.run(started.start())
         yield started
@@ -188,14 +203,30 @@ def python(*arguments: str, **environment: str) -> Iterator[subprocess.Popen[str
             process.kill()
 
 
-def test_every_recipe_of_the_release_is_shared(release: Path) -> None:
+def recipes_of(release: Path) -> set[str]:
     methods = (release / "src/petcd/client/aio/recipes/methods.py").read_text()
-    assert set(re.findall(r"^    def ([a-z]\w+)", methods, re.MULTILINE)) == set(SHARED)
+    return set(re.findall(r"^    def ([a-z]\w+)", methods, re.MULTILINE))
+
+
+def test_every_recipe_of_the_release_is_shared(release: Path) -> None:
+    assert recipes_of(release) | {"singleton"} == set(SHARED)
+
+
+def test_a_released_worker_respects_a_retry_delay(release: Path, server: Server) -> None:
+    endpoint = emptied(server)
+    with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
+        queue.push("later"), queue.push("soon")
+        assert queue.pull().again(300) and queue.pull().again(1)
+    with python("-c", INTERPRETER, endpoint, PYTHONPATH=str(release / "src")) as released:
+        output, _ = released.communicate('print(client.queue("name").pull(30).value)\n')
+    assert output.splitlines()[1] == "soon"
 
 
 @pytest.mark.parametrize("old", "ab")
 @pytest.mark.parametrize("recipe", SHARED)
 def test_both_versions_share_a_recipe(release: Path, server: Server, recipe: str, old: str) -> None:
+    if recipe not in recipes_of(release):
+        pytest.skip("the release does not have this recipe")
     command = ("-c", INTERPRETER, emptied(server))
     with python(*command, PYTHONPATH=str(release / "src")) as released, python(*command) as current:
         assert released.stdout.readline().startswith(str(release))
@@ -225,7 +256,8 @@ def test_the_examples_of_the_release_run_unchanged(release: Path, server: Server
 
 def test_the_programs_in_the_docs_of_the_release_run(release: Path, server: Server, capsys) -> None:
     """Only the server's address is replaced."""
-    pages = "".join((release / "docs" / name).read_text() for name in ("client.md", "recipes.md"))
+    docs = next((release / "docs").rglob("recipes.md")).parent
+    pages = "".join((docs / name).read_text() for name in ("client.md", "recipes.md"))
     programs = re.findall(r"^```python\n(.*?)^```$", pages, re.MULTILINE | re.DOTALL)
     assert len(programs) >= 20
     for program in programs:

@@ -11,6 +11,8 @@ WAIT_S = 30.0
 """The limit for anything that is expected to happen. Only a failing test waits this long."""
 TIMEOUT_S, LATE_S = 1.0, 8.0
 """A call with the timeout TIMEOUT_S must return before LATE_S, even on a loaded machine."""
+TTLS = {"outage": 8, "machine sleep": 8, "latency": 10, "denial": 18}
+"""The TTL for each hazard in which renewals matter."""
 TRANSIENT = (errors.DeadlineExceeded, errors.Unavailable, errors.OutcomeUnknown)
 
 
@@ -54,7 +56,9 @@ class Scenario:
         """A second name, for a `follow` that does not compete with `use`."""
         self.losses = []
         self.steps = 0
-        self.has_had_fault = False
+        self.has_had_fault = self.may_relist = False
+        self.is_warned = True
+        """Whether a holder can learn of a loss before its successor starts."""
 
     async def prepare(self):
         pass
@@ -69,8 +73,10 @@ class Scenario:
 
     async def follow(self, client):
         """Waits until `use` has been left and `unblock` has been called."""
-        async with client.watch(f"{self.name}/end") as events:
-            await anext(events)
+        compacted = "relist" if self.may_relist else "raise"
+        async with client.watch(f"{self.name}/end", compacted=compacted) as events:
+            while (await anext(events)).kind != "put":
+                pass
 
     async def unblock(self, client):
         await self.put(f"{self.name}/end", "")
@@ -86,6 +92,13 @@ class Scenario:
     async def recover(self, client):
         """Checks the invariant inside `use` after an outage that was longer than the TTL."""
         await self.verify(client)
+
+    async def wake(self):
+        """Checks, without a request, the state right after a sleep that was longer than the TTL."""
+
+    async def start_over(self, client):
+        """Checks the invariant inside `use` after the cluster has lost all of its data."""
+        await self.recover(client)
 
     async def settle(self, *, is_exact):
         """Checks the invariant after `use` and `follow` have finished or were interrupted.

@@ -18,10 +18,13 @@ class Holding(Scenario):
 
     async def follow(self, client):
         assert await self.contend(client, None)
-        assert self.held.lost, "two holders"
+        assert self.held.lost or not self.is_warned, "two holders"
 
     async def unblock(self, client):
         pass
+
+    async def wake(self):
+        assert self.held.lost
 
     async def inherit(self, client):
         assert self.held.lost, "the child considers itself the holder"
@@ -133,7 +136,11 @@ class Singleton(Scenario):
     @asynccontextmanager
     async def use(self, client):
         async with self.leading(client, "first") as self.singleton:
+            self.first_term = self.terms["first"]
             yield
+
+    async def wake(self):
+        assert self.first_term.is_over
 
     async def verify(self, client):
         assert self.singleton.is_leader and self.running == {"first"}
@@ -153,7 +160,7 @@ class Singleton(Scenario):
 
     async def recover(self, client):
         async def leads_again():
-            assert self.singleton.is_leader
+            assert self.singleton.is_leader and await self.is_valid(self.terms["first"].guard)
 
         await eventually(leads_again)
 
@@ -162,7 +169,7 @@ class Singleton(Scenario):
             assert not self.running, "the task is still running"
 
         await eventually(has_stopped)
-        assert not self.overlaps, "two tasks ran at the same time"
+        assert not (self.overlaps and self.is_warned), "two tasks ran at the same time"
 
 
 class Lease(Scenario):
@@ -199,6 +206,7 @@ class Lease(Scenario):
                 await eventually(is_renewed)
 
     inherit = Holding.inherit
+    wake = Holding.wake
     recover = Holding.recover
 
     async def time_out(self, client, hasty):
@@ -225,6 +233,9 @@ class Barrier(Scenario):
 
     async def time_out(self, client, hasty):
         await gives_up(lambda: client.barrier(self.name).wait(TIMEOUT_S), may_raise=False)
+
+    async def start_over(self, client):
+        assert await client.barrier(self.name).hold()
 
 
 class DoubleBarrier(Scenario):
@@ -289,6 +300,10 @@ class Counter(Scenario):
     async def time_out(self, client, hasty):
         await gives_up(hasty.counter(self.name).value)
 
+    async def start_over(self, client):
+        self.confirmed = 0
+        await self.verify(client)
+
     async def settle(self, *, is_exact):
         assert self.confirmed <= await self.rival.counter(self.other).value() <= self.started
 
@@ -334,6 +349,7 @@ class Queue(Scenario):
             await self.send(client, f"{self.name}-other", "second job")
 
     inherit = Holding.inherit
+    wake = Holding.wake
 
     async def time_out(self, client, hasty):
         await gives_up(lambda: self.queue.pull(TIMEOUT_S), may_raise=False)
@@ -345,6 +361,12 @@ class Queue(Scenario):
         async with self.open(self.rival, self.name) as queue, await queue.pull(WAIT_S) as job:
             assert (job.value, job.attempts) == ("job", 2)
         assert not await self.held.done()
+
+    async def start_over(self, client):
+        assert not await self.held.done()
+        await self.send(client, self.name, "new")
+        async with await self.queue.pull(WAIT_S) as job:
+            assert (job.value, job.attempts) == ("new", 1)
 
     async def settle(self, *, is_exact):
         async with self.open(self.rival, self.name) as queue:
@@ -403,16 +425,23 @@ class Watch(Reading):
         self.start = (await self.put(self.name, "")).revision
 
     def open(self, client, name):
-        return client.watch(prefix=f"{name}/keys/", revision=self.start)
+        return client.watch(prefix=f"{name}/keys/", revision=self.start, compacted="relist")
 
     async def reach(self, watch, value):
         async for event in watch:
+            if event.kind == "reset":
+                assert self.may_relist, "the watch has lost its position"
+                continue
             if value != "end":
                 self.version += 1
                 assert event.kv.version == self.version, "an event was skipped or repeated"
             if event.value == value:
                 return
         raise AssertionError("the watch has ended")
+
+    async def start_over(self, client):
+        self.version = 0
+        await self.verify(client)
 
 
 class Cache(Reading):
@@ -477,6 +506,10 @@ class Subscription(Reading):
         await self.reach(self.reader, value)
         stored = await self.rival.range(prefix=f"{self.name}/messages/", sort="create_revision")
         assert self.received == [kv.value for kv in stored]
+
+    async def start_over(self, client):
+        self.received = []
+        await self.verify(client)
 
     async def reach(self, messages, value):
         while True:

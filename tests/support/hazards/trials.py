@@ -18,12 +18,17 @@ from contextlib import asynccontextmanager, suppress
 
 from hazards import asyncio_runtime as runtime
 from hazards.asyncio_runtime import Background, sleep
-from hazards.scenario import LATE_S, TIMEOUT_S, WAIT_S, eventually
+from hazards.scenario import LATE_S, TIMEOUT_S, TTLS, WAIT_S, eventually
 from hazards.scenarios import SCENARIOS
+from petcd import errors
 
 TTL_S = 300
 """So long that no lease expires during a trial: only a complete cleanup removes a key."""
-OUTAGE_TTL_S = 8
+LOSSES = ("outage", "machine sleep", "reset")
+"""The hazards in which every lease is lost."""
+REJECTIONS = {"denial": errors.PermissionDenied, "full quota": errors.ResourceExhausted}
+BRIEF_S = 6
+"""The length of a fault that must cost no lease. In a denial, each lease is due for a renewal."""
 HANDOVER_S = 0.01
 """How long a rival stays in its block, so that the interrupted client has to wait for the rival."""
 FAILOVER_LIMIT_S = 15.0
@@ -60,17 +65,21 @@ class Trials:
         self.hazard, self.endpoints = hazard, endpoints
         self.namespace = f"{mode}/{hazard}/"
         # Both workers use one cluster. The TTL shows which worker granted a lease.
-        self.ttl = (OUTAGE_TTL_S if hazard == "outage" else TTL_S) + (mode == "blocking")
+        self.ttl = TTLS.get(hazard, TTL_S) + (mode == "blocking")
         self.numbers = itertools.count()
         self.logins = 0
         self.points = set()
 
     def connect(self, *, is_rival=False, timeout=WAIT_S):
-        """The rival avoids the first endpoint, which is the member that a test freezes."""
+        """The rival avoids the first endpoint, which a test freezes, and the slow link."""
         endpoints = self.endpoints[1:] if is_rival and self.endpoints[1:] else self.endpoints
+        if self.hazard == "latency" and not is_rival:
+            endpoints = os.environ["HAZARD_LINK"]
         options = {"namespace": self.namespace, "timeout": timeout}
         if self.endpoints[1:]:
             options |= {"user": "root", "password": "secret" if is_rival else self.password}
+        if self.hazard == "denial" and not is_rival:
+            options["user"] = "app"
         return runtime.Client(endpoints, **options)
 
     def password(self):
@@ -116,6 +125,8 @@ class Trials:
 
     async def prepared(self, name):
         scenario = SCENARIOS[name](f"{name}-{next(self.numbers):04}", self.rival, self.ttl)
+        scenario.is_warned = self.hazard not in ("reset", "machine sleep")
+        scenario.may_relist = self.hazard in ("reset", "full quota")
         await scenario.prepare()
         return scenario
 
@@ -139,15 +150,22 @@ class Trials:
         with suppress(AssertionError):  # The caller reports where the follower is waiting.
             await eventually(has_returned)
 
+    async def follow(self, scenario):
+        """A call that starts during a rejection raises the rejection, so it is repeated."""
+        while True:
+            with suppress(REJECTIONS.get(self.hazard, ())):
+                return await scenario.follow(self.client)
+            await sleep(0.3)
+
     async def run_through(self, name, hazard):
         """Uses a recipe from start to end, and calls `hazard(scenario, block)` inside the block."""
         scenario = await self.prepared(name)
         block = scenario.use(self.client)
         async with block:
-            follower = Background(lambda: scenario.follow(self.client))
+            follower = Background(lambda: self.follow(scenario))
             await scenario.verify(self.client)
             await hazard(scenario, block)
-            if follower.is_done() and self.hazard != "outage":
+            if follower.is_done() and self.hazard not in LOSSES:
                 await follower.result(0)
                 raise AssertionError("the follower did not wait")
         await self.unblock(scenario, self.client, follower.is_done)
@@ -269,10 +287,34 @@ class Trials:
         elif self.hazard == "outage":
             await scenario.time_out(self.client, self.hasty)
             await sleep(max(began + self.ttl - time.monotonic(), 0))
+        elif self.hazard == "latency":
+            assert await self.client.ping() and time.monotonic() - began > 3, "the link is fast"
+            await sleep(max(began + self.ttl - time.monotonic(), 0))
+        elif self.hazard == "machine sleep":
+            await scenario.wake()
+        elif self.hazard == "lost quorum":
+            await sleep(BRIEF_S)
+        elif self.hazard in REJECTIONS:
+            with suppress(REJECTIONS[self.hazard]):
+                await self.client.put("probe", "")
+                raise AssertionError("a write was not rejected")
+            await sleep(max(began + BRIEF_S - time.monotonic(), 0))
 
     async def after_fault(self, scenario):
+        async def is_running():
+            for name in ("reader", "singleton", "registration"):
+                used = getattr(scenario, name, None)
+                assert getattr(used, "state", "running") == "running", (used.state, used.error)
+
         scenario.has_had_fault = True
-        await (scenario.recover if self.hazard == "outage" else scenario.verify)(self.client)
+        if self.hazard == "denial" and "watch" not in scenario.covers:  # A watch has to be read.
+            await eventually(is_running)
+        if self.hazard == "reset":
+            await scenario.start_over(self.client)
+        else:
+            await (scenario.recover if self.hazard in LOSSES else scenario.verify)(self.client)
+        if "watch" not in scenario.covers:
+            await eventually(is_running)
 
     async def all_at_once(self, names):
         """Runs all scenarios on one client through one fault, which the test starts and ends."""

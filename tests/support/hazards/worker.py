@@ -6,8 +6,12 @@ worker waits for the test to start or end a cluster fault. A line on stdin lets 
 
 import faulthandler
 import importlib
+import mmap
+import os
 import re
+import struct
 import sys
+import time
 from pathlib import Path
 from types import ModuleType
 
@@ -30,9 +34,25 @@ def import_as_blocking(name: str) -> None:
     exec(compile(source, path, "exec"), vars(module))
 
 
+def hide_sleep(path: str) -> None:
+    """Makes `time.monotonic` omit the seconds that the test stores in a file."""
+    with open(path, "r+b") as file:
+        slept, real = mmap.mmap(file.fileno(), 8), time.monotonic
+
+    def monotonic() -> float:
+        while True:
+            before, now = slept[:], real()
+            if before == slept[:]:
+                return now - struct.unpack("d", before)[0]
+
+    time.monotonic = monotonic
+
+
 if __name__ == "__main__":
     mode, hazard, endpoints, *names = sys.argv[1:]
     faulthandler.dump_traceback_later(LIMIT_S, exit=True)
+    if hazard == "machine sleep":
+        hide_sleep(os.environ["HAZARD_SLEPT"])
     if mode == "blocking":
         import_as_blocking("scenario")
         import_as_blocking("scenarios")
