@@ -12,7 +12,7 @@ async def one_has_a_lock_at_a_time(ann: petcd.AsyncClient, bob: petcd.AsyncClien
     assert mine.lost and await mine.acquire()
     assert not await theirs.acquire(timeout=0) and not await theirs.acquire(timeout=0.1)
     first = mine.token
-    assert (await ann.get(f"door/{mine._ownership.lease.id:x}")).create_revision == first
+    assert (await ann.get(f"door/{mine._held().lease.id:x}")).create_revision == first
     await mine.release()
     async with theirs:
         assert theirs.token > first and mine.lost and not theirs.lost
@@ -46,7 +46,7 @@ async def what_an_old_holder_writes_is_refused(
     await old.acquire()
     guard = old.guard
     assert (await ann.transaction([guard], [petcd.Put("who", "ann")])).succeeded
-    await bob.leases.revoke(old._ownership.lease.id)  # Simulate a long pause of ann.
+    await bob.leases.revoke(old._held().lease.id)  # Simulate a long pause of ann.
     async with new:
         assert (await bob.transaction([new.guard], [petcd.Put("who", "bob")])).succeeded
         assert not (await ann.transaction([guard], [petcd.Put("who", "ann")])).succeeded
@@ -94,9 +94,9 @@ async def a_candidate_leads_until_it_resigns(
         else:
             break
     assert seen == ["ann the first", "bob", "bob the second"]
-    await bob.leases.revoke(second._ownership.lease.id)
+    await bob.leases.revoke(second._held().lease.id)
     assert not await second.proclaim("nobody")
-    await second._ownership.lease.revoke()  # Make the client notice the loss.
+    await second._held().lease.revoke()  # Make the client notice the loss.
     assert await second.campaign("bob again")
     async with second:
         pass
@@ -492,7 +492,7 @@ async def a_singleton_runs_in_one_client_and_moves_on(
 async def a_lock_can_be_tried_and_inspected(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
     mine, theirs = ann.lock("door", ttl=2.5), bob.lock("door")
     assert not await theirs.locked() and await mine.acquire(blocking=False)
-    assert mine._ownership.lease.ttl == 3
+    assert mine._held().lease.ttl == 3
     assert await mine.locked() and await theirs.locked()
     assert not await theirs.acquire(blocking=False) and not await mine.acquire(blocking=False)
     async with ann.semaphore("seats", 2) as seat, ann.read_lock("book") as reading:
