@@ -61,6 +61,11 @@ class LockQueue(NamedTuple):
     before: bytes
     seats: int = 1
 
+    @property
+    def holders_max(self) -> int | None:
+        """How many waiters can hold the lock together. None for readers, which have no limit."""
+        return self.seats if self.name.startswith(self.before) else None
+
 
 class Waiter:
     """One attempt to acquire a lock or win an election, by waiting to reach the front of its queue.
@@ -94,7 +99,8 @@ class Waiter:
         Raises WaitOver or ClientError.
         """
         while True:
-            self._lease = self.wait.retry(partial(self._context.grant, ttl, self._lost))
+            if self._lease is None or self._lease.lost:  # A retry keeps its position in the queue.
+                self._lease = self.wait.retry(partial(self._context.grant, ttl, self._lost))
             with suppress(e.NotFound):
                 if ownership := self._wait_with(self._lease):
                     return ownership
@@ -119,6 +125,7 @@ class Waiter:
         since = self.wait.send(lock_queue.join(key, self._value, lease.id))
         call = lock_queue.predecessors(key, since, before=before, seats=self._queue.seats)
         while (found := self.wait.send(call)).is_queued and not lease.lost:
+            self.wait.running()
             if len(found.keys) < self._queue.seats:
                 name = to_text(raw.inner(key))
                 self.ownership = Ownership(
@@ -176,10 +183,15 @@ class Holder:
         self._ttl = ttl
         self._ownership: Ownership | None = None
 
+    def _ownerships(self) -> list[Ownership]:
+        """Return what the caller holds through this object, oldest first."""
+        ownership = self._ownership
+        return [] if ownership is None else [ownership]
+
     def _held(self) -> Ownership:
-        if self._ownership is None:
+        if not (ownerships := self._ownerships()):
             raise RuntimeError(f"{self!r} is not held")
-        return self._ownership
+        return ownerships[-1]
 
     @property
     def lost(self) -> bool:
@@ -191,8 +203,8 @@ class Holder:
         paused. Ownership can still end right after you check it, so use `guard` or `token` to
         protect writes.
         """
-        ownership = self._ownership
-        return ownership is None or ownership.lost
+        ownerships = self._ownerships()
+        return not ownerships or any(each.lost for each in ownerships)
 
     @property
     def token(self) -> int:
