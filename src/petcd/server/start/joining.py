@@ -17,6 +17,9 @@ or acknowledged entries. The join record makes every step resumable after a cras
 | a record, and no such learner | repeating MemberAdd |
 | a record and a WAL | catching up, and requesting the promotion if it is still a learner |
 
+In the second case, a start without this volume may have run as that learner in the meantime. A
+restarted member therefore replaces the learner instead, if the cluster has a reconciler.
+
 This module does no I/O and reads no clock: both come from a `Link`. `join_link` implements the link
 for a real process, and the simulator has its own.
 """
@@ -126,6 +129,7 @@ class Joining:
 
         `record` is the record of an interrupted attempt. `save` must store a record durably.
         """
+        is_resumed = record is not None
         while True:
             try:
                 cluster_id, members = await self._list()
@@ -134,7 +138,11 @@ class Joining:
                     wants_vote = old is None or is_meant_to_vote(old)
                     record = JoinRecord(cluster_id, old.id if old else 0, wants_vote)
                     save(record)
-                await self._link.check_peers(cluster_id, [m for m in members if m is not old])
+                others = [m for m in members if m is not old]
+                await self._link.check_peers(cluster_id, others)
+                if is_resumed and old and await self._link.has_reconciler(cluster_id, others):
+                    record = record._replace(old_id=old.id)
+                is_resumed = False
                 if old is not None and has_never_run(old, record):
                     return self._added(old.id, cluster_id, members)
                 return await self._request(old, record, members)

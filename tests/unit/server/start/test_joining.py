@@ -109,6 +109,13 @@ def test_a_member_that_crashed_after_member_add_takes_the_added_id():
     assert cluster.add(JoinRecord(CLUSTER_ID, 0, True)) == 5 and not cluster.requests
 
 
+def test_a_restarted_member_replaces_a_learner_that_may_have_run_from_another_volume():
+    cluster = Cluster(own(5, is_learner=True))
+    cluster.is_current = True
+    assert cluster.add(JoinRecord(CLUSTER_ID, 0, True)) == NEW_ID
+    assert [request.replaces for request in cluster.requests] == [5]
+
+
 def test_a_record_from_another_cluster_is_ignored():
     assert Cluster(own(5, is_learner=True)).add(JoinRecord(CLUSTER_ID + 1, 0, True)) == NEW_ID
 
