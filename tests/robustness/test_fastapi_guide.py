@@ -1,4 +1,4 @@
-"""The service of the FastAPI guide, in two uvicorn workers, with TLS and authentication."""
+"""The service of the FastAPI guide, in three uvicorn workers, with TLS and authentication."""
 
 import json
 import os
@@ -6,7 +6,7 @@ import re
 import signal
 import subprocess
 import sys
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -24,20 +24,24 @@ WAIT_S = 120
 def test_the_guide_shows_the_whole_example():
     guide = (ROOT / "docs/python/fastapi.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```$", guide, re.MULTILINE | re.DOTALL)
-    assert "\n\n".join(blocks) == (EXAMPLE / "app.py").read_text().split('"""\n\n', 1)[1]
+    assert "\n\n".join(blocks) == (EXAMPLE / "service.py").read_text().split('"""\n\n', 1)[1]
 
 
 class Service:
-    def __init__(self, server):
+    def __init__(self, server, workers):
         self.port = free_port()
-        options = ["--workers=2", f"--port={self.port}", f"--timeout-worker-healthcheck={WAIT_S}"]
+        options = [
+            f"--workers={workers}",
+            f"--port={self.port}",
+            f"--timeout-worker-healthcheck={WAIT_S}",
+        ]
         variables = {
             "ETCDCTL_ENDPOINTS": server.endpoint,
             "ETCDCTL_CACERT": server.ca,
             "ETCDCTL_USER": "root:secret",
             "ETCDCTL_COMMAND_TIMEOUT": f"{WAIT_S}s",
         }
-        command = [sys.executable, "-m", "uvicorn", "app:app", "--no-access-log", *options]
+        command = [sys.executable, "-m", "uvicorn", "service:app", "--no-access-log", *options]
         self.process = subprocess.Popen(
             command, cwd=EXAMPLE, env=os.environ | variables, start_new_session=True
         )
@@ -62,26 +66,30 @@ def test_workers_share_settings_a_scheduler_and_jobs_and_shut_down_cleanly(capfd
     with (
         petcd.Server(tls=True, users={"root": "secret"}) as server,
         server.client(namespace="shop/", timeout=WAIT_S) as client,
-        closing(Service(server)) as service,
+        closing(Service(server, 1)) as first,
+        ExitStack() as stack,
     ):
 
         def candidates():
             found = sorted(client.range(prefix="scheduler/"), key=lambda kv: kv.create_revision)
             return [int(re.findall(r"\d+", kv.value)[-1]) for kv in found]
 
-        def status():
+        def status(service):
             with suppress(ConnectionError):
                 return service.request("GET", "/status")
             return {}
 
-        eventually(lambda: len(candidates()) == 2)
-        leader, follower = candidates()
+        eventually(lambda: status(first).get("is_scheduler"))
+        service = stack.enter_context(closing(Service(server, 2)))
+        eventually(lambda: len(candidates()) == 3)
+        _, *followers = candidates()
         client["settings/interval"], client["settings/title"] = "0.5", "Sales"
-        eventually(lambda: status().get("title") == "Sales")
-        eventually(lambda: (one := status())["is_scheduler"] == (one["worker"] == leader))
+        eventually(lambda: status(first)["title"] == status(service).get("title") == "Sales")
+        assert not status(service)["is_scheduler"]
 
-        os.kill(leader, signal.SIGTERM)  # uvicorn replaces the worker.
-        eventually(lambda: len(now := candidates()) == 2 and now[0] == follower)
+        first.process.terminate()
+        first.process.wait(WAIT_S)
+        assert candidates() == followers
         client.delete("reports/summary")
         eventually(lambda: service.request("GET", "/reports/summary") == "Sales, attempt 1")
 

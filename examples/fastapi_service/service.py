@@ -1,6 +1,6 @@
 """A FastAPI service with live settings, one scheduler and a job queue, for any number of workers.
 
-Usage, in this directory: ETCDCTL_ENDPOINTS=localhost:2379 uvicorn app:app --workers 4
+Usage, in this directory: ETCDCTL_ENDPOINTS=localhost:2379 uvicorn service:app --workers 4
 """
 
 import asyncio
