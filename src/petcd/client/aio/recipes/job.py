@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, Protocol, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.aio.io import Event as Signal
@@ -37,6 +37,10 @@ Sent = list[tuple[AsyncLease, str, str]]
 """The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
 
 
+class _Queue(Protocol):
+    _held: Claims
+
+
 class Job(Generic[V]):
     """A job that this worker has claimed, returned by `Queue.pull` or by iterating over a queue.
 
@@ -48,12 +52,12 @@ class Job(Generic[V]):
         pair (KeyValue): The job's key and value in the store.
     """
 
-    def __init__(self, claims: Claims, pair: KeyValue[V], lease: AsyncLease, token: int) -> None:
+    def __init__(self, queue: _Queue, pair: KeyValue[V], lease: AsyncLease, token: int) -> None:
         self.token = token
         """A fencing token that increases each time the job is delivered."""
         self.attempts = job_keys.deliveries(pair)
         self.pair = pair
-        self._claims = claims
+        self._claims = queue._held
         self._lease = lease
         self._block = Owner()
 

@@ -294,12 +294,28 @@ class Queue(Stateful, Generic[V]):
             pair = await self._context.send(kv.get(self._context.raw, key), until)
             if pair is None:  # The job reached `max_age` in the meantime.
                 return None
-        return Job(self._held, self._context.with_codec(pair), lease, written.revision)
+        return Job(self, self._context.with_codec(pair), lease, written.revision)
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._jobs):
             return event.kind == "put" and event.kv.version == 1
         return event.kind == "delete" and event.key.startswith(self._claims)
+
+    def claim_of(self, key: str) -> str:
+        """Return the claim key for a job key. For internal use."""
+        return self._held.claim_of(key)
+
+    async def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
+        """Delete a job's claim and run the operations in `then`, atomically. For internal use."""
+        return await self._held.finish(job, then)
+
+    async def give_back(self, job: Job[V]) -> bool:
+        """Requeue a job by deleting its claim. For internal use."""
+        return await self._held.give_back(job, 0)
+
+    async def drop_claim(self, job: Job[V]) -> None:
+        """Requeue a job whose `with` block was interrupted. For internal use."""
+        await self._held.drop_claim(job)
 
     # -- dead letters ------------------------------------------------------------------------------
 
