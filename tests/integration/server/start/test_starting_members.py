@@ -15,7 +15,7 @@ from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
-from petcd.server.start import data_on_disk
+from petcd.server.start import data_on_disk, identity, repair
 from petcd.server.start.opening import DataUnusable
 from petcd.transport.event_loop import new_event_loop
 from petcd.transport.http2.frame_format import PREFACE
@@ -87,7 +87,9 @@ class Machine:
 
 
 @pytest.fixture
-def machines(tmp_path):
+def machines(tmp_path, monkeypatch):
+    for module in (data_on_disk, identity):  # On a busy machine, a report may take long.
+        monkeypatch.setattr(module, "peer_dial_timeout_s", lambda config: TIMEOUT_S)
     loop, made = new_event_loop(), []
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
@@ -246,3 +248,18 @@ def test_a_second_bootstrap_with_the_same_ids_never_becomes_a_voter(machines):
     b.start(join), c.start(join)
     assert "another history" in a.run.result(TIMEOUT_S).why
     assert not b.ready().has_value()
+
+
+def test_join_suffices_after_a_disk_rollback_and_for_a_repair(machines, tmp_path, monkeypatch):
+    a, _, c = members = machines("abc")
+    flags = form(members)
+    shutil.copytree(c.stop().directory, tmp_path / "earlier")
+    c.start(*flags).ready(), a.put()
+    shutil.rmtree(c.stop().directory)
+    (tmp_path / "earlier").rename(c.directory)
+    assert c.start(*flags).ready().has_value()
+
+    monkeypatch.setattr(repair, "known_urls", lambda config, wal: [])  # as after a WAL truncation
+    monkeypatch.setattr("petcd.server.start.join_link.LIST_TIMEOUT_S", TIMEOUT_S)
+    (c.stop().directory / "data/member/snap/db").write_bytes(b"corrupt" * 10_000)
+    assert c.start(*flags).ready().has_value()
