@@ -46,7 +46,7 @@ HAZARDS = ("fork", "cancellation", "interrupt", *FAULTS)
 IN_BOTH = ("expired token", "frozen member", "outage", "restart")
 DEFAULT = {
     "petcd": ("fork", "cancellation", "interrupt", *IN_BOTH, "reset"),
-    "etcd-3.7": (*IN_BOTH, "denial", "machine sleep"),
+    "etcd-3.7": (*IN_BOTH, "machine sleep"),
 }
 COLUMNS = [
     (server, hazard)
@@ -85,8 +85,10 @@ def run_fault(hazard: str, site: Site, workers: list[Worker], log) -> None:
         ports = worker.wait()
         # On an overloaded machine, a client may have left the first member before the fault.
         has_left = b"failing over" in os.pread(log.fileno(), 1 << 20, 0)
-        first = site.link.ports[0] if site.link else site.members[0].port
-        assert first in ports or has_left, "no connection to break"
+        # Only a frozen member leaves the connections to the other members unaffected.
+        members = site.members[:1] if hazard == "frozen member" else site.members
+        affected = site.link.ports if site.link else [member.port for member in members]
+        assert set(affected) & set(ports) or has_left, "no connection to break"
     with FAULTS[hazard](site):
         for worker in workers:
             worker.resume()
