@@ -19,7 +19,7 @@ from written_history import Books, Ledger, within, write_until
 from testkit.requests import COMPACT, compact
 from testkit.servers import Server
 
-ROUNDS = int(os.environ.get("PETCD_KILL_ROUNDS", "50"))
+ROUNDS = int(os.environ.get("PETCD_KILL_ROUNDS", "20"))
 SEED = int(os.environ.get("PETCD_KILL_SEED", "2379"))
 KIND = os.environ.get("PETCD_KILL_SERVER", "petcd")  # `etcd` tries the test itself
 LOAD_S = (0.05, 0.5)

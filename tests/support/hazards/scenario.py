@@ -11,7 +11,7 @@ WAIT_S = 30.0
 """The limit for anything that is expected to happen. Only a failing test waits this long."""
 TIMEOUT_S, LATE_S = 1.0, 8.0
 """A call with the timeout TIMEOUT_S must return before LATE_S, even on a loaded machine."""
-TTLS = {"outage": 8, "machine sleep": 8, "latency": 10, "denial": 18}
+TTLS = {"outage": 8, "machine sleep": 8, "latency": 10, "denial": 45}
 """The TTL for each hazard in which renewals matter."""
 TRANSIENT = (errors.DeadlineExceeded, errors.Unavailable, errors.OutcomeUnknown)
 

@@ -28,7 +28,7 @@ LOSSES = ("outage", "machine sleep", "reset")
 """The hazards in which every lease is lost."""
 REJECTIONS = {"denial": errors.PermissionDenied, "full quota": errors.ResourceExhausted}
 BRIEF_S = 6
-"""The length of a fault that must cost no lease. In a denial, each lease is due for a renewal."""
+"""The length of a fault that must cost no lease."""
 HANDOVER_S = 0.01
 """How long a rival stays in its block, so that the interrupted client has to wait for the rival."""
 FAILOVER_LIMIT_S = 15.0
@@ -298,7 +298,9 @@ class Trials:
             with suppress(REJECTIONS[self.hazard]):
                 await self.client.put("probe", "")
                 raise AssertionError("a write was not rejected")
-            await sleep(max(began + BRIEF_S - time.monotonic(), 0))
+            # Each lease is due for a renewal during a denial. A singleton stops at 0.8 of its TTL.
+            length_s = self.ttl / 3 if self.hazard == "denial" else BRIEF_S
+            await sleep(max(began + length_s - time.monotonic(), 0))
 
     async def after_fault(self, scenario):
         async def is_running():
