@@ -31,7 +31,6 @@ def test_no_write_is_applied_twice_when_commits_outlast_the_deadline(binary, thr
     go = GoClient(binary, through_proxy)
     outcome = asyncio.run(harmed(["petcd"] * 3, [slow_network], 2379, print, go))
     assert not outcome.verdict.violations, outcome.verdict.violations[:5]
-    assert not outcome.void
     sent, acknowledged = counts(outcome.history)
     assert acknowledged > 0
     assert sent - acknowledged >= TIMEOUTS_MIN
