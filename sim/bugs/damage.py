@@ -116,6 +116,7 @@ EXHIBITS = (
         _FORGOTTEN,
         _lost_sector_taken_for_a_torn_write,
         options={"kinds": "misplaced-write", "interval_s": 1.0},
+        first_seed=2,
     ),
     Exhibit(
         "damaged log begun anew",
@@ -133,7 +134,7 @@ EXHIBITS = (
         ("MemoryError",),
         _size_of_a_record_believed,
         options={"kinds": "bit-rot", "interval_s": 1.0},
-        first_seed=10,
+        first_seed=11,
     ),
     Exhibit(
         "history not compared at the start",

@@ -132,7 +132,7 @@ EXHIBITS = (
         _STALE,
         _read_does_not_wait_for_apply,
         options={"kinds": "bad-weather", "interval_s": 1.0},
-        first_seed=9,
+        first_seed=13,
     ),
     Exhibit(
         "deposed leader reads after a fast election",
@@ -150,5 +150,6 @@ EXHIBITS = (
         lambda: _trusts_the_election_timeout("confirm"),
         options=_FIREWALL,
         stage=_shared_leases,
+        first_seed=6,
     ),
 )

@@ -200,6 +200,6 @@ EXHIBITS = (
             "interval_s": 3.0,
         },
         stage=_rights_change_seldom,
-        first_seed=18,
+        first_seed=41,
     ),
 )
