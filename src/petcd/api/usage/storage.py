@@ -3,7 +3,7 @@
 A call scans the store for up to `RESPONSE_S`, and then responds with an estimate. The scan
 continues in the background, and later calls with the same question share it. A scan that was slow
 is reused for a while, so that a console which polls cannot keep the member busy. A small store
-is always read whole and anew: if that is slow, the cause is a busy machine and not the scan.
+is scanned completely on every call, because only a busy machine can make that scan slow.
 
 The method reads only local state, so it also works without quorum.
 """
