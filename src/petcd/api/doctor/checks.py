@@ -23,6 +23,7 @@ from petcd.api.doctor.survey import (
 )
 from petcd.api.doctor.texts import FINDINGS, REASONS
 from petcd.base.go_text.units import format_duration, format_size
+from petcd.base.member_names import with_names
 from petcd.wire.doctor import Finding, FindingParam, MemberFacts, Unchecked
 
 WARNING, CRITICAL = "warning", "critical"
@@ -143,7 +144,9 @@ def _check_members(survey: Survey, _: Options) -> Results:
     for each, peer in survey.broken_links:
         yield _finding("link_broken", WARNING, each, peer=peer.name)
     if (leader := survey.leader) and leader.facts and leader.facts.membership_waiting:
-        yield _finding("membership_waiting", WARNING, reason=leader.facts.membership_waiting)
+        members = [(each.member.ID, each.name, each.member.peerURLs) for each in survey.members]
+        reason = with_names(leader.facts.membership_waiting, members)
+        yield _finding("membership_waiting", WARNING, reason=reason)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
         yield unchecked("no_leader")
 

@@ -10,6 +10,7 @@ fewer than `--min-cluster-size` voters.
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from petcd.base.member_names import URLS_OF
 from petcd.core.cluster.ids import format_id
 from petcd.core.cluster.joining import (
     REPLACE_TIMEOUTS,
@@ -66,7 +67,10 @@ class Observed(NamedTuple):
 
 
 class Step(NamedTuple):
-    """A change of one member and its reason, or `WAIT` and the obstacle."""
+    """A change of one member and its reason, or `WAIT` and the obstacle.
+
+    The reason appears in the metrics, so it identifies members only by ID (`base.member_names`).
+    """
 
     action: str
     member: MemberInfo
@@ -156,13 +160,9 @@ def _promotion(cluster: Observed, learner: MemberInfo) -> Step:
 
 
 def _broken_links(cluster: Observed, learner: MemberInfo) -> Iterator[str]:
-    for voter in cluster.responsive_voters():
-        for source, target in ((voter, learner), (learner, voter)):
-            if cluster.links is not None and target.id not in cluster.links.get(source.id, ()):
-                urls = ",".join(target.peer_urls)
-                yield f"{label(source)} has not reached {label(target)} at {urls}"
-
-
-def label(member: MemberInfo) -> str:
-    """Return a member's name, or its ID if the member has not started."""
-    return member.name or format_id(member.id)
+    voters = cluster.responsive_voters()
+    # The links to the learner come first: a learner that the leader cannot reach reports no links.
+    for source, target in [(v, learner) for v in voters] + [(learner, v) for v in voters]:
+        if cluster.links is not None and target.id not in cluster.links.get(source.id, ()):
+            one, other = format_id(source.id), format_id(target.id)
+            yield f"{one} has not reached {other} at {URLS_OF}{other}"

@@ -11,12 +11,14 @@ because only the learner knows that it has applied the log (see `promotion`).
 
 from collections.abc import Callable
 
+from petcd.base.member_names import with_names
 from petcd.core.cluster import ChangeRejected, MemberInfo, format_id, reconciling
 from petcd.core.cluster.joining import Applicant, is_joining
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
 from petcd.core.cluster.reconciling import EXPIRE, PROMOTE, REMOVE, REPLACE, WAIT, Observed, Step
 from petcd.core.member import Member
 from petcd.core.member.errors import NotLeader
+from petcd.core.raft.tracking.progress import Progress
 from petcd.server.autopilot.actions import Actions
 from petcd.server.autopilot.gate import Gate
 from petcd.server.autopilot.links import Links
@@ -78,9 +80,8 @@ class Reconciler:
         before = self._silent_ticks if member.term == self._term else {}
         self._term, self._surveyed_changes = member.term, self._membership.changes
         self._ticks += 1
-        # Raft clears `recent_active` once per election timeout, so the count errs on the low side.
         self._silent_ticks = {
-            peer: 0 if progress.recent_active or peer == member.id else before.get(peer, 0) + 1
+            peer: 0 if peer == member.id else self._count_silence(progress, before.get(peer, 0))
             for peer, progress in member.node.raft.tracker.progress.items()
         }
         cluster = self._observe()
@@ -111,6 +112,16 @@ class Reconciler:
         else:
             done(NotLeader())
 
+    def _count_silence(self, progress: Progress, ticks: int) -> int:
+        """Return a peer's silent ticks after one more tick."""
+        # Raft clears `recent_active` once per election timeout, so the count errs on the low side.
+        if progress.recent_active:
+            return 0
+        # On a slow link, a snapshot can crowd out the heartbeats. Its receiver is then unresponsive
+        # but not dead, because a transfer that stalls fails.
+        is_unresponsive = ticks * self._config.heartbeat_ms > self._config.election_ms
+        return ticks if is_unresponsive and progress.pending_snapshot else ticks + 1
+
     def _is_observing(self) -> bool:
         """Whether this member leads, and its observations are from the current term."""
         return self._member.is_primary and self._member.term == self._term
@@ -140,11 +151,12 @@ class Reconciler:
                 self.links.survey(source, targets)
 
     def _explain(self, step: Step | None) -> None:
-        waiting = f"{reconciling.label(step.member)}: {step.reason}" if step else ""
+        waiting = f"{format_id(step.member.id)}: {step.reason}" if step else ""
         if waiting != self.waiting:
             self.waiting, self._waiting_since = waiting, self._ticks
         if waiting and self._ticks - self._waiting_since == _EXPLAIN_TICKS:
-            self._log.info("waiting to change the membership", reason=waiting)
+            members = [(m.id, m.name, m.peer_urls) for m in self._membership.members()]
+            self._log.info("waiting to change the membership", reason=with_names(waiting, members))
 
     def _approves_promotion(self, member_id: int) -> bool:
         learner = self._membership.get(member_id)

@@ -1,9 +1,11 @@
 """The leader's reconciler and the learner limit, on production engines in simulated time."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
+from petcd.base.member_names import with_names
 from petcd.core.cluster import TooManyLearners, kinds
 from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
 from petcd.server.autopilot.links import LINKS_PATH
@@ -84,6 +86,10 @@ def test_one_broken_direction_prevents_a_promotion(trio, link, is_loopback):
     trio.net.ask = broken
     join(trio, "d")
     assert not promote(trio, "d") and "has not reached" in leader(trio).reconciler.waiting
+    waiting, members = leader(trio).reconciler.waiting, leader(trio).member.membership.members()
+    assert not re.search(r"http|\b[abcd]\b", waiting)  # the metrics publish this text
+    named = with_names(waiting, [(m.id, m.name, m.peer_urls) for m in members])
+    assert named == f"d: {link[0]} has not reached {link[1]} at http://{link[1]}:2380"
     trio.net.ask = ask
     trio.run(1.0)
     assert promote(trio, "d")
@@ -174,3 +180,27 @@ def test_an_older_member_gets_a_snapshot_in_place_of_an_entry_it_would_reject(tr
     join(trio, "old")
     trio.run(5.0)
     assert names(trio["old"].engine) == ["a", "b", "c", "d", "old"]
+
+
+@pytest.mark.parametrize("remove_after_s", [0.0, 10.0])
+@pytest.mark.parametrize("outcome", ["responds", "saturates the link", "dies"])
+def test_a_joiner_is_kept_during_a_slow_transfer(in_memory_cluster, outcome, remove_after_s):
+    flags = {"snapshot_count": 2, "snapshot_catchup_entries": 1, "election_ms": 500}
+    cluster = in_memory_cluster("a", remove_dead_members_after_s=remove_after_s, **flags)
+    for _ in range(10):
+        cluster.run(0.5)
+        cluster.put("a", b"k", b"v")
+    post, transfers = cluster.net.post_snapshot, []
+    cluster.net.post_snapshot = lambda *transfer: transfers.append(transfer)
+    join(cluster, "d")
+    if outcome != "responds":
+        cluster.net.cut("d")
+    cluster.run(160.0)
+    assert len(transfers) == 1 and len(names(leader(cluster))) == 2
+    post(*transfers[0])
+    if outcome == "dies":
+        cluster.run_until(lambda: names(leader(cluster)) == ["a"], 160.0)
+    else:
+        cluster.net.heal()
+        cluster.run(10.0)
+        assert promote(cluster, "d")
