@@ -14,7 +14,7 @@ from collections import Counter, deque
 from pathlib import Path
 from types import FrameType, FunctionType, MethodType
 
-from petcd.cli.etcd import run
+from petcd.cli.etcd_member import run
 
 REPORT = "unfreed.json"
 

@@ -1,7 +1,9 @@
 """The command-line programs: `etcd`, `etcdctl`, `etcdutl` and `petcd`.
 
 ```
-etcd  etcd_gateway  etcd_grpc_proxy     servers; `serving` runs them until a signal arrives
+etcd                                    servers; `serving` runs them until a signal arrives
+  etcd_member                           a member or a v2 proxy
+  etcd_gateway  etcd_grpc_proxy         the subcommands
 etcdctl                                 ctl/ has the v3 commands, ctl2/ the v2 commands
 etcdutl                                 utl/ has its commands
 petcd                                   aliases for the three programs above, plus:

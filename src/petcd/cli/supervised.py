@@ -17,13 +17,16 @@ import threading
 import time
 from contextlib import suppress
 
-from petcd.cli.etcd import CORRUPTION_ADVICE, Member
-from petcd.cli.serving import serve
-from petcd.embedded.child_process import POLL_INTERVAL_S, READY
-from petcd.embedded.exits import REMOVED, START_ERRORS, STOP_S, Exit, failed_start
-from petcd.server.config.settings import load_config
-from petcd.server.observability.log import Logger
-from petcd.storage.errors import BackendCorrupt, WalCorrupt, WalNotFound
+from petcd.cli.etcd import permanent_objects
+
+with permanent_objects():
+    from petcd.cli.etcd_member import CORRUPTION_ADVICE, Member
+    from petcd.cli.serving import serve
+    from petcd.embedded.child_process import POLL_INTERVAL_S, READY
+    from petcd.embedded.exits import REMOVED, START_ERRORS, STOP_S, Exit, failed_start
+    from petcd.server.config.settings import load_config
+    from petcd.server.observability.log import Logger
+    from petcd.storage.errors import BackendCorrupt, WalCorrupt, WalNotFound
 
 
 def stop_with_application(control: socket.socket, application_pid: int) -> None:

@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from petcd_commands import run_init as run
 
-from petcd.cli.etcd import banner
+from petcd.cli.etcd_member import banner
 from petcd.server.config.settings import load_config
 from petcd.tools.cluster_files import folder as folder_module
 from petcd.tools.cluster_files.members import members_from

@@ -120,7 +120,7 @@ def test_a_missing_package_is_said_in_a_line(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_nothing_is_loaded_when_traces_are_off() -> None:
-    code = "import sys, petcd.cli.etcd; sys.exit('opentelemetry' in sys.modules)"
+    code = "import sys, petcd.cli.etcd_member; sys.exit('opentelemetry' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 

@@ -18,10 +18,10 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
-from petcd.api.console.doctor import remote_doctor
 from petcd.api.console.files import PROTECTION
 from petcd.api.console.forwarding import forwarded
 from petcd.api.console.read_only import reading_only
+from petcd.api.console.remote_doctor import remote_doctor
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
 from petcd.api.interceptors import intercepted
 from petcd.api.json_gateway.calls import json_bytes_max

@@ -16,7 +16,6 @@ from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tok
 from petcd.server.config.backup_flags import BackupConfig, backup_config
 from petcd.server.config.checks import check, reject_unsupported
 from petcd.server.config.command_line import parse_arguments
-from petcd.server.config.config_file import read_file
 from petcd.server.config.environment import (
     apply_environment,
     config_file_variable,
@@ -87,6 +86,11 @@ class DiscoveryConfig:
     """Whether endpoints without a scheme are reached with TLS."""
     user: str
     password: str = field(repr=False)
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether any discovery method is configured."""
+        return bool(self.url or self.endpoints or self.srv_domain)
 
 
 @dataclass(frozen=True, slots=True)
@@ -261,6 +265,8 @@ def _from_file(
         texts[state.name] = variables[state.variable] = "existing"
     ignored = [f"--{name}" for name in sorted(command_line.given - {"config-file", *texts})]
     ignored += [name for name in known_variables(environment) if name not in variables]
+    from petcd.server.config.config_file import read_file  # optional part
+
     settings, notes = read_file(path)
     for name, text in texts.items():
         settings.set(FLAGS[name], text)

@@ -1,11 +1,4 @@
-"""Decides whether the process runs as a v2 proxy, and builds that proxy from the configuration.
-
-| in the data directory | `--proxy` | what starts |
-| --- | --- | --- |
-| `member` | any | the member |
-| `proxy` | any | the proxy |
-| neither | `on`, `readonly` | the proxy |
-| neither | `off` | a member, or the proxy if discovery reports that the cluster is full |
+"""Builds a v2 proxy from the server configuration.
 
 The proxy reads the members' peer URLs from the cluster file, which an earlier run saved in the data
 directory. If that file does not exist, the URLs come from the configured discovery method or from
@@ -15,7 +8,6 @@ Source: etcd's proxy mode.
 """
 
 import asyncio
-import os
 
 from petcd.api.http import Origins
 from petcd.proxy.membership import ClusterFile
@@ -29,18 +21,6 @@ from petcd.server.process.listen_sockets import Sockets, address_of
 from petcd.server.server import transport_limits
 from petcd.server.start.discovery.methods import discovered_by_proxy
 from petcd.server.start.initial_cluster import parse_initial_cluster
-
-
-def is_proxy(config: ServerConfig) -> bool:
-    """Return whether the configuration and the data directory select proxy mode.
-
-    Raises ConfigError if the directory contains both a member's and a proxy's data.
-    """
-    has_member = os.path.isdir(os.path.join(config.data_dir, "member"))
-    has_proxy = os.path.isdir(os.path.join(config.data_dir, "proxy"))
-    if has_member and has_proxy:
-        raise ConfigError("invalid datadir; both member and proxy directories exist")
-    return has_proxy or (config.proxy.mode != "off" and not has_member)
 
 
 class ProxyServer:

@@ -24,7 +24,6 @@ from petcd.server.observability.log import LogLines
 from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.start.bootstrap import check_unused, has_run
 from petcd.server.start.bootstrap_expect import was_in_cluster
-from petcd.server.start.discovery.methods import is_wanted
 from petcd.server.start.first_start import first_start
 from petcd.server.start.initial_cluster import bootstrap_members
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
@@ -34,7 +33,7 @@ from petcd.transport.http1.client import HttpClient
 
 async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines) -> None:
     """Create the data directory, unless it has data. Raises ConfigError and StorageError."""
-    if config.initial_cluster_state != "new" or is_wanted(config.discovery):
+    if config.initial_cluster_state != "new" or config.discovery.is_enabled:
         raise ConfigError(
             "--bootstrap-only cannot be used with discovery or --initial-cluster-state=existing"
         )

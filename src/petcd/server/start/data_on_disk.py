@@ -27,7 +27,6 @@ from petcd.server.start.bootstrap_expect import (
     with_members,
 )
 from petcd.server.start.bootstrap_only import bootstrap_only
-from petcd.server.start.discovery.methods import discovered
 from petcd.server.start.first_start import FirstStart, check_restored, first_start
 from petcd.server.start.identity import check_identity
 from petcd.server.start.initial_cluster import is_outdated
@@ -65,8 +64,11 @@ class DataOnDisk:
         """
         if self._config.take_over:
             await _in_thread(self._maybe_take_over)
-        state.enter(Phase.BOOTSTRAPPING, "discovering the initial members")
-        self._config = await discovered(self._config, self._log)
+        if self._config.discovery.is_enabled:
+            from petcd.server.start.discovery.methods import discovered  # optional part
+
+            state.enter(Phase.BOOTSTRAPPING, "discovering the initial members")
+            self._config = await discovered(self._config, self._log)
         state.enter(Phase.LOADING)
         data_dir = self._lock()
         peers = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)

@@ -27,11 +27,6 @@ from petcd.server.start.discovery.v3 import V3Registry
 from petcd.storage.wal.log import Wal
 
 
-def is_wanted(discovery: DiscoveryConfig) -> bool:
-    """Return whether any discovery flag is set."""
-    return bool(discovery.url or discovery.endpoints or discovery.srv_domain)
-
-
 async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
     """Return the configuration with the discovered initial cluster, which includes this member.
 
@@ -39,7 +34,7 @@ async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
     the member has run before. Raises DiscoveryFailed.
     """
     discovery = config.discovery
-    if not is_wanted(discovery):
+    if not discovery.is_enabled:
         return config
     wal_dir = config.wal_dir or os.path.join(config.data_dir, "member", "wal")
     if Wal.exists(wal_dir):
@@ -69,7 +64,7 @@ async def discovered_by_proxy(config: ServerConfig, log: Log) -> ServerConfig:
     Unlike a member, a proxy does not register itself with the discovery service.
     """
     discovery = config.discovery
-    if not is_wanted(discovery):
+    if not discovery.is_enabled:
         return config
     if discovery.srv_domain:
         return replace(config, initial_cluster=await _from_dns(config, log, as_member=False))
