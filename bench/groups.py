@@ -14,6 +14,7 @@ from bench.h2load import (
     LoadFailed,
     Shape,
     available,
+    median,
     put_load,
     range_load,
 )
@@ -30,6 +31,7 @@ from testkit.servers import has_v2, running
 
 SHAPES = ((1, 1), (10, 20), (100, 10))
 WARM_UP = Shape(2_000, 10, 20)
+STARTS = 7
 
 Values = dict[str, float]
 Say = Callable[[str], None]
@@ -177,6 +179,16 @@ async def v2(kind: str, sizes: Sizes, say: Say) -> Values:
     return values
 
 
+async def empty_start(kind: str, sizes: Sizes, say: Say) -> Values:
+    """The CPU time of a member without data, from the start of its process to its first read."""
+    say("starting empty members")
+    cpu_s = []
+    for _ in range(1 + STARTS):
+        async with running(kind) as server:
+            cpu_s.append(server.usage().cpu_s)
+    return {"start-cpu": median(cpu_s[1:])}  # The first start caches the bytecode.
+
+
 async def ctl(kind: str, sizes: Sizes, say: Say) -> Values:
     """Each server's own etcdctl, from start to exit."""
     both = has_v2(kind)
@@ -253,6 +265,7 @@ GROUPS = (
     ),
     Group("v2", "the v2 API over HTTP/1.1, 50 connections: PUT, GET, listings", v2),
     Group("ctl", "etcdctl get, from start to exit", ctl),
+    Group("start", "the CPU time that an empty member needs to start", empty_start),
     Group("gateway", "the JSON gateway, 50 connections: put and range of one key", gateway),
     Group("cluster", "three members: put and range at the leader and at a follower", cluster),
     Group("login", "one client's put latency while 1,000 clients log in each second", login),

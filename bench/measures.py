@@ -192,6 +192,7 @@ MEASURES = (
     wait("gateway-range-cpu", "JSON get, CPU per request"),
     start("ctl-get", "etcdctl get, start to exit"),
     start("ctl-get-v2", "etcdctl get (v2), start to exit"),
+    within("start-cpu", "start of an empty member, CPU time", 0.3),
     rate("leader-put", "3 members: put at the leader, 10 x 20", 1.0, 1.5),
     wait("leader-put-p99", "3 members: put at the leader, p99"),
     wait("leader-put-cpu", "3 members: leader CPU per put"),
