@@ -35,8 +35,8 @@ READY = "ready"
 # a process that the child started can keep the pipe open.
 POLL_INTERVAL_S = 0.2
 READ_BYTES = 1 << 16
-# systemd must receive notifications only from the application.
-_OMITTED_VARIABLES = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")
+# systemd must receive notifications only from the application. The child reads no ETCD_* variable.
+_OMITTED_VARIABLES = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "ETCD_ROOT_PASSWORD")
 
 # `Popen` waits for the end of a pipe, which a fork by another thread would keep open.
 _SPAWNING = threading.RLock()

@@ -17,7 +17,13 @@ _CLUSTER = {"heartbeat_interval": 20, "election_timeout": 200}
 _ALL = {"bcrypt_cost": 4}
 # The etcd flags that a test server rejects. Each flag maps to the `petcd.Server` argument to use
 # instead, or to "" if there is no such argument.
-_REJECTED = {"auto_tls": "tls", "proxy": "", "force_new_cluster": "", "bootstrap_only": ""}
+_REJECTED = {
+    "auto_tls": "tls",
+    "initial_root_password_file": "users",
+    "proxy": "",
+    "force_new_cluster": "",
+    "bootstrap_only": "",
+}
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ _INSTEAD = {
     "members": "run one petcd.Server for each member, with initial_cluster= or join=",
     "port": "use listen_client_urls=",
     "tls": "use cert_file= and key_file=, or auto_tls=True, with https URLs",
-    "users": "create the users with client.users",
+    "users": "set initial_root_password_file=, or create the users with client.users",
 }
 _ADVERTISED = {
     "listen_client_urls": "advertise_client_urls",

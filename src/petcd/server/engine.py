@@ -54,6 +54,7 @@ from petcd.server.integrity.resignation import fatal_errors
 from petcd.server.integrity.scrub import Scrub
 from petcd.server.lease_renewal import Leases
 from petcd.server.login.empty_passwords import EmptyPasswordCheck
+from petcd.server.login.initial_password import InitialPassword
 from petcd.server.login.logins import Logins
 from petcd.server.login.passwords import PasswordHashing
 from petcd.server.login.tokens import Tokens
@@ -516,17 +517,24 @@ class Engine:
         """
         self.peers.assume(hosts)
         config, runtime = self._config, self.runtime
+        ready = InitialPassword(
+            password=config.initial_root_password,
+            runtime=runtime,
+            proposals=self.proposals,
+            loop=self._environment.loop,
+            log=self._log,
+            die=self._die,
+            done=published,
+        ).run
         self._publication = Publication(
             member=self.member,
             propose=runtime.propose,
             next_request_id=runtime.next_request_id,
             name=config.name,
             client_urls=config.advertise_client_urls,
-            # If this member is the only voter, it sets the cluster version first and then calls the
-            # `published` callback. Otherwise it calls `published` immediately, and the leader sets
-            # the cluster version.
+            # A sole voter sets the cluster version first. Other members leave that to the leader.
             done=lambda: (
-                self.cluster_version.decide(published) if self.member.is_sole_voter else published()
+                self.cluster_version.decide(ready) if self.member.is_sole_voter else ready()
             ),
         )
         self.timers.start()

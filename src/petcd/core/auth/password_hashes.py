@@ -12,6 +12,10 @@ from petcd.core.auth.errors import InvalidPasswordHash
 
 _BCRYPT: Final = re.compile(rb"\$2[abxy]\$(0[4-9]|[12][0-9]|3[01])\$[./A-Za-z0-9]{53}")
 _BASE64: Final = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
+# bcrypt reads at most this many bytes of a password. Setting a longer password is rejected. At
+# login, a longer password is truncated instead, because older etcd and petcd versions accepted such
+# passwords and stored the hash of the truncated password.
+PASSWORD_BYTES_MAX = 72
 
 
 def unmatchable_hash(cost: int = 10) -> bytes:

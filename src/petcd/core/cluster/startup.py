@@ -50,6 +50,7 @@ class Candidate(NamedTuple):
     name: str
     peer_urls: tuple[str, ...]
     nonce: str
+    has_root_password: bool = False
 
 
 class Report(NamedTuple):
@@ -128,6 +129,8 @@ def decide_bootstrap(own: Candidate, expected: int, responses: Responses) -> Dec
         why = f"--bootstrap-expect is {expected}, but the --join URLs lead to {len(found)} members"
     elif len({candidate.name for candidate in found}) < expected or len(set(urls)) < len(urls):
         why = "each member needs its own --name and --initial-advertise-peer-urls"
+    elif 0 < len(lacking := [c.name for c in found if not c.has_root_password]) < expected:
+        why = f"{', '.join(lacking)} must have an initial root password, as the other members do"
     elif others := [r.candidate.name for r in reports if r.candidate and r.sees != seen]:
         why = (
             f"{', '.join(others)} must reach the same members; "

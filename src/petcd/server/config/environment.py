@@ -8,6 +8,7 @@ from petcd.base.saved_text import variables
 from petcd.server.config.flag import Flag
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
+from petcd.server.config.password_sources import ROOT_VARIABLES
 
 
 def apply_environment(settings: Settings, environment: Mapping[str, str]) -> list[str]:
@@ -20,7 +21,7 @@ def apply_environment(settings: Settings, environment: Mapping[str, str]) -> lis
     notes = []
     for variable, text in sorted(variables(environment, "ETCD_").items()):
         text = text.strip()
-        if variable == "ETCD_VERSION" or not text:
+        if variable in ("ETCD_VERSION", *ROOT_VARIABLES) or not text:
             continue
         flag = by_variable.get(variable)
         if flag is None:

@@ -187,6 +187,15 @@ SECURITY = (
 
 AUTH = (
     Flag(
+        "initial-root-password-file",
+        Kind.TEXT,
+        "",
+        "Path to a file with the root password of a new cluster, which then starts with "
+        "authentication enabled. Never changes an existing cluster. --join logs in with this "
+        "password by default. Alternatives: ETCD_ROOT_PASSWORD and ETCD_ROOT_PASSWORD_FILE.",
+        note="petcd only",
+    ),
+    Flag(
         "auth-token",
         Kind.TEXT,
         "simple",

@@ -25,8 +25,10 @@ from petcd.server.config.fallbacks import apply_fallbacks
 from petcd.server.config.feature_gates import GATES, apply_gates
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
+from petcd.server.config.flag_values import is_secure
 from petcd.server.config.log_flags import Rotation, log_rotation
 from petcd.server.config.overload_flags import read_limits
+from petcd.server.config.password_sources import initial_root_password
 from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
 from petcd.transport.tls.contexts import TlsSettings
 
@@ -208,6 +210,7 @@ class ServerConfig:
     discovery: DiscoveryConfig
     tracing: TracingConfig | None
     backup: BackupConfig | None
+    initial_root_password: str = field(default="", repr=False)
     notes: tuple[str, ...] = field(default=(), compare=False)
 
     @property
@@ -244,7 +247,20 @@ def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> Ser
     notes += notes_on_tokens(settings)
     notes += reject_unsupported(settings) + notes_on_tls(settings)
     check(settings)
-    return build(settings, notes)
+    config, password = build(settings, notes), initial_root_password(settings, environment)
+    if password and not (config.join.user or settings.text("join-cert-file")):
+        config = replace(config, join=_as_root(config.join, password))
+    return replace(config, initial_root_password=password)
+
+
+def _as_root(join: JoinConfig, password: str) -> JoinConfig:
+    """Return `join` with the root user's credentials. Raises ConfigError."""
+    if not join.verify and any(map(is_secure, join.urls)):
+        raise ConfigError(
+            "--join cannot send the root password to members with --auto-tls, whose certificates "
+            "cannot be verified; use --cert-file and --join-trusted-ca-file"
+        )
+    return replace(join, user="root", password=password)
 
 
 def _from_file(

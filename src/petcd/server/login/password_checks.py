@@ -21,12 +21,12 @@ from typing import Final
 from petcd.api.service_host import PasswordLogin
 from petcd.core.auth import AuthStore
 from petcd.core.auth.errors import LoginFailed, NotEnabled
-from petcd.core.auth.password_hashes import bcrypt_cost, unmatchable_hash
+from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX, bcrypt_cost, unmatchable_hash
 from petcd.core.auth.store import ROOT
 from petcd.core.member.errors import TooManyRequests
 from petcd.server.login.failures import Failures
 from petcd.server.login.fair_queue import FairQueue
-from petcd.server.login.passwords import BYTES_MAX, matches
+from petcd.server.login.passwords import matches
 from petcd.server.process.loop_and_clocks import Loop, Worker
 from petcd.wire.walking import text_bytes
 
@@ -77,7 +77,7 @@ class PasswordChecks:
         The digest also covers `stored`, the user's bcrypt hash, so that a password change
         invalidates the cached digest.
         """
-        secret = text_bytes(password)[:BYTES_MAX]
+        secret = text_bytes(password)[:PASSWORD_BYTES_MAX]
         return hashlib.blake2b(stored + b"\0" + secret, key=self._key, digest_size=32).digest()
 
     # -- scheduling --------------------------------------------------------------------------------

@@ -6,15 +6,12 @@ import bcrypt
 
 from petcd.api.service_host import ContextT, Done
 from petcd.core.auth.errors import PasswordTooLong
+from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX
 from petcd.server.durability.long_jobs import LongJobs
 from petcd.wire.walking import text_bytes
 
 # etcd's default bcrypt cost. One hash takes about 60 ms.
 COST = 10
-# bcrypt reads at most this many bytes of a password. Setting a longer password is rejected. At
-# login, a longer password is truncated instead, because older etcd and petcd versions accepted such
-# passwords and stored the hash of the truncated password.
-BYTES_MAX = 72
 
 
 def hash_password(password: str) -> bytes:
@@ -24,13 +21,13 @@ def hash_password(password: str) -> bytes:
 
 def hash_at(password: str, cost: int) -> bytes:
     """Hash a password with a random salt. Each step of `cost` (--bcrypt-cost) doubles the time."""
-    return bcrypt.hashpw(text_bytes(password)[:BYTES_MAX], bcrypt.gensalt(cost))
+    return bcrypt.hashpw(text_bytes(password)[:PASSWORD_BYTES_MAX], bcrypt.gensalt(cost))
 
 
 def matches(password: str, stored: bytes) -> bool:
     """Return whether `password` matches the stored hash. A malformed hash matches nothing."""
     try:
-        return bcrypt.checkpw(text_bytes(password)[:BYTES_MAX], stored)
+        return bcrypt.checkpw(text_bytes(password)[:PASSWORD_BYTES_MAX], stored)
     except ValueError:
         return False
 
@@ -44,7 +41,7 @@ class PasswordHashing:
 
     def hash(self, password: str, finish: Done[ContextT, bytes], context: ContextT) -> None:
         """Call `finish(context, outcome)` with the hash or an error such as PasswordTooLong."""
-        if len(text_bytes(password)) > BYTES_MAX:
+        if len(text_bytes(password)) > PASSWORD_BYTES_MAX:
             finish(context, PasswordTooLong())
             return
 

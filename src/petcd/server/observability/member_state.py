@@ -90,7 +90,9 @@ class MemberState:
             applied_index=member.applied_index,
         )
         is_forming = not all(peer.client_urls for peer in member.membership.members())
-        if self.initial and is_forming and not member.applier.users.enabled:
+        # With authentication, only the initial members themselves may learn their names and URLs.
+        is_initial = any(each.nonce in query.get("nonce", ()) for each in self.initial)
+        if self.initial and is_forming and (is_initial or not member.applier.users.enabled):
             body["initial"] = self.initial
         return {**body, **_about_requester(member, query)} if "member" in query else body
 

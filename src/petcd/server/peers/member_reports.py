@@ -89,7 +89,10 @@ def _report(body: Any) -> Report:
 
 def read_candidates(rows: Iterable[Any]) -> tuple[Candidate, ...]:
     """Convert decoded JSON to candidates. Raises ValueError and TypeError."""
-    return tuple(Candidate(str(name), tuple(map(str, urls)), str(n)) for name, urls, n in rows)
+    return tuple(
+        Candidate(str(name), tuple(map(str, urls)), str(nonce), rest == [True])
+        for name, urls, nonce, *rest in rows
+    )
 
 
 class Waiting:

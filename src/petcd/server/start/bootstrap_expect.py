@@ -46,13 +46,16 @@ async def agree_on_members(
     """
     nonce, expected = _read(config)[0] or secrets.token_hex(16), config.bootstrap_expect
     _write(config, nonce=nonce)
-    own = Candidate(config.name, tuple(sorted(config.initial_advertise_peer_urls)), nonce)
+    urls = tuple(sorted(config.initial_advertise_peer_urls))
+    own = Candidate(config.name, urls, nonce, bool(config.initial_root_password))
     state.candidate = own
     state.enter(Phase.BOOTSTRAPPING)
     waiting = Waiting(state, Phase.BOOTSTRAPPING, log, "waiting to join or bootstrap the cluster")
     async with join_client(config.join) as client:
         while True:
-            responses = await fetch_reports(client, config.join.urls, config.request_timeout_s)
+            responses = await fetch_reports(
+                client, config.join.urls, config.request_timeout_s, f"nonce={nonce}"
+            )
             decision = decide_bootstrap(own, expected, responses)
             if decision.action is not Action.WAIT:
                 state.is_empty = False

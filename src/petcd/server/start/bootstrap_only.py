@@ -15,11 +15,13 @@ from dataclasses import replace
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.startup import bootstrap_obstacle
 from petcd.core.cluster.v2_store import MemberRecords
+from petcd.core.member.initial_auth import LOCKED, auth_entries
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
+from petcd.server.login.passwords import hash_at
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.start.bootstrap import check_unused, has_run
@@ -53,6 +55,10 @@ async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines)
         start = await first_start(config, peers, log)
         shutil.rmtree(member_path)
     identity, entries = start.identity, _first_entries(start.initial_members)
+    password, root_hash = config.initial_root_password, LOCKED
+    if password and len(start.initial_members) == 1:
+        root_hash = hash_at(password, config.auth.bcrypt_cost)
+    entries += auth_entries(identity.ClusterID, start.initial_members, root_hash)
     write_member_dir(
         config.data_dir,
         config.wal_dir,

@@ -76,10 +76,18 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
     members = bootstrap_members(config)
     local = next(member for member in members if member.name == config.name)
     await _check_advertised(config, local.peer_urls, log)
-    identity = identity_of(config, members)
+    with_auth = bool(config.initial_root_password)
+    identity = identity_of(config, members, with_auth=with_auth)
     urls = remote_urls(members, config.name)
     for running in await clusters_at(client, urls, identity.ClusterID):
         check_never_ran(running, local.id)
+        if running.cluster_id == identity_of(config, members, with_auth=not with_auth).ClusterID:
+            raise ConfigError(
+                f"another initial member was bootstrapped {'without' if with_auth else 'with'} an "
+                "initial root password, unlike this member; give --initial-root-password-file to "
+                "all initial members or to none, or use --initial-cluster-state=existing to join "
+                "the running cluster as it is"
+            )
     return FirstStart(identity, tuple(members), ())
 
 

@@ -6,7 +6,8 @@ All initial members get the same flag value and token, so each derives the same 
 from collections.abc import Iterable, Sequence
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
-from petcd.core.cluster import MemberInfo, cluster_id, member_id
+from petcd.core.cluster import MemberInfo, member_id
+from petcd.core.member.initial_auth import initial_cluster_id
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.wire.internal import Metadata
@@ -87,10 +88,15 @@ def is_outdated(config: ServerConfig, members: Iterable[MemberInfo]) -> bool:
     return {url for of_member in given.values() for url in of_member} != urls
 
 
-def identity_of(config: ServerConfig, members: Sequence[MemberInfo]) -> Metadata:
-    """Return the local member ID and the cluster ID, given the initial members."""
+def identity_of(
+    config: ServerConfig, members: Sequence[MemberInfo], *, with_auth: bool = False
+) -> Metadata:
+    """Return the local member ID and the cluster ID, given the initial members.
+
+    `with_auth` is whether the cluster is bootstrapped with an initial root password.
+    """
     local = next(member.id for member in members if member.name == config.name)
-    return Metadata(NodeID=local, ClusterID=cluster_id(member.id for member in members))
+    return Metadata(NodeID=local, ClusterID=initial_cluster_id(members, with_auth=with_auth))
 
 
 def bootstrap_members_of(config: ServerConfig, identity: Metadata) -> list[MemberInfo]:
@@ -104,4 +110,5 @@ def bootstrap_members_of(config: ServerConfig, identity: Metadata) -> list[Membe
     if config.join.urls and config.name not in parse_initial_cluster(config.initial_cluster):
         return []
     members = bootstrap_members(config)
-    return members if identity_of(config, members) == identity else []
+    possible = [identity_of(config, members, with_auth=each) for each in (False, True)]
+    return members if identity in possible else []

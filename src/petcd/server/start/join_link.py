@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
-from petcd.base.saved_text import UnreadableText, decode
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.credentials import Credentials
@@ -22,6 +21,7 @@ from petcd.client.tls import ClientTls, TlsError
 from petcd.core.cluster import MemberInfo
 from petcd.server.autopilot.links import LINKS_PATH
 from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.password_sources import read_password_file
 from petcd.server.config.settings import JoinConfig, ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
@@ -35,7 +35,6 @@ from petcd.transport.http1.response import ExchangeFailed
 from petcd.wire.cluster import MemberListResponse
 from petcd.wire.codec import DecodeError
 
-PASSWORD_BYTES_MAX = 4096
 # The time limit for listing the members, in addition to one election timeout. The limit is short,
 # because a --join URL may belong to a process that accepts connections but does not serve yet.
 LIST_TIMEOUT_S = 1.0
@@ -189,16 +188,4 @@ def _password(join: JoinConfig) -> str:
     """Return --join-password, or the only line of --join-password-file. Raises ConfigError."""
     if not join.password_file:
         return join.password
-    try:
-        with open(join.password_file, "rb") as file:
-            data = file.read(PASSWORD_BYTES_MAX + 1)
-        text = decode(data) if len(data) <= PASSWORD_BYTES_MAX else ""
-    except (OSError, UnreadableText) as error:
-        why = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError(f"cannot read --join-password-file {join.password_file}: {why}") from None
-    lines = [line for line in text.split("\n") if line.strip()]
-    if len(lines) != 1:
-        raise ConfigError(
-            f"--join-password-file {join.password_file} must contain only the password, on one line"
-        )
-    return lines[0]
+    return read_password_file("--join-password-file", join.password_file)

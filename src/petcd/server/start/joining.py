@@ -285,7 +285,8 @@ def _explain(error: ClientError) -> str:
         raise ConfigError(
             f"cannot join the cluster: {error.message}. Authentication is enabled, so --join needs "
             "a user with the root role: set --join-user and --join-password-file, or pass that "
-            "user's certificate in --join-cert-file and --join-key-file"
+            "user's certificate in --join-cert-file and --join-key-file. Without these flags, "
+            "--initial-root-password-file or ETCD_ROOT_PASSWORD must have root's current password"
         )
     if isinstance(error, errors.Unimplemented):
         raise ConfigError(_not_a_member(error.message))

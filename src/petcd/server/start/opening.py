@@ -17,6 +17,7 @@ from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.lease import Lessor, ttl_s_min
 from petcd.core.member import Applier, Member
 from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.initial_auth import auth_entries
 from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
 from petcd.core.member.quota import Quota
 from petcd.core.mvcc.store import Store
@@ -24,7 +25,7 @@ from petcd.core.raft.config import Config
 from petcd.core.raft.rawnode import RawNode
 from petcd.core.raft.start import Peer
 from petcd.core.raft.storage import MemoryStorage
-from petcd.core.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
+from petcd.core.raft.types import ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata
 from petcd.server.config.settings import ServerConfig
 from petcd.server.login.passwords import hash_password
 from petcd.server.start.force_new_cluster import (
@@ -145,7 +146,7 @@ class Opening:
         """Build a member that has run before.
 
         `start` is (index, term) of the snapshot record at which `replay` begins. The callback
-        `members` is called only if the previous process died before writing any entry to the WAL.
+        `members` is called only if the previous process died before its first WAL write completed.
         The callback returns the initial members, or an empty sequence if this member joined an
         existing cluster.
 
@@ -164,12 +165,18 @@ class Opening:
         storage = MemoryStorage()
         conf_state = load_conf_state(backend)
         identity = Metadata.decode(replay.metadata)
+        held = replay.hard_state
+        is_new = not conf_state.voters and held.is_empty()
+        # A torn first write leaves only some of the bootstrap entries, so write them all again.
+        if is_new and all(e.term == 1 for e in replay.entries) and (initial := members(identity)):
+            return self.found(wal, backend, identity, initial)
         # The WAL is not synced when only the commit index changes, so the commit index in the WAL
         # can be lower than the database's applied index. Every applied entry was committed, so use
         # the higher of the two.
-        held = replay.hard_state
         commit = max(held.commit, applied_index)
         entries, hard_state = replay.entries, _with_last_entry_term(held, replay.entries, commit)
+        if self._config.initial_root_password and not start[0] and hard_state.term == 1:
+            _check_bootstrapped_with_auth(entries[:commit])
         added: list[Entry] = []
         forced = None
         if self._config.force_new_cluster:
@@ -190,11 +197,7 @@ class Opening:
             # acknowledges entries in that term.
             wal.save(hard_state, added)
             wal.sync()
-        is_new = not replay.entries and not conf_state.voters and held.is_empty()
-        initial_members = members(identity) if is_new else ()
-        if initial_members:
-            bootstrap(member, initial_members)
-        checksum = identity.restored_checksum
+        is_new, checksum = is_new and not replay.entries, identity.restored_checksum
         return Opened(
             member, wal, backend, quota, start[0], is_new, forced=forced, restored_checksum=checksum
         )
@@ -258,6 +261,16 @@ class Opening:
         return member, quota
 
 
+def _check_bootstrapped_with_auth(committed: Sequence[Entry]) -> None:
+    """Raise DataUnusable if a member that has never seen an election would form an open cluster."""
+    if committed and committed[-1].type != EntryType.NORMAL:
+        raise DataUnusable(
+            "this member has an initial root password, but its data directory was bootstrapped "
+            "without one, so the new cluster would have no authentication; the directory has no "
+            "keys yet, so delete it and bootstrap again with the password"
+        )
+
+
 def _with_last_entry_term(held: HardState, entries: Sequence[Entry], commit: int) -> HardState:
     """Return a copy of the stored hard state `held` whose commit index is `commit`.
 
@@ -286,6 +299,10 @@ def wal_start(backend: Backend, directory: str, files: Files | None = None) -> t
 
 
 def bootstrap(member: Member, members: Sequence[MemberInfo]) -> None:
-    """Append one configuration entry per initial member to the Raft log."""
+    """Append the committed entries with which all initial members start to the Raft log."""
     by_id = sorted(members, key=lambda info: info.id)
     member.node.bootstrap([Peer(info.id, info.to_json()) for info in by_id])
+    if entries := auth_entries(member.membership.cluster_id, members):
+        log = member.node.raft.log
+        log.append(entries)
+        log.commit_to(entries[-1].index)

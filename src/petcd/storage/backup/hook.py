@@ -19,6 +19,7 @@ from contextlib import suppress
 from typing import Final
 
 from petcd.base.go_text.redaction import redact_urls
+from petcd.base.saved_text import MARK
 
 # The most files that wait for the command. At one segment per second, that is several hours. Most
 # segments are merged sooner, and the command then runs for the merged file instead.
@@ -71,7 +72,7 @@ def _inherited_variables() -> dict[str, str]:
     """Return the environment without etcd's credentials. A user can be `NAME:PASSWORD`."""
     variables = {}
     for name, value in os.environ.items():
-        if not name.startswith(("ETCD_", "ETCDCTL_")):
+        if not name.removeprefix(MARK).startswith(("ETCD_", "ETCDCTL_")):
             variables[name] = value
         elif not name.endswith(("_PASSWORD", "_USER", "_USERNAME")):
             variables[name] = redact_urls(value)

@@ -1,0 +1,85 @@
+"""Reads passwords from files and environment variables. No error message quotes a password."""
+
+import unicodedata
+from collections.abc import Mapping
+
+from petcd.base.saved_text import UnreadableText, decode, from_os, variables
+from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX
+from petcd.server.config.flag_table import FLAGS
+from petcd.server.config.flag_texts import ConfigError, Settings
+
+FILE_BYTES_MAX = 4096
+_FLAG = FLAGS["initial-root-password-file"]
+_TEXT_VARIABLE = "ETCD_ROOT_PASSWORD"
+# The variables of Bitnami's etcd image. They have no flags.
+ROOT_VARIABLES = (_TEXT_VARIABLE, "ETCD_ROOT_PASSWORD_FILE")
+
+
+def read_password_file(source: str, path: str) -> str:
+    """Return the only line of the file that the flag or variable `source` names.
+
+    Raises ConfigError.
+    """
+    try:
+        with open(path, "rb") as file:
+            data = file.read(FILE_BYTES_MAX + 1)
+        if len(data) > FILE_BYTES_MAX:
+            raise ConfigError(f"{source} {path} must contain only the password, on one line")
+        return _only_line(f"{source} {path}", decode(data))
+    except (OSError, UnreadableText) as error:
+        why = error.strerror if isinstance(error, OSError) else error
+        raise ConfigError(f"cannot read {source} {path}: {why}") from None
+
+
+def _only_line(source: str, text: str) -> str:
+    lines = [line for line in text.split("\n") if line.strip()]
+    if len(lines) != 1:
+        found = f"has {len(lines)} lines" if lines else "is empty"
+        raise ConfigError(f"{source} must contain only the password, on one line, but {found}")
+    return lines[0]
+
+
+def initial_root_password(settings: Settings, environment: Mapping[str, str]) -> str:
+    """Return the root password for a new cluster, or "" if no source is set. Raises ConfigError."""
+    found = variables(environment, "ETCD_")
+    given = {name: found[name] for name in ROOT_VARIABLES if name in found}
+    if _FLAG.name in settings.given or _FLAG.variable in found:
+        given[f"--{_FLAG.name}"] = settings.text(_FLAG.name)
+    if not given:
+        return ""
+    passwords = {source: _read(source, text) for source, text in given.items() if text.strip()}
+    if not passwords:
+        # A deployment template whose secret is missing must not produce an open cluster.
+        raise ConfigError(
+            f"{min(given)} is set but empty; give it a value, or unset it to start without "
+            "authentication"
+        )
+    if len(set(passwords.values())) > 1:
+        raise ConfigError(f"{' and '.join(passwords)} give different passwords; set only one")
+    source, password = passwords.popitem()
+    if not (settings.text("auth-token").partition(",")[0] or settings.value("client-cert-auth")):
+        raise ConfigError(
+            f"{source} cannot be used with an empty --auth-token, because no client could log in"
+        )
+    return password
+
+
+def _read(source: str, text: str) -> str:
+    """Return the password of one source. Reject a password that would lock its owner out."""
+    if source == _TEXT_VARIABLE:
+        password = _only_line(source, from_os(text).replace("\r\n", "\n"))
+    else:
+        password = read_password_file(source, text.strip())
+        source += f" {text.strip()}"
+    categories = set(map(unicodedata.category, password))
+    if "Cs" in categories:
+        why = "is not UTF-8; use a text password"
+    elif password != password.strip():
+        why = "starts or ends with whitespace; remove the whitespace"
+    elif categories & {"Cc", "Cf"}:
+        why = "contains a control character or an invisible character; remove that character"
+    elif len(password.encode()) > PASSWORD_BYTES_MAX:
+        why = f"is too long; use at most {PASSWORD_BYTES_MAX} bytes"
+    else:
+        return password
+    raise ConfigError(f"the password in {source} {why}")
