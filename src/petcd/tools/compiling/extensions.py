@@ -1,4 +1,4 @@
-"""Builds the modules in `hot_modules` as C extensions, with mypyc and a C compiler on all cores.
+"""Builds the modules in `hot_modules` as C extensions, with mypyc and parallel C compilers.
 
     petcd/**/*.py  -- mypyc -->  one C file per module  -->  translation units of several files
     units          -- cc    -->  one shared library, and a small extension per module that loads it
@@ -9,7 +9,7 @@ per module would parse the same half megabyte of declarations a hundred times.
 This module runs only during builds, where setuptools and mypy are installed.
 """
 
-import os
+import math
 import sys
 import sysconfig
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -21,6 +21,7 @@ from setuptools import Extension
 from setuptools.command.build_ext import build_ext
 from setuptools.errors import CompileError, ExecError
 
+from petcd.server.process.cgroups import processors
 from petcd.tools.compiling.hot_modules import HOTTEST, hot_paths
 
 # These flags make mypy ignore missing imports, because a build environment lacks some of petcd's
@@ -91,7 +92,7 @@ class CompileOnAllCores(build_ext):
     def build_extensions(self) -> None:
         """Compiles the object files, then lets setuptools link them."""
         self._compile_header()
-        cores = os.cpu_count() or 1
+        cores = math.ceil(processors())  # a container sees more CPUs than its quota lets it use
         with ThreadPoolExecutor(cores) as pool:
             futures = [
                 [pool.submit(self._compile, extension, source) for source in extension.sources]
