@@ -14,6 +14,27 @@ variable. rpm passes the number of versions that will remain installed in $1: 1 
 installation and 0 on final removal.
 """
 
+from petcd.tools.cluster_files.systemd_files import HARDENING
+
+UNRESTRICTED_FILE = "/etc/systemd/system/etcd.service.d/00-unrestricted.conf"
+_DEFAULTS = {name: "no" if value == "yes" else "" for name, value in HARDENING.items()}
+_DEFAULTS |= {"CapabilityBoundingSet": "~", "ProtectProc": "default"}
+_UNRESTRICTED = "\n".join(f"{name}={value}" for name, value in _DEFAULTS.items())
+# An upgrade restarts the member unattended. A backup hook that calls sudo, or a drop-in with
+# User=root, works under the unit of 0.2.0 and would fail under the hardened unit.
+KEEP_UNRESTRICTED = f"""\
+    unit="$DPKG_ROOT/usr/lib/systemd/system/etcd.service"
+    if [ -e "$unit" ] && ! grep -q '^NoNewPrivileges=' "$unit" \\
+        && [ ! -e "$DPKG_ROOT/etc/systemd/system/etcd.service" ]; then
+        mkdir -p "$DPKG_ROOT/etc/systemd/system/etcd.service.d"
+        cat >"$DPKG_ROOT{UNRESTRICTED_FILE}" <<END
+# Written by a petcd upgrade. Delete this file to enable the hardening of etcd.service.
+[Service]
+{_UNRESTRICTED}
+END
+        echo "petcd: the service keeps its previous permissions; to harden it, delete"
+        echo "petcd: {UNRESTRICTED_FILE}"
+    fi"""
 FORGET = """\
     # A distribution's etcd that was removed leaves behind that it starts at boot. That would start
     # petcd now. An administrator's own unit stays as it is.
@@ -56,6 +77,8 @@ DEB = {
 if [ "$1" = install ]; then
 {FORGET}
 {LINK_DATA}
+elif [ "$1" = upgrade ]; then
+{KEEP_UNRESTRICTED}
 fi""",
     "postinst": f"""\
 if [ "$1" = configure ]; then
@@ -75,6 +98,9 @@ if [ "$1" = remove ]; then
     {STOP}
 fi""",
     "postrm": f"""\
+if [ "$1" = purge ]; then
+    rm -f "$DPKG_ROOT{UNRESTRICTED_FILE}"
+fi
 {RELOAD}
 if [ "$1" = purge ] && [ -e "$DPKG_ROOT/var/lib/etcd" ]; then
     echo "petcd: the data in /var/lib/etcd was not deleted"
@@ -84,6 +110,8 @@ RPM = {
     "pre": f"""\
 if [ "$1" = 1 ]; then
 {FORGET}
+else
+{KEEP_UNRESTRICTED}
 fi""",
     "post": f"""\
 {MAKE_USER}

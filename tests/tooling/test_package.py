@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from package import deb, man_pages, rpm, tree
+from package import deb, man_pages, rpm, scripts, tree
 from package.environment import HOME, PACKAGES, PYTHON, compile_bytecode
 from package.tree import Contents
 from petcd.cli.container import etcd_arguments
 from petcd.cli.petcd_commands import ROOT as PETCD
 from petcd.server.config.settings import load_config
-from petcd.tools.cluster_files.systemd_files import STATE_DIR
+from petcd.tools.cluster_files.systemd_files import HARDENING, STATE_DIR
 from petcd.tools.compiling.wheel import description, pack
 from petcd.version import PETCD_VERSION
 
@@ -148,6 +148,21 @@ def test_settings_and_data_outlive_upgrades_and_removals(
     assert not (tmp_path / HOME).exists()
     assert "the data in /var/lib/etcd was not deleted" in dpkg("--purge", "petcd")
     assert data.exists() and not settings.exists()
+
+
+def test_an_upgrade_does_not_restrict_a_service_that_ran_without_hardening(
+    package: Path, dpkg: Callable[..., str], tmp_path: Path
+) -> None:
+    unit = tmp_path / "usr/lib/systemd/system/etcd.service"
+    drop_in = tmp_path / scripts.UNRESTRICTED_FILE.lstrip("/")
+    for _ in ("installation", "upgrade"):
+        dpkg("--install", str(package))
+        assert not drop_in.exists()
+    unit.write_text(re.sub(rf"(?m)^({'|'.join(HARDENING)})=.*\n", "", unit.read_text()))
+    assert scripts.UNRESTRICTED_FILE in dpkg("--install", str(package))
+    assert "\n[Service]\nNoNewPrivileges=no\n" in drop_in.read_text()
+    dpkg("--purge", "petcd")
+    assert not drop_in.exists()
 
 
 @pytest.mark.parametrize(

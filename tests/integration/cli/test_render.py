@@ -1,6 +1,7 @@
 """`petcd render`: the files, and that what they say is what etcd reads."""
 
 import shlex
+import shutil
 import subprocess
 
 import pytest
@@ -81,6 +82,15 @@ def test_systemd_has_nothing_to_say_against_the_unit(tmp_path):
     except FileNotFoundError:
         pytest.skip("there is no systemd here")
     assert not [line for line in done.stderr.splitlines() if "etcd.service" in line]
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
+def test_systemd_rates_the_exposure_of_the_unit_at_most_3_of_10(tmp_path):
+    path = tmp_path / "etcd.service"
+    path.write_text(unit("/bin/true"))
+    command = ["systemd-analyze", "security", "--offline=yes", "--threshold=30", str(path)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_files_are_written_where_asked_one_environment_for_each_member(tmp_path, capsys):

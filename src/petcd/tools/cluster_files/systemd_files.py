@@ -21,10 +21,36 @@ STATE_DIR = "/var/lib/etcd/"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 CONFIG_MODE = 0o600
 """The environment file can hold passwords. systemd reads it as root, not as the service's user."""
+# Data, backups, logs and sockets can be in any directory that the user may write, so these settings
+# omit ProtectSystem=strict, ProtectHome, PrivateTmp and RemoveIPC. Metrics read /proc/stat, which
+# ProcSubset would hide. pyOpenSSL fails under MemoryDenyWriteExecute.
+HARDENING = {
+    "NoNewPrivileges": "yes",
+    "CapabilityBoundingSet": "CAP_NET_BIND_SERVICE",  # granted only by AmbientCapabilities
+    "ProtectSystem": "yes",
+    "ReadWritePaths": "-/usr/local",
+    "PrivateDevices": "yes",
+    "ProtectClock": "yes",
+    "ProtectControlGroups": "yes",
+    "ProtectHostname": "yes",
+    "ProtectKernelLogs": "yes",
+    "ProtectKernelModules": "yes",
+    "ProtectKernelTunables": "yes",
+    "ProtectProc": "invisible",
+    "LockPersonality": "yes",
+    "RestrictAddressFamilies": "AF_INET AF_INET6 AF_UNIX AF_NETLINK",  # getaddrinfo uses netlink
+    "RestrictNamespaces": "yes",
+    "RestrictRealtime": "yes",
+    "RestrictSUIDSGID": "yes",
+    "SystemCallArchitectures": "native",
+    "SystemCallFilter": "@system-service",
+    "SystemCallErrorNumber": "EPERM",  # a denied call fails, instead of killing the member
+}
 
 
 def unit(program: str) -> str:
     """Return the systemd unit that runs `program`."""
+    hardening = "\n".join(f"{name}={value}" for name, value in HARDENING.items())
     return f"""[Unit]
 Description=Etcd Server
 Documentation=https://etcd.io/docs/
@@ -44,6 +70,9 @@ RestartSec=10s
 # A new cluster is ready only when a majority of its members have started, which can take any time.
 TimeoutStartSec=infinity
 LimitNOFILE=65536
+
+# These restrictions also apply to the --backup-hook command, which therefore cannot use sudo.
+{hardening}
 
 [Install]
 WantedBy=multi-user.target
