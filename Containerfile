@@ -1,13 +1,24 @@
-# The petcd image. It needs only the wheels that `./dev wheel` builds:
-#     podman build -t petcd -f Containerfile dist        (or docker)
-# A compiled wheel works only with the Python version that built it: --build-arg PYTHON=3.12
+# The petcd image. Build it in the root of the repository:
+#     podman build -t petcd -f Containerfile .        (or docker, or buildah)
 ARG PYTHON=3.11
-FROM docker.io/library/python:${PYTHON}-slim
-COPY *.whl /wheels/
-# Install petcd from the local wheels, preferring a compiled wheel, and then its dependencies from
-# the package index. The commands go to /usr/local/bin, as in etcd's official image.
-RUN pip install --no-cache-dir --no-deps --no-index --find-links /wheels petcd \
-    && pip install --no-cache-dir petcd \
+ARG BASE=docker.io/library/python:${PYTHON}-slim
+
+# The first stage builds the wheels of petcd and of its dependencies.
+FROM ${BASE} AS build
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev
+COPY pyproject.toml README.md LICENSE /source/
+COPY src /source/src
+# With 1, the build fails if petcd cannot be compiled. With 0, it builds plain Python.
+ARG PETCD_COMPILE=1
+RUN pip wheel --no-cache-dir --wheel-dir /wheels /source
+
+FROM ${BASE}
+# The commands go to /usr/local/bin, as in etcd's official image. The base image has no bytecode
+# for the standard library, and the user etcd cannot write any, so it is generated here.
+RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
+    pip install --no-cache-dir --no-index --find-links /wheels petcd \
+    && python -m compileall -q -x '/(tests?|site-packages)/' \
+        "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
     && groupadd --system --gid 999 etcd \
     && useradd --system --uid 999 --gid etcd --no-create-home --home-dir /var/lib/etcd etcd \
     && install -d -o etcd -g etcd -m 700 /var/lib/etcd

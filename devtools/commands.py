@@ -110,6 +110,11 @@ def package(arguments: list[str]) -> int:
     exec_command([*command, str(chosen)], env)
 
 
+def image(arguments: list[str]) -> int:
+    ensure("runtime", "dev")
+    exec_command([str(PYTHON), "-m", "package.image", *arguments], with_checkout_on_path())
+
+
 def traces(arguments: list[str]) -> int:
     if len(arguments) != 1:
         raise DevError("traces needs one argument, the directory that holds the traces")
@@ -196,6 +201,9 @@ COMMANDS = {
     "wheel": Command(wheel, "wheel [--plain]", "build pure-Python and compiled wheels in dist/"),
     "package": Command(
         package, "package [--try]", "build a .deb and an .rpm in dist/", "package/__main__.py"
+    ),
+    "image": Command(
+        image, "image [--pure]", "build and test the container image", "package/image.py"
     ),
     "traces": Command(traces, "traces DIR", "replay Raft traces in DIR", "sim/traces/__main__.py"),
     "sim": Command(sim, "sim [OPTIONS]", "simulate clusters from a seed", "sim/__main__.py"),

@@ -12,6 +12,12 @@ class Failed(Exception):
     """What stops the work, as one line for the user."""
 
 
+def check(holds: bool, otherwise: str) -> None:
+    """Raise Failed with the message `otherwise` unless the condition holds."""
+    if not holds:
+        raise Failed(otherwise)
+
+
 @contextmanager
 def step(what: str) -> Iterator[None]:
     """A line for the work inside, begun before it starts."""

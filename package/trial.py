@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from package.environment import PYTHON
-from package.steps import Failed, step
+from package.steps import Failed, check, step
 from testkit.ports import free_ports
 
 RELEASES = {"python3.11": "bookworm", "python3.13": "trixie"}
@@ -38,10 +38,7 @@ class Debian:
 
     def make(self) -> None:
         """Raises Failed."""
-        options = ["--variant=minbase", f"--include={PYTHON}"]
-        # What it mounts is gone with it, also when it fails, and so never removed with the folder.
-        command = ["unshare", "--mount", "debootstrap", *options]
-        _run(*command, RELEASES[PYTHON], str(self.root), MIRROR)
+        debootstrap(self.root, RELEASES[PYTHON], PYTHON)
         policy = self.root / "usr/sbin/policy-rc.d"  # no package starts a service in a chroot
         policy.write_text("#!/bin/sh\nexit 101\n")
         policy.chmod(0o755)
@@ -85,7 +82,7 @@ class Debian:
         with self.member(*self.unit_command(), *flags) as log:
             if READY not in log:
                 raise Failed(f"the member did not become ready: {log}")
-            _check(self.etcdctl("get", "kept") == "kept\nhere\n", "the data has changed")
+            check(self.etcdctl("get", "kept") == "kept\nhere\n", "the data has changed")
 
 
 def _run(*command: str) -> str:
@@ -96,9 +93,11 @@ def _run(*command: str) -> str:
     return done.stdout
 
 
-def _check(holds: bool, otherwise: str) -> None:
-    if not holds:
-        raise Failed(otherwise)
+def debootstrap(root: Path, release: str, *packages: str) -> None:
+    """Install a minimal Debian system and `packages` in the directory `root`. Raises Failed."""
+    options = ["--variant=minbase", f"--include={','.join(packages)}"]
+    # With its own mount namespace, even a failed debootstrap leaves no mounts below `root`.
+    _run("unshare", "--mount", "debootstrap", *options, release, str(root), MIRROR)
 
 
 def run(deb: Path, rpm: Path, folder: Path) -> None:
@@ -112,7 +111,7 @@ def run(deb: Path, rpm: Path, folder: Path) -> None:
         install_in_its_place(debian, deb)
     with step("taking over etcd's data directory on request"):
         with debian.member(*debian.unit_command()) as log:
-            _check(
+            check(
                 "--take-over" in log and READY not in log,
                 "petcd started on etcd's data without a take-over",
             )
@@ -122,13 +121,13 @@ def run(deb: Path, rpm: Path, folder: Path) -> None:
         debian.install(deb)
         debian.serves_what_was_written()
         debian.run("dpkg", "--remove", "petcd")
-        _check(not (debian.root / "usr/lib/petcd").exists(), "removal leaves /usr/lib/petcd")
+        check(not (debian.root / "usr/lib/petcd").exists(), "removal leaves /usr/lib/petcd")
         debian.install(deb)
-        _check(debian.settings.read_text() == settings, "the configuration was changed")
+        check(debian.settings.read_text() == settings, "the configuration was changed")
         debian.serves_what_was_written()
     with step("purging the .deb and running the contents of the .rpm"):
         debian.run("dpkg", "--purge", "petcd")
-        _check(not debian.settings.exists(), "the purge did not remove the configuration")
+        check(not debian.settings.exists(), "the purge did not remove the configuration")
         unpack_rpm(debian, rpm)
         debian.settings.write_text(settings)
         debian.serves_what_was_written()
@@ -144,19 +143,19 @@ def write_with_another_etcd(debian: Debian) -> None:
     flags.append(f"--advertise-client-urls=http://{debian.client}")
     flags.append(f"--initial-advertise-peer-urls=http://{debian.peer}")
     with debian.member("etcd", *flags) as log:
-        _check(READY in log, f"Debian's etcd did not become ready: {log}")
+        check(READY in log, f"Debian's etcd did not become ready: {log}")
         debian.etcdctl("put", "kept", "here")
 
 
 def install_in_its_place(debian: Debian, deb: Path) -> None:
     """Then changes its settings, as an administrator would."""
     said = debian.install(deb)
-    _check(
+    check(
         "do not purge the package etcd-server" in said,
         "the installation did not warn about purging etcd-server",
     )
     at_boot = debian.root / "etc/systemd/system/multi-user.target.wants/etcd.service"
-    _check(not at_boot.is_symlink(), "petcd would start at the next boot")
+    check(not at_boot.is_symlink(), "petcd would start at the next boot")
     text = debian.settings.read_text()
     text = text.replace("localhost:2379", debian.client).replace("localhost:2380", debian.peer)
     debian.settings.write_text(text)
