@@ -1,18 +1,27 @@
-# A three-member petcd cluster. Build the image first: see docs/operating/containers.md.
+# A three-member petcd cluster with authentication: see docs/operating/containers.md.
 #
-#     docker compose run --rm petcd-0 --bootstrap-only      (once, to create the cluster)
+#     (umask 077; set -C; echo "ETCD_ROOT_PASSWORD=$(openssl rand -hex 16)" > .env)    (once)
 #     docker compose up --detach --wait
 #
-# No service ever bootstraps a cluster. A member without data waits until it can join the others.
+# The members bootstrap a cluster only if all three run and none has data.
 name: petcd
 
 x-member: &member
   image: petcd
   pull_policy: never
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
   restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:
-    test: [CMD, etcdctl, --endpoints, "http://localhost:2379", endpoint, health]
+    # Unlike `etcdctl endpoint health`, /readyz needs no credentials.
+    test:
+      - CMD
+      - python
+      - -Ic
+      - import urllib.request as r; r.build_opener(r.ProxyHandler({})).open("http://localhost:2379/readyz")
     interval: 10s
     timeout: 10s
     start_period: 60s
@@ -22,10 +31,14 @@ x-settings: &settings
   ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
   ETCD_JOIN: http://petcd-0:2379,http://petcd-1:2379,http://petcd-2:2379
+  ETCD_BOOTSTRAP_EXPECT: "3"
+  # Enables authentication in a new cluster. An existing cluster is never changed.
+  ETCD_ROOT_PASSWORD: ${ETCD_ROOT_PASSWORD:?set the root password in the file .env}
 
 services:
   petcd-0:
     <<: *member
+    build: { context: .., dockerfile: Containerfile } # builds the image of all three members
     environment:
       <<: *settings
       ETCD_NAME: petcd-0

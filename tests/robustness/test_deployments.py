@@ -1,12 +1,14 @@
-"""Runs the commands and probes of the Compose file and of the Kubernetes manifests on loopback.
+"""Runs the commands and health checks of the Compose file on loopback.
 
 No container engine is involved. `deployment_files` lists what stands in for it.
 """
 
 import contextlib
+from dataclasses import replace
 
 import pytest
-from deployment_files import Container, Engine, compose, kubernetes
+from deployment_files import PASSWORD, Container, Engine, compose
+from released import extract_release
 
 import petcd
 from testkit.polling import wait_until
@@ -15,9 +17,10 @@ from testkit.polling import wait_until
 WAITING = "waiting to join"
 
 
-def client_of(engine: Engine, member: Container) -> petcd.Client:
+def client_of(engine: Engine, member: Container, *, anonymous: bool = False) -> petcd.Client:
     url = engine.translate(member, member.environment["ETCD_ADVERTISE_CLIENT_URLS"])
-    return petcd.Client(url, timeout=30)
+    credentials = {} if anonymous else {"user": "root", "password": PASSWORD}
+    return petcd.Client(url, timeout=30, **credentials)
 
 
 def wait_until_ready(engine: Engine, *members: Container) -> None:
@@ -27,8 +30,7 @@ def wait_until_ready(engine: Engine, *members: Container) -> None:
             lambda member=member: engine.log(member),
         )
     for member in members:
-        for probe in member.probes:
-            wait_until(lambda m=member, p=probe: engine.passes(m, p), lambda p=probe: p)
+        wait_until(lambda member=member: engine.is_healthy(member), member.host)
 
 
 def voters(engine: Engine, member: Container) -> dict[str, int]:
@@ -45,20 +47,19 @@ def changed(before: dict[str, int], after: dict[str, int]) -> list[str]:
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize("read", [compose, kubernetes])
-def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(read, tmp_path):
-    deployment = read()
-    first, second, third = members = deployment.members
-    with contextlib.closing(Engine(deployment, tmp_path)) as engine:
-        # An operator starts a member before the bootstrap.
+def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(tmp_path):
+    first, second, third = members = compose()
+    with contextlib.closing(Engine(members, tmp_path)) as engine:
         engine.start(first)
         wait_until(lambda: WAITING in engine.log(first), lambda: engine.log(first))
-        engine.kill(first)
-
-        assert engine.start(deployment.bootstrap).wait() == 0, engine.log(deployment.bootstrap)
-        for member in members:
-            engine.start(member)
+        engine.start(second)
+        engine.start(third)
         wait_until_ready(engine, *members)
+        with (
+            client_of(engine, first, anonymous=True) as client,
+            pytest.raises(petcd.errors.ClientError, match="user name is empty"),
+        ):
+            client.get("greeting")
         with client_of(engine, first) as client:
             client["greeting"] = "hello"
         formed = voters(engine, third)
@@ -68,7 +69,7 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(read, t
         engine.wipe(first)
         engine.start(first)
         wait_until(lambda: WAITING in engine.log(first), lambda: engine.log(first))
-        assert not engine.passes(first, "readinessProbe")
+        assert not engine.is_healthy(first)
         assert not list((tmp_path / first.volume).rglob("*.wal"))
         engine.start(second)
         engine.start(third)
@@ -90,13 +91,31 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(read, t
         wait_until_ready(engine, *members)
         assert voters(engine, second) == final
 
-        # An operator repeats the bootstrap by mistake.
-        engine.kill(first)
-        engine.wipe(first)
-        assert engine.start(deployment.bootstrap).wait() == 1
-        assert not list((tmp_path / first.volume).rglob("*.wal"))
+        engine.kill(first, second)
+        assert not engine.is_healthy(third)
 
-        if "livenessProbe" in third.probes:  # A lost quorum must not restart the survivor.
-            engine.kill(second)
-            wait_until(lambda: not engine.passes(third, "readinessProbe"), lambda: "still ready")
-            assert engine.passes(third, "livenessProbe")
+
+@pytest.mark.timeout(400)
+def test_the_volumes_of_the_released_compose_file_keep_working_without_authentication(tmp_path):
+    release = extract_release(tmp_path / "release", "src", "deploy", version="0.2.0")
+    older, members = compose(release / "deploy"), compose()
+    for member in older:
+        member.environment["PYTHONPATH"] = str(release / "src")
+    with contextlib.closing(Engine(members, tmp_path)) as engine:
+        assert engine.start(replace(older[0], arguments=["--bootstrap-only"])).wait() == 0
+        for member in older:
+            engine.start(member)
+        wait_until_ready(engine, *older)
+        with client_of(engine, older[0]) as client:
+            client["greeting"] = "hello"
+        formed = voters(engine, older[2])
+
+        # One volume is lost during the upgrade, so its member joins with an unneeded password.
+        engine.kill(*older)
+        engine.wipe(older[2])
+        for member in members:
+            engine.start(member)
+        wait_until_ready(engine, *members)
+        assert changed(formed, voters(engine, members[2])) == ["petcd-2"]
+        with client_of(engine, members[2], anonymous=True) as client:
+            assert client["greeting"] == "hello"
