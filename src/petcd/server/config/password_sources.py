@@ -46,6 +46,11 @@ def initial_root_password(settings: Settings, environment: Mapping[str, str]) ->
     if _FLAG.name in settings.given or _FLAG.variable in found:
         given[f"--{_FLAG.name}"] = settings.text(_FLAG.name)
     if not given:
+        for name in (name for name in found if "ROOT_PASS" in name):
+            raise ConfigError(
+                f"{name} is unknown, and would not enable authentication; use "
+                + " or ".join(ROOT_VARIABLES)
+            )
         return ""
     passwords = {source: _read(source, text) for source, text in given.items() if text.strip()}
     if not passwords:

@@ -3,17 +3,20 @@
 import asyncio
 import json
 import shutil
+import threading
 from contextlib import closing
 
 import pytest
 
 import petcd
+from petcd.embedded.errors import ServerError
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.restore import restore
+from petcd.storage.backup.hook import run_command
 from testkit.polling import wait_until
 from tests.integration.server.start import test_starting_members as starting
 from tests.integration.server.start.test_starting_members import PAIR, TIMEOUT_S, expecting
@@ -138,7 +141,7 @@ def test_an_existing_cluster_is_never_changed_and_an_open_one_is_reported(
     assert is_closed(a.start(*secure()).ready())
     assert logs_in(a.stop().start(*secure("s3cret-2")).ready())
     with root(a) as client:
-        client.auth.disable()
+        client.users.disable()
     a.stop()
     assert WARNING not in (tmp_path / "log").read_text()
 
@@ -151,10 +154,17 @@ def test_an_existing_cluster_is_never_changed_and_an_open_one_is_reported(
     wait_until(lambda: (tmp_path / "log").read_text().count(WARNING) == 3)
 
 
+@pytest.mark.parametrize("name", ["ETCD_ROOT_PASSWORD", "\ufeffETCD_ROOT_PASSWORD"])
+def test_a_backup_command_does_not_inherit_the_password(monkeypatch, name):
+    monkeypatch.setenv(name, PASSWORD)
+    failure = run_command(["printenv", name], timeout_s=TIMEOUT_S, cancelled=threading.Event())
+    assert failure and "cannot run" not in failure
+
+
 def test_a_production_server_takes_the_flag_and_a_test_server_takes_users(machines, tmp_path):
     (a,), path = machines("a"), tmp_path / "password"
     path.write_text(PASSWORD)
-    with pytest.raises(petcd.ServerError, match="use users="):
+    with pytest.raises(ServerError, match="use users="):
         petcd.Server(initial_root_password_file=path)
     urls = {"listen_client_urls": a.url, "listen_peer_urls": a.peer}
     with petcd.Server(data_dir=a.directory, initial_root_password_file=path, **urls):

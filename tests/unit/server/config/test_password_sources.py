@@ -78,6 +78,7 @@ def test_an_unusable_password_is_rejected_without_quoting_it(file, content, why)
 def test_unusable_and_conflicting_sources_are_rejected(file):
     assert "No such file" in rejection([], {FILE: f"{file}.missing"})
     assert "Is a directory" in rejection([], {FILE: str(file.parent)})
+    assert "is unknown" in rejection([], {"ETCD_INITIAL_ROOT_PASSWORD": PASSWORD})
     assert "set but empty" in rejection([f"{FLAG}="], {})
     assert "different passwords" in rejection([], {FILE: str(file), TEXT: "s3cret2"})
     assert "no client could log in" in rejection(["--auth-token="], {TEXT: PASSWORD})
