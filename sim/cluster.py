@@ -189,7 +189,7 @@ class Run:
         process.shares = [engine.scheduler.new_share() for _ in range(SHARES)]
         if slot.fragment_bytes:
             engine.hub.fragment_bytes = slot.fragment_bytes
-        self.port.events = engine.mailbox
+        self.port.events, self.port.timeline = engine.mailbox, engine.member.applier.timeline
         self.port.version = engine.cluster_version.peer_version
         self.port.answer = engine.peer_requests.handle
         for service in (KvService, LeaseService, ClusterService, MaintenanceService):

@@ -22,12 +22,14 @@ from random import Random
 from typing import Any, NamedTuple
 
 from petcd.core.cluster import MemberInfo
+from petcd.core.member.timeline import Timeline
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp.errors import MalformedPeerData
 from petcd.server.peers.rafthttp.events import PeerEvents
 from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S
+from sim.check.invariants import Broken
 from sim.loop import Process
 
 # One in so many messages travels in encoded form.
@@ -75,6 +77,8 @@ class Wires:
         self.firewalled: set[tuple[int, int]] = set()
         # Whether the port of an exited process refuses connections, or is silent.
         self.exited_ports_refuse = False
+        # The ID of the member that runs with the data of another history, if any.
+        self.stray_id = 0
         self.sent = 0
         self.lost = 0
         self.resets = 0
@@ -117,7 +121,7 @@ class Wires:
         self.sent += 1
         link = (sender.id, message.to)
         receiver = self.ports.get(message.to)
-        if receiver is None or link in self.cut:
+        if receiver is None or link in self.cut or receiver.rejects(sender):
             self.lost += 1
             return receiver is not None
         weather, chance = self.weather, self.random.random
@@ -215,6 +219,7 @@ class Port:
         self.process = process
         self.opened_s = process.schedule.now_s
         self.events: PeerEvents | None = None
+        self.timeline: Timeline | None = None
         self.answer: Callable[[str, bytes, Callable[[int, bytes], None]], None] | None = None
         self.peers: dict[int, tuple[str, ...]] = {}
         self.hash_kv: Callable[[int], PeerHash | None] = lambda revision: None
@@ -223,6 +228,15 @@ class Port:
         """Who has introduced itself before this member knows of it; see `rafthttp.network`."""
         self._wires = wires
         wires.ports[member_id] = self
+
+    def rejects(self, sender: Port) -> bool:
+        """Whether the timeline check rejects `sender`. Raises Broken if neither side is a stray."""
+        if self.timeline is None or sender.timeline is None:
+            return False
+        is_rejected = self.timeline.rejects(sender.id, sender.timeline.claim())
+        if is_rejected and self._wires.stray_id not in (self.id, sender.id):
+            raise Broken("a member of the same history is rejected", f"{sender.id:x}")
+        return is_rejected
 
     def close(self) -> None:
         """The member runs no more."""
@@ -278,6 +292,7 @@ class Port:
         receiver = wires.ports.get(message.to)
         lost = wires.random.random() < wires.weather.lost
         lost = lost or wires.route(self.id, message.to) != message.to
+        lost = lost or (receiver is not None and receiver.rejects(self))
         if receiver is None or lost or (self.id, message.to) in wires.cut:
             self.events.snapshot_sent(message.to, False)
             return
@@ -336,7 +351,7 @@ class Port:
 
         limit = self.process.call_later(timeout_s, end, 0, b"")
         receiver = self._wires.ports.get(self._wires.route(self.id, member_id))
-        if receiver is None:
+        if receiver is None or receiver.rejects(self):
             self.process.call_soon(end, 0, b"")
         else:
             self._wires.carry(self, receiver, receiver.serve, target, body, respond)

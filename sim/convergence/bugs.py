@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from petcd.core.cluster import Membership, reconciling, startup
 from petcd.core.cluster.startup import Action, Candidate, Decision, Report, Responses, Stored
+from petcd.core.member import timeline
 from petcd.server.start import joining
 from sim.bugs.switch import Patch
 
@@ -75,6 +76,11 @@ BUGS = {
         Patch(Membership, "was_removed_automatically", lambda self, member_id: False),
         "no convergence",
         first_seed=41,
+    ),
+    "timelines are not compared": Bug(
+        Patch(timeline, "are_conflicting", lambda one, other: False),
+        "another history is accepted",
+        first_seed=2,
     ),
     "an isolated empty member bootstraps": Bug(
         Patch(startup, "decide_bootstrap", _bootstrap_when_alone),

@@ -15,11 +15,13 @@ from sim.cluster import state_of
 from sim.convergence.faults import Faults
 from sim.convergence.machine import POLL_S, Machine
 from sim.convergence.state import CORRECT, State
+from sim.convergence.stray import stray_in_place_of
 from sim.world import COMPARED
 
 FAULTS = (3, 6)
 PAUSES_S = (0.1, 0.5, 2.0, 4.0, 9.0)
 CONVERGENCE_S = 120.0
+OLD_DISK_CHANCE = 0.3
 WRITE_CHANCE = 0.3  # in each POLL_S
 # Production waits 300 election timeouts, which would make a run ten times as long.
 _EARLY_EXPIRY = Patch(reconciling, "ABANDONED_TIMEOUTS", 10)
@@ -48,13 +50,33 @@ class Scenario:
                 self._advance(random.choice(PAUSES_S) * random.uniform(0.8, 1.2))
             self._faults.heal()
             state.log.info("healed")
-            deadline_s = state.schedule.now_s + limit_s
-            while why := self._obstacle() or self._check_writes() or self._obstacle():
-                if state.schedule.now_s > deadline_s:
-                    raise Broken("no convergence", why)
-                self._advance(POLL_S)
+            self._converge(limit_s)
+            if random.random() < OLD_DISK_CHANCE:
+                self._return_old_disk(random.choice(self._voters()))
+                self._converge(limit_s)
         state.counts["acknowledged writes"] += len(self._acknowledged)
         state.counts["simulated seconds"] += round(state.schedule.now_s)
+
+    def _converge(self, limit_s: float) -> None:
+        deadline_s = self.state.schedule.now_s + limit_s
+        while why := self._obstacle() or self._check_writes() or self._obstacle():
+            if self.state.schedule.now_s > deadline_s:
+                raise Broken("no convergence", why)
+            self._advance(POLL_S)
+
+    def _return_old_disk(self, victim: Machine) -> None:
+        """Run an initial member from the disk of another history, while a peer restarts."""
+        state, slot = self.state, victim.volume.slot
+        if slot is None or not slot.founders:
+            return
+        state.counts["old disks"] += 1
+        victim.kill()
+        victim.down_until_s = float("inf")
+        with stray_in_place_of(state, slot):
+            self._advance(state.random.choice(PAUSES_S))
+            state.random.choice(self._voters()).kill()
+            self._advance(4.0)
+        victim.down_until_s = 0.0
 
     def log_lines(self) -> list[str]:
         """Return the faults and the machines' latest log lines, and then the members' states."""

@@ -150,6 +150,7 @@ class Server:
             executor=self._peer_worker,
             snap_directory=process.data.snap_path,
             tls=self._peer_tls,
+            timeline=opened.member.applier.timeline,
         )
         network, calls = process.network(port)
         engine = self._engine = Engine(

@@ -1,15 +1,22 @@
 """The timeline ID of whole members on loopback: which members agree on it, and what changes it."""
 
+import asyncio
 import shutil
 
 import pytest
 
 from petcd.core.cluster.membership import CLUSTER
 from petcd.core.member.timeline import TIMELINE_KEY
+from petcd.server.config.settings import load_config
+from petcd.server.start.identity import MemberRemoved
 from petcd.server.start.offline_snapshot import save_snapshot
+from petcd.server.start.opening import DataUnusable
 from petcd.server.start.restore import restore
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire import cluster as wire
+from petcd.wire.kv import PutRequest, PutResponse
+from testkit.polling import wait_until
+from testkit.requests import PUT
 from tests.support.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
@@ -84,3 +91,64 @@ def test_data_from_before_timelines_uses_the_cluster_id(cluster, tmp_path):
         backend.close()
     cluster.start("a", "b")
     assert timeline(cluster) == cluster.engine("a").member.membership.cluster_id
+
+
+def test_a_member_that_force_new_cluster_removed_learns_of_its_removal(cluster):
+    stop(cluster)
+    cluster.start("a", force_new_cluster=True)
+    with pytest.raises(MemberRemoved):
+        cluster.start("b")
+
+
+@pytest.fixture
+def trio(tmp_path):
+    cluster = ServerCluster(str(tmp_path), "abc")
+    cluster.start(*"abc", strict_reconfig_check=False)
+    yield cluster
+    cluster.close()
+
+
+async def begin(server):
+    return asyncio.create_task(server.start())
+
+
+async def cancel(task):
+    task.cancel()
+    await asyncio.wait([task])
+
+
+@pytest.mark.parametrize("restores", [0, 1, 2])
+def test_an_old_disk_is_rejected_and_harms_no_member(trio, tmp_path, restores):
+    def recreate(names):
+        stop(trio)
+        for name in names:
+            shutil.rmtree(tmp_path / name)
+            if restores:
+                restore(snapshot, trio.make(name).config, False)
+        trio.start(*names, strict_reconfig_check=False)
+
+    snapshot = str(tmp_path / "backup.db")
+    trio.stop("a")
+    save_snapshot(str(tmp_path / "a"), "", snapshot)
+    recreate("abc") if restores == 2 else trio.start("a")
+    # The old history has another hash at the same revision, and has removed the ID of "a".
+    trio.call("c", PUT.encode(), PutRequest(key=b"old"), PutResponse)
+    removal = wire.MemberRemoveRequest(ID=trio.engine("a").member.id)
+    trio.call("c", b"/etcdserverpb.Cluster/MemberRemove", removal, wire.MemberRemoveResponse)
+    recreate("ab")
+    trio.call("a", PUT.encode(), PutRequest(key=b"new"), PutResponse)
+    url = "http://{}:{}".format(*trio.servers["b"].client_addresses[0])
+    join = load_config([f"--join={url}"], {}).join
+
+    stray = trio.run(begin(trio.make("c")))
+    try:
+        wait_until(lambda: all("different histories" in trio.log_of(name) for name in "abc"))
+        trio.stop("a")
+        trio.start("a", join=join, initial_corrupt_check=True)
+        assert not stray.done() and not trio.engine("c").member.leader_id
+        assert not any(trio.servers[name].removed.done() for name in "ab")
+    finally:
+        trio.run(cancel(stray))
+    trio.stop("c")
+    with pytest.raises(DataUnusable, match="another history"):
+        trio.start("c", join=join)

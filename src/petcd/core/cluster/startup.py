@@ -40,6 +40,7 @@ class Standing(StrEnum):
     UNKNOWN = "unknown"
     MEMBER = "member"
     OTHER = "other member"  # the ID has another name and other peer URLs
+    OTHER_HISTORY = "other history"  # the list belongs to another bootstrap or restore
     REMOVED = "removed"
     REMOVED_AUTOMATICALLY = "removed automatically"
 
@@ -230,7 +231,8 @@ def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -
     Data is set aside only while the cluster has a leader without this member.
     """
     own_id = format_id(stored.member_id)
-    ours = [report for report in reports if report.cluster_id == stored.cluster_id]
+    foreign = [report for report in reports if report.standing is Standing.OTHER_HISTORY]
+    ours = [r for r in reports if r.cluster_id == stored.cluster_id and r not in foreign]
     if joins and (why := _why_id_is_lost(stored, ours)):
         if any(report.has_leader for report in ours):
             return Decision(Action.REJOIN, why)
@@ -245,7 +247,9 @@ def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -
         return Decision(Action.RUN)
     if Standing.REMOVED in (stored.standing, *(report.standing for report in ours)):
         return Decision(Action.REMOVED)
-    if stored.is_alone and any(report.has_leader and report.lists_urls for report in reports):
+    # A member keeps running if any peer shares its history, because a quorum may need it.
+    rivals = reports if stored.is_alone else [] if ours else foreign
+    if any(report.has_leader and report.lists_urls for report in rivals):
         return Decision(
             Action.REFUSE,
             "the data directory has another history than the cluster at the --join URLs, which "

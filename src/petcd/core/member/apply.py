@@ -494,6 +494,7 @@ class Applier:
     def _cluster_member_attr_set(self, request_id: int, body: bytes) -> Outcome:
         is_pending = self.timeline.id == PENDING
         is_migrating = self.migration.is_pending
+        self.timeline.note_older_members()
         kind = publish_member(self.membership, body)
         if is_migrating:
             self.migration.record()

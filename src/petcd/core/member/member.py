@@ -369,6 +369,7 @@ class Member:
         assert entry.type == EntryType.CONF_CHANGE, entry.type
         wire = WireConfChange.decode(entry.data)
         change = ConfChange(wire.type, wire.node_id, wire.context or b"", wire.id)
+        self.applier.timeline.note_older_members()
         try:
             change_membership(self.membership, change)
         except ChangeRejected as rejection:

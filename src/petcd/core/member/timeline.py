@@ -15,7 +15,18 @@ snapshot get different IDs.
 
 A cluster without the row uses its cluster ID. The row is absent if the first member to publish was
 etcd or a petcd release without timelines. A member that applied the first publication with such a
-release, or that installed a snapshot from such a member, can lack a row that its peers have.
+release, or that installed a snapshot from such a member, can lack a row that its peers have, or
+keep the row of the restored snapshot.
+
+Members exchange a *claim* about their timeline, and reject a peer with a conflicting claim:
+
+    "=ID"   every member has this timeline, because only petcd 0.3.0 or later has run in it
+    "~ID"   this member has this timeline, which an older release started; its peers may differ
+    "!ID"   this member was restored from this timeline, and its own timeline is pending
+    ""      unknown; also the claim of etcd and older petcd
+
+    key `petcdTimelineShared`: the timeline ID while "=" holds, and otherwise any other value
+    key `petcdTimelinesForced`: the IDs of the timelines that --force-new-cluster has ended
 """
 
 import hashlib
@@ -23,23 +34,36 @@ from typing import Final
 
 from petcd.base.buckets import Buckets
 from petcd.core.cluster import Membership
-from petcd.core.cluster.kinds import level_of
-from petcd.core.cluster.membership import CLUSTER
+from petcd.core.cluster.kinds import RECONCILER_LEVEL, level_of
+from petcd.core.cluster.membership import CLUSTER, MEMBERS_REMOVED
+from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.raft.types import ConfChange, ConfChangeType
 
 TIMELINE_KEY: Final = b"petcdTimeline"
+SHARED_KEY: Final = b"petcdTimelineShared"
+FORCED_KEY: Final = b"petcdTimelinesForced"
 PENDING: Final = 0
+_NO_ID: Final = bytes(8)
 # The first feature level with timelines. Entries of earlier levels never start a timeline, so a
 # member that replays them later agrees with the members that applied them before their upgrade.
 _LEVEL_MIN: Final = 4
 
 
+def are_conflicting(one: str, other: str) -> bool:
+    """Whether two claims prove that their members have different histories."""
+    kinds = {one[:1], other[:1]}
+    if one[1:] == other[1:]:
+        return kinds in ({"!", "="}, {"!", "~"})
+    return kinds in ({"="}, {"=", "~"})
+
+
 class Timeline:
-    """Reads and updates the timeline ID. Nothing is cached, so a new snapshot needs no reload."""
+    """Reads and updates the timeline ID. A new snapshot needs no reload."""
 
     def __init__(self, backend: Buckets, membership: Membership) -> None:
         self._backend = backend
         self._membership = membership
+        self._claim, self._claim_changes = "", -1
 
     @property
     def id(self) -> int:
@@ -49,16 +73,63 @@ class Timeline:
         row = self._backend.get(CLUSTER, TIMELINE_KEY)
         return self._membership.cluster_id if row is None else int.from_bytes(row, "big")
 
+    def claim(self) -> str:
+        """Return what this member tells its peers about its timeline."""
+        # Each entry or snapshot that changes the rows also changes the member list.
+        if self._claim_changes != self._membership.changes:
+            self._claim, self._claim_changes = self._read_claim(), self._membership.changes
+        return self._claim
+
+    def _read_claim(self) -> str:
+        row, shared = (self._backend.get(CLUSTER, key) for key in (TIMELINE_KEY, SHARED_KEY))
+        if self._membership.local is None:
+            return ""  # A new member may be replaying a timeline that has ended.
+        if self.id != PENDING and shared is None:
+            return f"~{self.id:016x}"
+        if self.id == PENDING and not self._has_removed():
+            return f"!{row.hex()}" if row else ""
+        # After --force-new-cluster, the old claim holds until the new timeline starts.
+        is_shared = shared != _NO_ID and row in (shared, _NO_ID) and not self._has_older()
+        return f"={shared.hex()}" if shared and is_shared else ""
+
+    def rejects(self, sender_id: int, claim: str) -> bool:
+        """Whether this member must ignore the peer `sender_id`, which has made `claim`."""
+        own, membership = self.claim(), self._membership
+        if claim == own or not are_conflicting(own, claim):
+            return False
+        if membership.is_removed(sender_id):
+            # A member that --force-new-cluster removed must learn of its removal. A member of an
+            # unrelated history must not, because it would exit.
+            forced = self._backend.get(CLUSTER, FORCED_KEY) or b""
+            return claim[1:] not in forced.hex(" ", 8).split()
+        # A sole voter must notice the leader of another history (see `server.cycle.mailbox`).
+        is_sole_voter = voters_of(membership.members()) == [membership.local]
+        return not is_sole_voter or membership.get(sender_id) is not None
+
     def start(self, request_id: int, kind: str) -> None:
         """Start the pending timeline with the publication that has this request ID.
 
         `kind` is the publishing member's petcd version and feature level, or "" for etcd.
         """
+        before = self._backend.get(CLUSTER, TIMELINE_KEY)
         if level_of(kind) >= _LEVEL_MIN:
-            seed = f"{self._membership.cluster_id}/{request_id}".encode()
-            self._backend.put(CLUSTER, TIMELINE_KEY, hashlib.sha256(seed).digest()[:8])
-        elif self._backend.get(CLUSTER, TIMELINE_KEY) is not None:
+            row = hashlib.sha256(f"{self._membership.cluster_id}/{request_id}".encode()).digest()[
+                :8
+            ]
+            self._backend.put(CLUSTER, TIMELINE_KEY, row)
+            # If all started members were removed, a lagging member has the previous timeline.
+            if level_of(kind) >= RECONCILER_LEVEL and (before == _NO_ID or not self._has_removed()):
+                self._backend.put(CLUSTER, SHARED_KEY, row)
+        elif before is not None:
             self._backend.delete(CLUSTER, TIMELINE_KEY)
+
+    def note_older_members(self) -> None:
+        """Give up the claim "=" for good if etcd or an older petcd has started in this timeline.
+
+        Call this before an entry removes a member or replaces its published version.
+        """
+        if self._has_older() and self._backend.get(CLUSTER, SHARED_KEY) not in (None, _NO_ID):
+            self._backend.put(CLUSTER, SHARED_KEY, _NO_ID)
 
     def follow(self, change: ConfChange) -> None:
         """Make a new timeline pending if `change` is a removal by --force-new-cluster.
@@ -66,4 +137,17 @@ class Timeline:
         --force-new-cluster derives the request ID of its changes from the member ID.
         """
         if change.type == ConfChangeType.REMOVE_NODE and change.id == change.node_id | 1:
-            self._backend.put(CLUSTER, TIMELINE_KEY, PENDING.to_bytes(8, "big"))
+            if self.id != PENDING:
+                forced = self._backend.get(CLUSTER, FORCED_KEY) or b""
+                self._backend.put(CLUSTER, FORCED_KEY, forced + self.id.to_bytes(8, "big"))
+            self._backend.put(CLUSTER, TIMELINE_KEY, _NO_ID)
+
+    def _has_removed(self) -> bool:
+        return bool(list(self._backend.scan(MEMBERS_REMOVED, b"", None)))
+
+    def _has_older(self) -> bool:
+        # `Membership.supports` would also count the versions that a restored snapshot recorded.
+        kinds = (
+            self._membership.kind_of(m.id) for m in self._membership.members() if m.client_urls
+        )
+        return any(level_of(kind or "") < RECONCILER_LEVEL for kind in kinds)

@@ -36,7 +36,9 @@ class CompactionCheck:
     def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
         """`timeout_s` is the timeout of one hash request to one peer URL."""
         self._host = host
-        self._members = ClusterMembers(client, host.member.membership.cluster_id)
+        self._members = ClusterMembers(
+            client, host.member.membership.cluster_id, host.member.applier.timeline
+        )
         self._log = log
         self._timeout_s = timeout_s
         self._agreed_revision = 0  # the last compaction whose hash matched on all members

@@ -14,7 +14,7 @@ from petcd.base.prometheus import Family
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.joining import Applicant
-from petcd.core.cluster.startup import Candidate, shares_url, standing_of
+from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
 
 
@@ -118,8 +118,11 @@ def _about_requester(member: Member, query: Mapping[str, Sequence[str]]) -> dict
     asked_id, membership = parse_id(query["member"][0]), member.membership
     applicant = Applicant(query.get("name", [""])[0], tuple(query.get("peer", ())))
     progress = member.node.raft.tracker.progress.get(asked_id) if member.is_leader else None
+    standing = standing_of(membership, asked_id, applicant)
+    if member.applier.timeline.rejects(asked_id, query.get("timeline", [""])[0]):
+        standing = Standing.OTHER_HISTORY
     return {
-        "standing": standing_of(membership, asked_id, applicant),
+        "standing": standing,
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": 0 if progress is None else progress.match,
     }

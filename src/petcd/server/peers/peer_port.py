@@ -19,6 +19,7 @@ from typing import Any
 
 from petcd.base.scheduler import RAFT
 from petcd.core.cluster import MemberInfo, Membership, format_id
+from petcd.core.member.timeline import Timeline
 from petcd.core.raft.types import Message
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
@@ -91,6 +92,7 @@ class PeerPort:
         executor: Executor,
         snap_directory: str,
         tls: PeerTls,
+        timeline: Timeline | None = None,
     ) -> None:
         self._log = log
         self._urls = config.listen_peer_urls
@@ -114,6 +116,7 @@ class PeerPort:
                 config.initial_advertise_peer_urls,
                 self._server_version,
                 identity.restored_checksum,
+                timeline,
             ),
             events=IgnoredPeerEvents(),
             log=log,
@@ -123,7 +126,7 @@ class PeerPort:
             tls=tls.dialing,
         )
 
-        self._members = ClusterMembers(self.network.client, identity.ClusterID)
+        self._members = ClusterMembers(self.network.client, identity.ClusterID, timeline)
         self._cluster: Header = (CLUSTER_ID, format_id(identity.ClusterID).encode())
 
     def _server_version(self) -> str:

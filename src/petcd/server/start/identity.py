@@ -118,6 +118,7 @@ async def _reports(
 ) -> list[Report]:
     name, own_urls = _applicant(config)
     fields = {"member": format_id(member.id), "name": name, "peer": own_urls}
+    fields["timeline"] = member.applier.timeline.claim()
     query = urlencode(fields, doseq=True, errors="replace")
     timeout_s = peer_dial_timeout_s(config)
 

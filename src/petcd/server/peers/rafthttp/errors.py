@@ -45,6 +45,16 @@ class RestoredDifferently(PeerError):
         )
 
 
+class TimelineMismatch(PeerError):
+    """The peer has this cluster's ID, but belongs to another bootstrap or restore."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the members have different histories, because the cluster was recreated or restored; "
+            "move the outdated member's data directory away, and start that member with --join"
+        )
+
+
 class MemberRemoved(PeerError):
     """A peer reports that this member was permanently removed from the cluster."""
 

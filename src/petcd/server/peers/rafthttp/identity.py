@@ -7,6 +7,7 @@
     X-PeerURLs             the sender's peer URLs
     X-Raft-To              the intended receiver's member ID (streams only)
     X-Petcd-Restored       the checksum of the restored data; must be equal if both members have one
+    X-Petcd-Timeline       must not conflict with the receiver's claim (`core.member.timeline`)
 
 IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
 """
@@ -19,10 +20,12 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from petcd.core.cluster import format_id
+from petcd.core.member.timeline import Timeline
 from petcd.server.peers.rafthttp.errors import (
     ClusterIdMismatch,
     IncompatibleVersion,
     RestoredDifferently,
+    TimelineMismatch,
 )
 from petcd.transport.http import Header
 from petcd.version import ETCD_VERSION
@@ -32,6 +35,7 @@ CLUSTER_ID = b"x-etcd-cluster-id"
 MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
 _RESTORED = b"x-petcd-restored"
+_TIMELINE = b"x-petcd-timeline"
 _DEFAULT_VERSION = b"2.0.0"
 _VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
@@ -54,6 +58,7 @@ class Identity:
     peer_urls: Sequence[str] = ()
     version: Callable[[], str] = lambda: ETCD_VERSION
     restored_checksum: int | None = None
+    timeline: Timeline | None = None
 
     def headers(self, to: int | None = None) -> list[Header]:
         """Return the headers that identify this member in a request to a peer.
@@ -72,14 +77,18 @@ class Identity:
             headers.append((b"x-peerurls", ",".join(self.peer_urls).encode()))
         if self.restored_checksum is not None:
             headers.append((_RESTORED, b"%x" % self.restored_checksum))
-        return headers
+        return headers + timeline_headers(self.timeline)
+
+    def rejects(self, sender_id: int, claim: str) -> bool:
+        """Whether a peer's claim shows that the peer has another history than this member."""
+        return self.timeline is not None and self.timeline.rejects(sender_id, claim)
 
     def check(self, other: Headers) -> None:
         """Check that the sender of a request is compatible with this member.
 
         `other` holds the request's headers. Raises `IncompatibleVersion` if the version of either
         member is too old for the other member, and `ClusterIdMismatch` if the cluster ID is missing
-        or differs from this cluster's ID. Also raises `RestoredDifferently`.
+        or differs from this cluster's ID. Also raises `RestoredDifferently` and `TimelineMismatch`.
         """
         theirs = _major_minor(other.header(b"x-server-version"))
         their_minimum = _major_minor(other.header(b"x-min-cluster-version"))
@@ -91,6 +100,19 @@ class Identity:
         checksum = self.restored_checksum
         if checksum is not None and other.header(_RESTORED) not in (None, b"%x" % checksum):
             raise RestoredDifferently
+        sender = parse_member_id((other.header(b"x-server-from") or b"").decode("latin-1"))
+        if self.rejects(sender or 0, claim_of(other)):
+            raise TimelineMismatch
+
+
+def timeline_headers(timeline: Timeline | None) -> list[Header]:
+    """Return the header with this member's claim about its timeline, if the member makes one."""
+    return [(_TIMELINE, timeline.claim().encode())] if timeline and timeline.claim() else []
+
+
+def claim_of(other: Headers) -> str:
+    """Return a peer's claim about its timeline, or ""."""
+    return (other.header(_TIMELINE) or b"").decode("latin-1")
 
 
 def names_other_cluster(headers: Headers, cluster_id: int) -> bool:

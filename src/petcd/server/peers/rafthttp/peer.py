@@ -89,10 +89,10 @@ class Peer:
         """Change the peer's URLs. Open connections stay open."""
         self.picker.update(urls)
 
-    def attach(self, kind: StreamKind, respond: HttpResponder) -> None:
+    def attach(self, kind: StreamKind, respond: HttpResponder, claim: str = "") -> None:
         """Start sending Raft messages through `respond`, the HTTP response to a stream request that
-        the peer has made to this member."""
-        (self._appends if kind is APPEND else self._messages).attach(respond)
+        the peer has made to this member. `claim` is the timeline in that request."""
+        (self._appends if kind is APPEND else self._messages).attach(respond, claim)
 
     @property
     def streaming(self) -> bool:

@@ -14,7 +14,7 @@ member's ID in the X-Raft-To header (otherwise 412). The status codes, the error
 of the checks match etcd.
 
 All other requests may omit the cluster ID, as etcd members and older petcd members do. A request
-with another cluster's ID is rejected with 412.
+with another cluster's ID or a conflicting timeline is rejected with 412.
 
 Other packages register their paths (members, leases, hashes) in `routes`, which maps a path to its
 handler. A path that ends with `/` matches everything under it. Source: etcd's rafthttp/http.go and
@@ -31,18 +31,26 @@ from urllib.parse import unquote
 
 from petcd.core.cluster import format_id
 from petcd.core.cluster.membership import MemberInfo
+from petcd.core.member.timeline import are_conflicting
 from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, Timeouts
 from petcd.server.peers.rafthttp.errors import (
     ClusterIdMismatch,
     MalformedPeerData,
     PeerError,
+    TimelineMismatch,
 )
 from petcd.server.peers.rafthttp.http_errors import (
     send_error,
     send_method_not_allowed,
     send_not_found,
 )
-from petcd.server.peers.rafthttp.identity import names_other_cluster, parse_member_id, sender_of
+from petcd.server.peers.rafthttp.identity import (
+    claim_of,
+    names_other_cluster,
+    parse_member_id,
+    sender_of,
+    timeline_headers,
+)
 from petcd.server.peers.rafthttp.messages import decode_message
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.peers.rafthttp.snapshot_sink import SnapshotSink
@@ -105,10 +113,13 @@ class PortHandler:
                 parent = parent[: parent.rstrip("/").rfind("/") + 1]
                 handler = self.routes.get(parent)
         identity = self._context.identity
+        own_claim = identity.timeline.claim() if identity.timeline else ""
         if handler is None:
             send_not_found(respond)
         elif not _is_raft_path(path) and names_other_cluster(request, identity.cluster_id):
             send_error(respond, 412, str(ClusterIdMismatch()), [self._cluster])
+        elif not _is_raft_path(path) and are_conflicting(own_claim, claim_of(request)):
+            send_error(respond, 412, str(TimelineMismatch()), [self._cluster])
         else:
             handler(request, respond)
 
@@ -224,8 +235,8 @@ class PortHandler:
         elif request.header(b"x-raft-to") != format_id(self._context.identity.member_id).encode():
             send_error(respond, 412, "to field mismatch", headers)
         else:
-            respond.start(200, headers)
-            peer.attach(kind, respond)
+            respond.start(200, headers + timeline_headers(self._context.identity.timeline))
+            peer.attach(kind, respond, claim_of(request))
 
     def _probing(self, request: HttpRequest, respond: HttpResponder) -> None:
         now = datetime.fromtimestamp(self._wall(), UTC).isoformat().replace("+00:00", "Z")

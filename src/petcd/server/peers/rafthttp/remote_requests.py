@@ -27,8 +27,14 @@ from typing import TypeVar
 
 from petcd.core.cluster import format_id
 from petcd.core.cluster.membership import MemberInfo
+from petcd.core.member.timeline import Timeline
 from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, PeerError
-from petcd.server.peers.rafthttp.identity import CLUSTER_ID, names_other_cluster, parse_member_id
+from petcd.server.peers.rafthttp.identity import (
+    CLUSTER_ID,
+    names_other_cluster,
+    parse_member_id,
+    timeline_headers,
+)
 from petcd.transport.http import Header
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.transport.http1.connection import TlsFailed
@@ -106,7 +112,11 @@ async def get_cluster_from_remote_peers(
 class ClusterMembers:
     """Sends requests to the members of this cluster, and checks the cluster ID of responses."""
 
-    def __init__(self, client: HttpClient, cluster_id: int) -> None:
+    def __init__(
+        self, client: HttpClient, cluster_id: int, timeline: Timeline | None = None
+    ) -> None:
+        """With `timeline`, a member that has another history responds with status 412."""
+        self._timeline = timeline
         self._client = client
         self._cluster_id = cluster_id
         self._named: Header = (CLUSTER_ID, format_id(cluster_id).encode())
@@ -127,7 +137,7 @@ class ClusterMembers:
         `HttpClient.fetch`. A response without a cluster ID is returned, although it may come from
         another cluster.
         """
-        named = [self._named, *headers]
+        named = [self._named, *timeline_headers(self._timeline), *headers]
         response = await self._client.fetch(url, method, target, named, body, timeout_s)
         mismatch = ClusterIdMismatch()
         is_rejected = response.status == 412 and response.body.strip() == str(mismatch).encode()

@@ -18,7 +18,13 @@ from collections.abc import Callable
 
 from petcd.core.cluster import format_id
 from petcd.server.peers.rafthttp.context import Context, PeerStatus, Timer
-from petcd.server.peers.rafthttp.errors import MalformedPeerData, MemberRemoved, PeerError
+from petcd.server.peers.rafthttp.errors import (
+    MalformedPeerData,
+    MemberRemoved,
+    PeerError,
+    TimelineMismatch,
+)
+from petcd.server.peers.rafthttp.identity import claim_of
 from petcd.server.peers.rafthttp.responses import STREAM_OF_REMOVED, response_error
 from petcd.server.peers.rafthttp.stream_kind import APPEND, StreamKind
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
@@ -69,6 +75,7 @@ class StreamReader:
         identity = self._context.identity
         self.url = url
         self._head: ResponseHeaders | None = None
+        self._claim = ""
         self._is_open = False
         self._error_body = b""
         self._received_at = self._dialed_at = self._context.clock.time()
@@ -106,7 +113,7 @@ class StreamReader:
     def head(self, head: ResponseHeaders) -> None:
         """Handle the response headers. Status 200 opens the stream."""
         self._received_at = self._context.clock.time()
-        self._head = head
+        self._head, self._claim = head, claim_of(head)
         self._is_open = head.status == 200
         self._picker.dialed(self.url, is_refused=False)
         if self._is_open:
@@ -117,6 +124,10 @@ class StreamReader:
         """Decode and deliver the messages in a body chunk, or collect an error response's text."""
         if not self._is_open:
             self._error_body = (self._error_body + data)[:ERROR_BODY_BYTES_MAX]
+            return
+        # This member's timeline may have started since the peer accepted the stream.
+        if self._claim and self._context.identity.rejects(self._peer_id, self._claim):
+            self.failed(TimelineMismatch())
             return
         self._received_at = self._context.clock.time()
         self._counters.received_bytes += len(data)

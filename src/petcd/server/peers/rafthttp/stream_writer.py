@@ -42,6 +42,7 @@ class StreamWriter:
         self._pending_bytes = 0
         self._pending_appends = 0
         self._wrote_at = 0.0
+        self._claim = ""
 
     @property
     def working(self) -> bool:
@@ -54,11 +55,11 @@ class StreamWriter:
         waiting = 0 if self._respond is None else self._respond.queued_bytes
         return waiting + self._pending_bytes
 
-    def attach(self, respond: HttpResponder) -> None:
+    def attach(self, respond: HttpResponder, claim: str = "") -> None:
         """Start writing to `respond`, the HTTP response to the peer's new stream request. End the
-        response to the peer's previous request, if any."""
+        response to the peer's previous request, if any. `claim` is the request's timeline."""
         self.detach()
-        self._respond = respond
+        self._respond, self._claim = respond, claim
         self._encoder = self._kind.writer()
         self._wrote_at = self._context.clock.time()
         respond.on_close = lambda: self._lost(respond)
@@ -89,6 +90,10 @@ class StreamWriter:
         """Send the pending messages in one write."""
         respond = self._respond
         if respond is None or not self._pending:
+            return
+        # This member's timeline may have started since the peer opened the stream.
+        if self._claim and self._context.identity.rejects(self._peer_id, self._claim):
+            self.detach()
             return
         began = perf_counter()
         data = b"".join(self._pending)

@@ -41,7 +41,7 @@ class FakeNetwork:
     def peer(self, member_id: int) -> Any:
         return self if member_id in self.known else None
 
-    def attach(self, kind: Any, respond: Any) -> None:
+    def attach(self, kind: Any, respond: Any, claim: str) -> None:
         self.attached.append((kind.name, respond))
 
     def add_remote(self, member_id: int, urls: list[str]) -> None:

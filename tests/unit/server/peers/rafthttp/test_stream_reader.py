@@ -6,6 +6,7 @@ from peer_fakes import LOCAL_ID, OF_MEMBER, REMOTE_ID, Bench, FakeStream
 
 from petcd.core.raft.types import Message, MessageType
 from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, PeerStatus
+from petcd.server.peers.rafthttp.identity import Identity
 from petcd.server.peers.rafthttp.stream_kind import MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, StreamReader
 from petcd.server.peers.rafthttp.streams import MessageWriter, frame
@@ -176,3 +177,10 @@ def test_stopping_cuts_an_open_stream(rig: Rig) -> None:
     rig.streams[0].answers(200)
     rig.reader.stop()
     assert rig.streams[0].closed
+
+
+def test_a_stream_ends_once_the_peer_turns_out_to_have_another_history(rig, monkeypatch) -> None:
+    rig.streams[0].answers(200, b"", (b"x-petcd-timeline", b"=01"))
+    monkeypatch.setattr(Identity, "rejects", lambda self, sender, claim: claim == "=01")
+    rig.streams[0].sink.body(frame(Message(MessageType.APP_RESP, LOCAL_ID, REMOTE_ID, 1)))
+    assert rig.streams[0].closed and not rig.bench.news.messages

@@ -5,6 +5,7 @@ from peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
 
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, PeerStatus
+from petcd.server.peers.rafthttp.identity import Identity
 from petcd.server.peers.rafthttp.stream_kind import APPEND
 from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX, StreamWriter
 from petcd.server.peers.rafthttp.streams import AppendReader
@@ -105,3 +106,11 @@ def test_appends_are_counted_by_follower_and_together(rig: Rig) -> None:
     rig.writer.tick(rig.bench.clock.now)
     assert rig.bench.counters.of(REMOTE_ID).follower.success == 3
     assert rig.bench.counters.sent_appends.count == 3
+
+
+def test_a_stream_ends_once_the_peer_turns_out_to_have_another_history(rig, monkeypatch) -> None:
+    rig.writer.attach(respond := FakeResponder(), "=01")
+    monkeypatch.setattr(Identity, "rejects", lambda self, sender, claim: claim == "=01")
+    rig.writer.send(app(5))
+    rig.writer.flush()
+    assert respond.closed and not respond.writes

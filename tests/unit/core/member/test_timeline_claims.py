@@ -1,0 +1,90 @@
+"""Which members reject each other, for generated logs that each member has applied in part."""
+
+from itertools import product
+from random import Random
+
+import pytest
+
+from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.cluster.membership import CLUSTER
+from petcd.core.member.timeline import PENDING, SHARED_KEY, TIMELINE_KEY, Timeline
+from petcd.core.raft.types import ConfChange, ConfChangeType
+from petcd.storage.memory import MemoryBackend, MemoryStore
+
+NEW, RELEASED, ETCD = "0.3.0+5", "0.2.0+4", ""
+FOUNDED = [("add", 1, None), ("add", 2, None), ("add", 3, None)]
+RESTORED = b"restored"
+
+
+def replay(local_id, log, *, row=None, as_etcd=0, salt=0):
+    """Apply `log` to data with the timeline `row`. etcd applies the first `as_etcd` entries."""
+    backend = MemoryBackend(MemoryStore())
+    for key in (TIMELINE_KEY, SHARED_KEY) if row else ():
+        backend.put(CLUSTER, key, row)
+    membership = Membership(backend=backend, cluster_id=7, local_id=local_id)
+    timeline = Timeline(backend, membership)
+    for index, (action, member_id, kind) in enumerate(log):
+        is_petcd, is_pending = index >= as_etcd, timeline.id == PENDING
+        if is_petcd:
+            timeline.note_older_members()
+        if action == "add":
+            membership.add(MemberInfo(member_id, (f"http://{member_id}",)))
+        elif action == "publish":
+            membership.publish(member_id, "name", ["url"], kind if is_petcd else NEW)
+            if is_pending and is_petcd:
+                timeline.start(index + salt, kind)
+        else:
+            membership.remove(member_id)
+            request_id = member_id | 1 if action == "force" else 0
+            timeline.follow(ConfChange(ConfChangeType.REMOVE_NODE, member_id, b"", request_id))
+        timeline.claim()
+    return timeline
+
+
+@pytest.mark.parametrize("row", [None, RESTORED])
+def test_members_of_one_history_accept_each_other_however_far_they_lag(row):
+    for seed in range(40):
+        random, log, members = Random(seed), list(FOUNDED), [1, 2, 3]
+        for new_id in range(4, 12):
+            action = random.choice(["publish"] * 3 + ["add", "add", "remove", "force"])
+            one, kind = random.choice(members), random.choice([NEW] * 6 + [RELEASED, ETCD])
+            if action == "add":
+                members.append(new_id)
+                log.append(("add", new_id, None))
+            elif action == "remove" and len(members) > 1:
+                members.remove(one)
+                log.append(("remove", one, None))
+            else:
+                if action == "force":
+                    log += [("force", other, None) for other in members if other != one]
+                    members = [one]
+                log.append(("publish", one, kind))
+        for lagging, end in product(members[1:], range(3, len(log) + 1)):
+            ahead, behind = replay(members[0], log, row=row), replay(lagging, log[:end], row=row)
+            assert not ahead.rejects(lagging, behind.claim()), (seed, end)
+            assert not behind.rejects(members[0], ahead.claim()), (seed, end)
+
+
+@pytest.mark.parametrize("row", [None, RESTORED])
+@pytest.mark.parametrize("first", [NEW, RELEASED, ETCD])
+def test_data_that_etcd_wrote_is_accepted_although_its_timeline_is_outdated(row, first):
+    log = [*FOUNDED, ("publish", 1, first), ("publish", 2, ETCD)]
+    log += [("publish", 1, NEW), ("publish", 2, NEW)]
+    converted = replay(2, log, row=row, as_etcd=5)
+    for end in (5, 6, 7):
+        other = replay(1, log[:end], row=row)
+        assert not other.rejects(2, converted.claim()) and not converted.rejects(1, other.claim())
+
+
+@pytest.mark.parametrize("kind", [NEW, RELEASED, ETCD])
+def test_a_recreated_cluster_rejects_the_data_of_every_release(kind):
+    old = replay(3, [*FOUNDED, ("publish", 3, kind)])
+    new = replay(1, [*FOUNDED, ("publish", 1, NEW)], salt=1)
+    assert new.rejects(3, old.claim()) and old.rejects(1, new.claim())
+
+
+@pytest.mark.parametrize("kind", [NEW, RELEASED])
+def test_a_restored_member_rejects_its_old_cluster_before_it_has_a_quorum(kind):
+    old = replay(3, [*FOUNDED, ("publish", 3, kind)])
+    new = replay(1, FOUNDED, row=old.id.to_bytes(8))
+    assert new.rejects(3, old.claim()) and old.rejects(1, new.claim())
