@@ -168,7 +168,7 @@ def bootstrap_obstacle(expected: int, responses: Responses) -> str:
     for url, response in responses.items():
         if isinstance(response, Report) and not response.is_empty:
             return (
-                f"a cluster already exists at the --join URL {url}; start this member without "
+                f"a cluster already exists at {url}; start this member without "
                 "--bootstrap-only to join that cluster, or run `petcd recover` on a surviving "
                 "member if the cluster has lost its quorum"
             )

@@ -10,6 +10,7 @@ import socket
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
+from urllib.parse import urlsplit
 
 from petcd.api.http import STATE_PATH
 from petcd.core.cluster.ids import parse_id
@@ -57,8 +58,15 @@ async def _fetch(client: HttpClient, url: str, target: str, timeout_s: float) ->
         response = await client.fetch(url, "GET", target, timeout_s=timeout_s)
     except ConnectionRefusedError:
         return Silence("connection refused", is_absent=True)
+    except socket.gaierror as error:
+        # Docker and Kubernetes forward the name of a missing container to upstream DNS servers,
+        # which often fail. For any other name, a DNS failure says nothing about the host.
+        host = urlsplit(url).hostname or ""
+        is_container = "." not in host or "svc" in host.split(".")
+        is_outage = error.errno in (socket.EAI_AGAIN, socket.EAI_FAIL)
+        return Silence(reason(error), is_absent=is_container or not is_outage)
     except (ExchangeFailed, OSError) as error:
-        return Silence(reason(error), isinstance(error, FileNotFoundError | socket.gaierror))
+        return Silence(reason(error), isinstance(error, FileNotFoundError))
     if response.status == 404:
         return Report(is_ready=True)
     if response.status != 200:

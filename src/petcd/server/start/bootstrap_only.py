@@ -11,9 +11,10 @@ import shutil
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
+from urllib.parse import urlsplit
 
 from petcd.core.cluster import MemberInfo, format_id
-from petcd.core.cluster.startup import bootstrap_obstacle
+from petcd.core.cluster.startup import Silence, bootstrap_obstacle
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.initial_auth import LOCKED, auth_entries
 from petcd.core.raft.changes import encode_conf_change
@@ -51,7 +52,7 @@ async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines)
             log.info("not bootstrapping: the member already has data", data_dir=config.data_dir)
             return
         check_unused(data_dir)
-        await _check_no_cluster(config)
+        await _check_no_cluster(config, peers)
         start = await first_start(config, peers, log)
         shutil.rmtree(member_path)
     identity, entries = start.identity, _first_entries(start.initial_members)
@@ -91,7 +92,7 @@ def _first_entries(members: Sequence[MemberInfo]) -> list[Entry]:
     return entries
 
 
-async def _check_no_cluster(config: ServerConfig) -> None:
+async def _check_no_cluster(config: ServerConfig, peers: HttpClient) -> None:
     if was_in_cluster(config):
         raise ConfigError(
             f"not bootstrapping: {config.data_dir} shows that a cluster already exists; start this "
@@ -99,5 +100,20 @@ async def _check_no_cluster(config: ServerConfig) -> None:
         )
     async with join_client(config.join) as client:
         responses = await fetch_reports(client, config.join.urls, config.request_timeout_s)
-    if obstacle := bootstrap_obstacle(config.bootstrap_expect, responses):
+    obstacle = bootstrap_obstacle(config.bootstrap_expect, responses)
+    if not obstacle:
+        # Before 0.3.0, a member that waits for its quorum listens only on its peer port.
+        absent = [url for url, each in responses.items() if isinstance(each, Silence)]
+        urls = _peer_urls_at(absent, config.initial_advertise_peer_urls)
+        obstacle = bootstrap_obstacle(0, await fetch_reports(peers, urls, config.request_timeout_s))
+    if obstacle:
         raise ConfigError(f"not bootstrapping: {obstacle}")
+
+
+def _peer_urls_at(client_urls: Sequence[str], own_peer_urls: Sequence[str]) -> list[str]:
+    """Return the URLs with this member's peer scheme and port on the hosts of `client_urls`."""
+    hosts = {
+        urlsplit(url).netloc.rpartition(":")[0] for url in client_urls if url.startswith("http")
+    }
+    own = [urlsplit(url) for url in own_peer_urls if url.startswith("http")]
+    return sorted({f"{url.scheme}://{host}:{url.port}" for host in hosts for url in own})

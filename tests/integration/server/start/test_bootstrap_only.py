@@ -1,6 +1,10 @@
 """`etcd --bootstrap-only` creates an initial member's data directory, once."""
 
 import asyncio
+import os
+import socket
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -16,7 +20,10 @@ from petcd.storage.datadir import UNFINISHED, DataDir
 from petcd.storage.errors import DataDirLocked
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.wal.memory import MemoryWal
+from petcd.transport import name_lookups
+from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.released import RELEASES, extract_release
 
 LOG = Logger(level="fatal", style="json", outputs=())
 
@@ -73,3 +80,45 @@ def test_a_member_that_has_reached_a_cluster_does_not_bootstrap(tmp_path):
     (tmp_path / "member" / "join").write_text('{"cluster_id": 1, "old_id": 0, "wants_vote": true}')
     with pytest.raises(ConfigError, match="already exists"):
         bootstrap(tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", RELEASES)
+def test_a_released_member_that_waits_for_its_quorum_prevents_a_bootstrap(tmp_path, version):
+    peer_port = free_port()
+    client, peer, lost = (f"http://127.0.0.1:{p}" for p in (free_port(), peer_port, free_port()))
+    command = [sys.executable, "-m", "petcd.cli.etcd", f"--data-dir={tmp_path}/survivor"]
+    command += [f"--{way}-client-urls={client}" for way in ("listen", "advertise")]
+    command += [f"--{way}-peer-urls={peer}" for way in ("listen", "initial-advertise")]
+    command += [f"--initial-cluster=default={peer},lost={lost}"]
+    source = extract_release(tmp_path / "release", "src", version=version) / "src"
+    flags = (f"--join={client}", f"--initial-advertise-peer-urls=http://127.0.0.2:{peer_port}")
+
+    def is_waiting():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", peer_port)) == 0
+
+    with subprocess.Popen(command, env={**os.environ, "PYTHONPATH": str(source)}) as survivor:
+        try:
+            wait_until(is_waiting)
+            with pytest.raises(ConfigError, match=f"not bootstrapping: .*{peer}"):
+                bootstrap(tmp_path / "new", *flags)
+        finally:
+            survivor.kill()
+    assert stored_log(bootstrap(tmp_path / "new", *flags))[1] == 1
+
+
+@pytest.mark.parametrize("code", [socket.EAI_NONAME, socket.EAI_AGAIN])
+@pytest.mark.parametrize("host", ["petcd-1", "petcd-1.petcd-members.shop.svc", "m2.example.com"])
+def test_a_dns_outage_counts_as_absence_only_for_containers(tmp_path, monkeypatch, host, code):
+    def fail(name):
+        future = asyncio.get_running_loop().create_future()
+        future.set_exception(socket.gaierror(code, "lookup failed"))
+        return future
+
+    monkeypatch.setattr(name_lookups, "look_up_in_thread", fail)
+    if (host, code) == ("m2.example.com", socket.EAI_AGAIN):
+        with pytest.raises(ConfigError, match="cannot rule out"):
+            bootstrap(tmp_path, f"--join=http://{host}:2379")
+    else:
+        assert stored_log(bootstrap(tmp_path, f"--join=http://{host}:2379"))[1] == 1
