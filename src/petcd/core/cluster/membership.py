@@ -181,6 +181,8 @@ class Membership:
         self.is_all_petcd = True
         # Whether every member is known to apply all log entries as this member does.
         self.is_all_current = True
+        # Like `is_all_current`, but ignores members that have never started.
+        self.is_upgraded = True
         # Whether any member is known to run etcd rather than petcd, judging by the attributes that
         # it published when it started.
         self.has_etcd = False
@@ -267,7 +269,8 @@ class Membership:
         snapshot.
         """
         self.is_all_petcd = all(self._kinds.get(i) for i in self._members)
-        self.is_all_current = self.is_all_petcd and self.supports(RECONCILER_LEVEL)
+        self.is_upgraded = self.supports(RECONCILER_LEVEL)
+        self.is_all_current = self.is_all_petcd and self.is_upgraded
         self.has_etcd = any(self._kinds.get(i) == "" for i in self._members)
         self.has_started_etcd = self.has_etcd or any(
             member.client_urls and member.id not in self._kinds for member in self._members.values()

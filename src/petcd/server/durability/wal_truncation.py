@@ -32,7 +32,12 @@ from petcd.core.raft.storage import MemoryStorage
 from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.server.durability.committer import Committer
 from petcd.server.durability.wal_writer import WalWriter
-from petcd.server.membership.v2_entries import Withholding, last_higher_version_entry, last_v2_entry
+from petcd.server.membership.v2_entries import (
+    Withholding,
+    last_higher_version_entry,
+    last_unlimited_learner_entry,
+    last_v2_entry,
+)
 
 # The number of WAL bytes after which a truncation starts. This limit matters only for large
 # entries, because small entries reach --snapshot-count first.
@@ -92,8 +97,8 @@ class WalTruncation:
         self._sync_s = 0.0  # how long the last snapshot record took to sync
         self._seen_changes = -1
         self._v2_until = 0
-        self._seen_versions = -1
-        self._higher_version_until = 0
+        self._seen_versions = (-1, False)
+        self._outdated_until = 0
 
     def maybe_start(self) -> None:
         """Start a WAL truncation if one is due.
@@ -108,7 +113,7 @@ class WalTruncation:
         is_due = gathered >= self._entries_between or (
             gathered > 0 and self._wal.bytes_written - self._bytes_at_cut >= span_bytes
         )
-        if is_due or self._may_etcd_join() or self._has_higher_version():
+        if is_due or self._may_etcd_join() or self._has_outdated_entry():
             self._waiting = True
             self._bytes_at_start = self._wal.bytes_written
             self._committer.when_synced(self._synced)
@@ -136,18 +141,24 @@ class WalTruncation:
             self._v2_until = max(self._v2_until, self._withholding.last_index)
         return self._v2_until > 0
 
-    def _has_higher_version(self) -> bool:
-        """Whether the log still has an entry that set the cluster version from before a downgrade.
+    def _has_outdated_entry(self) -> bool:
+        """Whether the log still has an entry that a new member could apply differently.
 
+        Such an entry set the cluster version before a downgrade, or added a learner before the
+        last member was upgraded to feature level 5.
         Truncating the log past that entry makes Raft send a snapshot to a new member instead.
         """
         member, storage = self._member, self._member.raft_storage
-        if member.membership.version_changes != self._seen_versions:
-            self._seen_versions = member.membership.version_changes
-            self._higher_version_until = last_higher_version_entry(
+        versions = member.membership.version_changes, member.membership.is_upgraded
+        if versions != self._seen_versions:
+            self._seen_versions = versions
+            self._outdated_until = last_higher_version_entry(
                 storage, member.applied_index, member.membership.etcd_version
             )
-        index = self._higher_version_until
+            if member.membership.is_upgraded:
+                learner_index = last_unlimited_learner_entry(storage, member.applied_index)
+                self._outdated_until = max(self._outdated_until, learner_index)
+        index = self._outdated_until
         return index > 0 and index >= storage.first_index() and not self._is_wanted(index)
 
     def _is_stuck(self) -> bool:
@@ -212,15 +223,13 @@ class WalTruncation:
         """Compact the in-memory log, keeping entries for slow followers.
 
         v2 entries are not kept if the cluster may have an etcd member, and neither are entries
-        that set a higher cluster version than the current version.
+        that `_has_outdated_entry` has found.
         """
         storage = self._member.raft_storage
         cut = self._last_cut
         has_peers = len(self._member.membership.members()) > 1
         kept_bytes = min(KEPT_BYTES, self._affordable_bytes()) if has_peers else 0
-        keep_from = min(
-            max(cut - self._entries_kept, self._v2_until, self._higher_version_until), cut
-        )
+        keep_from = min(max(cut - self._entries_kept, self._v2_until, self._outdated_until), cut)
         keep_from = _kept_from(storage, keep_from, cut, kept_bytes)
         if keep_from >= storage.first_index() and not self._is_wanted(keep_from):
             storage.compact(keep_from)

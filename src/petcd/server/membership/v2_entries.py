@@ -29,7 +29,7 @@ from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
 from petcd.core.member.publishing import PublishRequest
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.storage import MemoryStorage
-from petcd.core.raft.types import Entry, EntryType, Message
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType, Message
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.membership import ClusterVersionSetRequest
@@ -95,6 +95,23 @@ def last_v2_entry(log: MemoryStorage, applied_index: int) -> int:
         return 0
     for entry in reversed(log.entries(first, applied_index + 1)):
         if is_v2(entry):
+            return entry.index
+    return 0
+
+
+def last_unlimited_learner_entry(log: MemoryStorage, applied_index: int) -> int:
+    """Return the index of the last applied entry that adds a learner without a limit, or 0.
+
+    Such entries date from older members. A member applies its own `--max-learners` to them.
+    """
+    first = log.first_index()
+    for entry in reversed(log.entries(first, applied_index + 1) if first <= applied_index else []):
+        change = None if entry.type == EntryType.NORMAL else decode_conf_change(entry)
+        if (
+            isinstance(change, ConfChange)
+            and change.type == ConfChangeType.ADD_LEARNER_NODE
+            and annotation(change.context, LEARNERS_MAX) is None
+        ):
             return entry.index
     return 0
 

@@ -31,3 +31,25 @@ def test_a_timeline_in_which_an_older_member_ran_is_not_compared(
     else:
         restart(cluster, "c")
     assert member.membership.is_all_current and not member.applier.timeline.claim()
+
+
+@pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1)])
+def test_a_new_member_does_not_apply_its_learner_limit_to_old_entries(
+    in_memory_cluster, monkeypatch, before, after
+):
+    def add(name, is_learner):
+        outcome, changes = [], cluster["a"].engine.member_changes
+        changes.add([f"http://{name}:2380"], is_learner, lambda _, x: outcome.append(x), None)
+        cluster.run(3.0)
+        return outcome[0]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(kinds, "LEVEL", 4)
+        cluster = in_memory_cluster("a", "b", max_learners=before)
+        cluster.run(8.0)
+        add("s", True), add("t", True)
+    restart(cluster, "b"), restart(cluster, "a")
+    cluster.settings["max_learners"] = after
+    cluster.join("c", *add("c", False))
+    cluster.run(8.0)
+    assert cluster["c"].member.membership.members() == cluster["a"].member.membership.members()
