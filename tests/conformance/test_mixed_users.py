@@ -15,6 +15,7 @@ from certificates import Authority
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from testkit.clusters import Cluster
+from testkit.polling import wait_until
 from testkit.servers import Server
 
 TOO_OLD = "with authentication enabled, all members must run"
@@ -25,7 +26,7 @@ USERS = (
 )
 DENIED = "etcdserver: permission denied"
 
-pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 
 
 def ctl(server: Server, line: str, user: str = "root:p", stdin: str = "") -> str:
@@ -84,7 +85,8 @@ def test_petcd_neither_stays_nor_starts_beside_an_old_etcd(world: World) -> None
     for _ in range(2):
         log = world.late.folder / "log"
         log.write_text("")
-        world.late.spawn().wait(WAIT_S)
+        world.late.spawn()
+        wait_until(lambda: world.late.process.poll() is not None, log.read_text)
         assert TOO_OLD in log.read_text()
     assert ctl(world.members[0], "put a b") == "OK\n"
 

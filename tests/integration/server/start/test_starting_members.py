@@ -263,3 +263,18 @@ def test_join_suffices_after_a_disk_rollback_and_for_a_repair(machines, tmp_path
     monkeypatch.setattr("petcd.server.start.join_link.LIST_TIMEOUT_S", TIMEOUT_S)
     (c.stop().directory / "data/member/snap/db").write_bytes(b"corrupt" * 10_000)
     assert c.start(*flags).ready().has_value()
+
+
+def test_a_member_that_knows_no_peers_notices_its_automatic_removal(machines):
+    a, b = machines("ab")
+    a.start("--snapshot-count=2", "--snapshot-catchup-entries=1").ready()
+    never_truncated = "snap_save_total_duration_seconds_count 0"
+    wait_until(lambda: a.put() or never_truncated not in a.http("/metrics")[1])
+    # The leader cannot send its snapshot to the wrong URL, so the new member's log stays empty.
+    b.flags += [f"--join={a.url}", f"--initial-advertise-peer-urls=http://127.0.0.1:{free_port()}"]
+    for _ in range(2):  # The second run has forgotten the members that the join returned.
+        b.stop().start()
+        wait_until(lambda: b.state().get("raft_running"), b.state)
+    assert b.state()["last_index"] == 0
+    a.stop().start("--remove-dead-members-after=2s")
+    assert "automatically removed" in b.run.result(TIMEOUT_S).why

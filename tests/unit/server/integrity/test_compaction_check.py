@@ -48,6 +48,7 @@ class Leader:
         self.asked: list[tuple[str, int]] = []
         members = [MemberInfo(n, (f"http://m{n}:2380",)) for n in (OWN, TWO, THREE)]
         self.member = SimpleNamespace(
+            applier=SimpleNamespace(timeline=None),
             id=OWN,
             is_leader=True,
             membership=SimpleNamespace(members=lambda: members, cluster_id=9),
