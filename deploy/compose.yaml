@@ -17,11 +17,10 @@ x-member: &member
   stop_grace_period: 30s
   healthcheck:
     # Unlike `etcdctl endpoint health`, /readyz needs no credentials.
+    # Not CMD, because Podman's Docker API splits the arguments of CMD at spaces.
     test:
-      - CMD
-      - python
-      - -Ic
-      - import urllib.request as r; r.build_opener(r.ProxyHandler({})).open("http://localhost:2379/readyz")
+      - CMD-SHELL
+      - python -Ic 'import urllib.request as r; r.build_opener(r.ProxyHandler({})).open("http://localhost:2379/readyz")'
     interval: 10s
     timeout: 10s
     start_period: 60s

@@ -10,6 +10,7 @@ This module stands in for a container engine, with these substitutions:
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -49,7 +50,9 @@ def compose(directory: Path = DEPLOY) -> list[Container]:
     for name, service in yaml.safe_load(text)["services"].items():
         (mount,) = service["volumes"]
         kind, *check = service["healthcheck"]["test"]
-        assert kind == "CMD" and "entrypoint" not in service
+        assert kind in ("CMD", "CMD-SHELL") and "entrypoint" not in service
+        # Like Podman, split the arguments of CMD at spaces.
+        check = " ".join(check).split() if kind == "CMD" else shlex.split(*check)
         arguments = service.get("command", CMD)
         members.append(Container(name, arguments, service["environment"], *mount.split(":"), check))
     return members
