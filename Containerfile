@@ -3,7 +3,7 @@
 ARG PYTHON=3.11
 ARG BASE=docker.io/library/python:${PYTHON}-slim
 
-# The first stage builds the wheels of petcd and of its dependencies.
+# The first stage compiles petcd, and installs it and its dependencies below /staging.
 FROM ${BASE} AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev
 COPY pyproject.toml README.md LICENSE /source/
@@ -11,13 +11,14 @@ COPY src /source/src
 # With 1, the build fails if petcd cannot be compiled. With 0, it builds plain Python.
 ARG PETCD_COMPILE=1
 RUN pip wheel --no-cache-dir --wheel-dir /wheels /source
+RUN pip install --no-cache-dir --no-index --find-links /wheels --ignore-installed --root /staging petcd
 
 FROM ${BASE}
-# The commands go to /usr/local/bin, as in etcd's official image. The base image has no bytecode
-# for the standard library, and the user etcd cannot write any, so it is generated here.
-RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
-    pip install --no-cache-dir --no-index --find-links /wheels petcd \
-    && python -m compileall -q -x '/(tests?|site-packages)/' \
+# The commands go to /usr/local/bin, as in etcd's official image. Do not install them with
+# `RUN --mount`: Buildah 1.28 reuses that layer even after the mounted wheels have changed.
+COPY --from=build /staging/usr/local /usr/local
+# The base image has no bytecode for the standard library, and the user etcd cannot write any.
+RUN python -m compileall -q -x '/(tests?|site-packages)/' \
         "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
     && groupadd --system --gid 999 etcd \
     && useradd --system --uid 999 --gid etcd --no-create-home --home-dir /var/lib/etcd etcd \
