@@ -212,6 +212,7 @@ def test_an_encrypted_backup_needs_its_key(tmp_path: Path) -> None:
         ("restore backups --data-dir x --to-time 2020-01-01", 1, "only revisions 1 to"),
         (f"restore backups --data-dir x --bump-revision {1 << 63}", 1, "a smaller --bump"),
         ("restore backups --data-dir x --to-time 2999-01-01", 1, "in the future"),
+        ("restore backups --data-dir x --require-auth", 1, "authentication disabled"),
         ("restore backups --data-dir backups", 1, "not empty"),
         ("restore backups --data-dir x --name a", 1, "in the initial cluster configuration"),
         ("restore backups --snapshot no/x", 1, "does not exist"),

@@ -26,7 +26,12 @@ from petcd.cli.ctl.snapshot import CLUSTER_FLAGS, restored_config
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.start.restore import RestoreRejected, check_target, restore_buckets
+from petcd.server.start.restore import (
+    RestoreRejected,
+    check_target,
+    requiring_auth,
+    restore_buckets,
+)
 from petcd.server.start.revision_bump import BUMPED_MAX
 from petcd.storage.backup.names import format_time
 from petcd.storage.backup.planning import Target
@@ -154,8 +159,11 @@ def _write(flags: FlagSet, state: State, bumped: int) -> None:
         save_buckets(state.buckets(bumped=bumped), flags.string("snapshot"))
         return
     existed = os.path.exists(data_dir)
+    buckets = state.buckets(bumped=bumped)
+    if flags.boolean("require-auth"):
+        buckets = requiring_auth(buckets)
     try:
-        restore_buckets(state.buckets(bumped=bumped), restored_config(flags), binds_state=True)
+        restore_buckets(buckets, restored_config(flags), binds_state=True)
     except BaseException:
         if not existed:
             with suppress(OSError):

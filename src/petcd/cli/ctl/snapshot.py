@@ -188,7 +188,9 @@ def run_restore(session: Session) -> None:
     }
     log("info", CALLER, "restoring snapshot", fields)
     try:
-        identity, members = restore(path, config, flags.boolean("skip-hash-check"), bump)
+        identity, members = restore(
+            path, config, flags.boolean("skip-hash-check"), bump, flags.boolean("require-auth")
+        )
     except BoltCorrupt as error:
         raise CommandError(ERROR, error.why) from None
     except (ConfigError, RestoreRejected, StorageError) as error:
@@ -267,6 +269,7 @@ CLUSTER_FLAGS = (
         "token that makes the new cluster's IDs unique",
     ),
     Flag("initial-advertise-peer-urls", STRING, DEFAULT_URL, "peer URLs of the restored member"),
+    Flag("require-auth", BOOL, False, "fail unless the data has authentication enabled"),
 )
 RESTORE_FLAGS = (
     *CLUSTER_FLAGS,

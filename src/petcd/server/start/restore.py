@@ -21,6 +21,7 @@ from itertools import chain
 import google_crc32c
 
 from petcd.base.buckets import Row
+from petcd.core.auth.store import AUTH, ENABLED
 from petcd.core.cluster import MemberInfo
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.mvcc.revision import KEY_BUCKET
@@ -42,13 +43,13 @@ from petcd.wire.internal import Metadata
 class RestoreRejected(Exception):
     """The snapshot cannot be restored.
 
-    The target directory is not empty, the snapshot's format is too new, or --bump-revision is too
-    large.
+    The target directory is not empty, the snapshot's format is too new, --bump-revision is too
+    large, or --require-auth is not met.
     """
 
 
 def restore(
-    snapshot: str, config: ServerConfig, skip_digest: bool, bump: int = 0
+    snapshot: str, config: ServerConfig, skip_digest: bool, bump: int = 0, needs_auth: bool = False
 ) -> tuple[Metadata, list[MemberInfo]]:
     """Create a member's data directory from the snapshot file at the path `snapshot`.
 
@@ -56,14 +57,15 @@ def restore(
 
     Uses these settings from `config`: data and WAL directories, name, initial cluster, token and
     advertised peer URLs. `bump` is added to the store's revision (see the `revision_bump` module),
-    and 0 leaves the revision unchanged.
+    and 0 leaves the revision unchanged. `needs_auth` is --require-auth.
 
     Raises ConfigError, RestoreRejected, BoltCorrupt, OSError and the errors of `write_member_dir`.
     """
     check_target(config)
     if not skip_digest:
         check_digest(snapshot)
-    with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as buckets:
+    with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as read:
+        buckets = requiring_auth(read) if needs_auth else read
         try:
             return restore_buckets(bump_revision(buckets, bump) if bump else buckets, config)
         except BumpTooLarge as error:
@@ -109,6 +111,20 @@ def restore_buckets(
         Position(len(ids), 1, ConfState(voters=ids)),
     )
     return identity, members
+
+
+def requiring_auth(buckets: Iterator[Bucket]) -> Iterator[Bucket]:
+    """Yield `buckets`, and then raise RestoreRejected unless they have authentication enabled."""
+    settings: list[Row] = []
+    for name, chunks in buckets:
+        if name == AUTH:
+            settings = [(bytes(key), bytes(value)) for rows in chunks for key, value in rows]
+        yield name, iter([settings]) if name == AUTH else chunks
+    if (ENABLED, b"\x01") not in settings:
+        raise RestoreRejected(
+            "the data has authentication disabled, so the restored cluster would serve anonymous "
+            "clients; to accept that, omit --require-auth (auth.enabled=false in the Helm chart)"
+        )
 
 
 def _binding(buckets: Iterator[Bucket], identity: Metadata, binds_state: bool) -> Iterator[Bucket]:

@@ -15,7 +15,7 @@ from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.restore import restore
+from petcd.server.start.restore import RestoreRejected, restore
 from petcd.storage.backup.hook import run_command
 from testkit.polling import wait_until
 from tests.integration.server.start import test_starting_members as starting
@@ -148,6 +148,8 @@ def test_an_existing_cluster_is_never_changed_and_an_open_one_is_reported(
     a.start(*secure()).ready().put()
     with petcd.Client(a.url, timeout=TIMEOUT_S) as client:
         client.maintenance.snapshot(tmp_path / "snapshot")
+    with pytest.raises(RestoreRejected, match="authentication disabled"):
+        restore(str(tmp_path / "snapshot"), load_config(b.flags, {}), False, needs_auth=True)
     restore(str(tmp_path / "snapshot"), load_config(b.flags, {}), skip_digest=False)
     assert b.start(*secure()).ready().has_value()
     assert c.start(f"--join={a.url}", *secure()).ready().has_value()
