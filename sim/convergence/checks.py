@@ -22,6 +22,7 @@ FAULTS = (3, 6)
 PAUSES_S = (0.1, 0.5, 2.0, 4.0, 9.0)
 CONVERGENCE_S = 120.0
 OLD_DISK_CHANCE = 0.3
+SCALING_SEEDS = 10  # every tenth run ends with scaling, which makes it much longer
 WRITE_CHANCE = 0.3  # in each POLL_S
 # Production waits 300 election timeouts, which would make a run ten times as long.
 _EARLY_EXPIRY = Patch(reconciling, "ABANDONED_TIMEOUTS", 10)
@@ -36,6 +37,8 @@ class Scenario:
         self._machines += [Machine(state, self._machines, f"m{n + 1}") for n in range(state.size)]
         self._faults = Faults(state, self._machines)
         self._acknowledged: set[bytes] = set()
+        self._scales = seed % SCALING_SEEDS == 0
+        self._retired: set[str] = set()
 
     def run(self, limit_s: float = CONVERGENCE_S) -> None:
         """Raises Broken if an invariant is violated, or if the cluster does not converge."""
@@ -54,6 +57,8 @@ class Scenario:
             if random.random() < OLD_DISK_CHANCE:
                 self._return_old_disk(random.choice(self._voters()))
                 self._converge(limit_s)
+            if self._scales:
+                self._scale(limit_s)
         state.counts["acknowledged writes"] += len(self._acknowledged)
         state.counts["simulated seconds"] += round(state.schedule.now_s)
 
@@ -78,6 +83,26 @@ class Scenario:
             self._advance(4.0)
         victim.down_until_s = 0.0
 
+    def _scale(self, limit_s: float) -> None:
+        """Add two machines, drop them during a fault, and add them again with their volumes."""
+        state = self.state
+        extra = [Machine(state, self._machines, name) for name in ("extra1", "extra2")]
+        self._machines += extra
+        self._converge(limit_s)
+        self._retired = {machine.name for machine in extra}
+        self._faults.inject(["partitions", "outages", "lossy networks"])
+        for machine in extra:
+            machine.kill()
+            self._machines.remove(machine)
+            self._advance(state.random.choice(PAUSES_S))
+        self._faults.heal()
+        if state.random.random() < 0.7:  # otherwise, the machines return during their removal
+            self._converge(limit_s)
+        self._retired = set()
+        self._machines += extra
+        self._converge(limit_s)
+        state.counts["scale-downs"] += 1
+
     def log_lines(self) -> list[str]:
         """Return the faults and the machines' latest log lines, and then the members' states."""
         runs = [machine.run for machine in self._machines if machine.run]
@@ -92,6 +117,9 @@ class Scenario:
         state = self.state
         for machine in list(self._machines):
             machine.supervise()
+            if machine.run and (engine := machine.run.engine):
+                members = engine.member.membership.members()
+                engine.reconciler.retired = [m.id for m in members if m.name in self._retired]
         if state.random.random() < WRITE_CHANCE:
             self._write(state.random.choice(self._machines))
         state.process.call_later(POLL_S, self._poll)

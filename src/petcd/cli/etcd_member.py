@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 import google_crc32c
 
@@ -29,6 +30,9 @@ from petcd.tools.compiling import fallback
 from petcd.tools.compiling.hot_modules import are_compiled
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
+
+if TYPE_CHECKING:
+    from petcd.server.autopilot.statefulset import StatefulSet
 
 # A starting member begins to show its loading progress after reading this many database rows.
 PROGRESS_ROWS = 100_000
@@ -174,6 +178,7 @@ class Member:
         self._process = OwnProcess(config, log)
         self._process.may_rejoin = restarts
         self._server = Server(config, log, self._process)
+        self._statefulset: StatefulSet | None = None
         self._has_audit_log = bool(config.audit_log)
 
     async def start(self) -> None:
@@ -182,11 +187,17 @@ class Member:
         if self._has_audit_log:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
+        if self._server.config.statefulset_credentials_dir:
+            from petcd.server.autopilot.statefulset import StatefulSet  # optional part
+
+            self._statefulset = StatefulSet(self._server.config, os.environ, self._log)
         await self._server.start(loading_progress(is_interactive(), self._log))
         self._process.may_restart = self._restarts
         assert self._server.engine is not None
         self._server.engine.report_empty_passwords()
         self._server.removed.add_done_callback(self._end)
+        if self._statefulset is not None:
+            self._statefulset.follow(self._server.engine)
 
     def _end(self, removed: "asyncio.Future[None]") -> None:
         """Send SIGTERM to this process after the member has been removed from the cluster. The
@@ -197,6 +208,8 @@ class Member:
     async def stop(self) -> None:
         """Stop the server gracefully."""
         self._process.may_restart = self._process.may_rejoin = False
+        if self._statefulset is not None:
+            await self._statefulset.leave()
         await self._server.stop()
 
 

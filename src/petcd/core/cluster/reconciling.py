@@ -44,6 +44,7 @@ class Observed(NamedTuple):
         lagging: The members that have not replicated most of the log yet.
         blockers: The members that do not support automatic operations.
         remove_after_s: `--remove-dead-members-after`, or 0 if dead members are kept.
+        retired: The members that their deployment no longer includes, after a scale-down.
     """
 
     members: Sequence[MemberInfo]
@@ -56,13 +57,16 @@ class Observed(NamedTuple):
     remove_after_s: float
     voters_min: int
     learners_max: int
+    retired: Collection[int] = ()
 
     def responsive_voters(self) -> list[MemberInfo]:
         """Return the voters that have responded within the last election timeout."""
         return [m for m in voters_of(self.members) if self.silent_s[m.id] < self.election_s]
 
     def is_dead(self, member: MemberInfo) -> bool:
-        """Whether dead members are removed, and `member` has been silent for long enough."""
+        """Whether `member` has been silent for long enough to be removed."""
+        if member.id in self.retired:
+            return self.silent_s[member.id] >= REPLACE_TIMEOUTS * self.election_s
         return 0 < self.remove_after_s <= self.silent_s[member.id]
 
 
@@ -98,6 +102,8 @@ def step_for(cluster: Observed, member: MemberInfo) -> Step | None:
         return Step(WAIT, member, "the member does not respond")
     elif not member.is_learner and len(voters_of(cluster.members)) <= cluster.voters_min:
         return Step(WAIT, member, "the member is dead; start a replacement with --join")
+    elif member.id in cluster.retired:
+        step = Step(REMOVE, member, "the member has stopped after a scale-down")
     else:
         step = Step(REMOVE, member, "the member has not responded for --remove-dead-members-after")
     return Step(WAIT, member, OFF) if cluster.blockers else _if_quorum_remains(cluster, step)

@@ -8,6 +8,7 @@ safety rules apply unchanged.
     joins          serves the MemberAdd requests of members that run with --join
     reconciler     removes dead and replaced members, and approves promotions after probing `links`
     promotion      promotes this member after it has joined and caught up
+    statefulset    follows the replicas of a Kubernetes StatefulSet, and delays unsafe shutdowns
     fast_failover  starts an election early when the leader is known to be down
     leadership     transfers leadership; `leader_choice` decides, from the `disk_health` and the
                    `hold_down` periods that the members report in `leadership_messages`

@@ -37,6 +37,7 @@ class Reconciler:
 
     Attributes:
         waiting: Why the membership has not reached its goal. Empty if it has, and on a follower.
+        retired: The members that a scale-down has dropped. They are removed once they are silent.
     """
 
     def __init__(
@@ -51,6 +52,7 @@ class Reconciler:
         log: LogLines,
     ) -> None:
         self.waiting = ""
+        self.retired: list[int] = []
         self.links = Links(member.membership, calls, config.request_timeout_s / 2)
         self._member = member
         self._membership = member.membership
@@ -140,6 +142,7 @@ class Reconciler:
             remove_after_s=config.remove_dead_members_after_s,
             voters_min=config.min_cluster_size,
             learners_max=config.max_learners,
+            retired=self.retired,
         )
 
     def _survey(self, cluster: Observed) -> None:

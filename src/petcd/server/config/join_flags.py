@@ -72,4 +72,13 @@ JOINING = (
         "cluster.",
         note=_PETCD,
     ),
+    Flag(
+        "statefulset-credentials-dir",
+        Kind.TEXT,
+        "",
+        "Path to the service account files of a Kubernetes StatefulSet's pod. The member then "
+        "removes scaled-down members, and delays its shutdown while the quorum needs it. The Helm "
+        "chart sets this flag.",
+        note=_PETCD,
+    ),
 )

@@ -152,6 +152,7 @@ class ServerConfig:
     bootstrap_expect: int
     remove_dead_members_after_s: float
     min_cluster_size: int
+    statefulset_credentials_dir: str
     max_wals: int
     quota_backend_bytes: int
     backend_batch_interval_s: float
@@ -396,6 +397,7 @@ def _bootstrap(settings: Settings) -> dict[str, Any]:
         "bootstrap_expect": settings.value("bootstrap-expect"),
         "remove_dead_members_after_s": settings.value("remove-dead-members-after"),
         "min_cluster_size": settings.value("min-cluster-size"),
+        "statefulset_credentials_dir": settings.text("statefulset-credentials-dir"),
         "leader_priority": settings.value("leader-priority"),
         "leader_hold_down_s": settings.value("leader-hold-down"),
     }

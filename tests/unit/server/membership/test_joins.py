@@ -166,6 +166,18 @@ def test_dead_members_are_removed_on_request_down_to_the_minimum_size(
     assert count(cluster, cluster.leader(), "remove-dead-member") == removed
 
 
+def test_retired_members_are_removed_once_they_stop_and_down_to_the_minimum(in_memory_cluster):
+    cluster = in_memory_cluster(*FIVE)
+    cluster.run(3.0)
+    leader, retired = cluster[cluster.leader()], cluster.followers()[:3]
+    ids = leader.engine.reconciler.retired = [cluster[name].id for name in retired]
+    for name, size in zip(retired, (4, 3, 3), strict=True):
+        cluster.stop(name)
+        cluster.run(10.0)
+        assert len(names(cluster)) == size
+    assert all(map(leader.member.membership.was_removed_automatically, ids[:2]))
+
+
 def test_a_dead_learner_is_removed_at_the_minimum_size(in_memory_cluster):
     cluster = in_memory_cluster("a", "b", "c", remove_dead_members_after_s=10.0)
     cluster.run(8.0)
