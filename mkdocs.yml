@@ -74,6 +74,8 @@ nav:
       - Automatic leadership transfer: operating/leadership.md
       - Deployment: operating/deployment.md
       - Containers: operating/containers.md
+      - Helm chart: operating/helm.md
+      - Migrate from Bitnami: operating/bitnami.md
       - Kubernetes: operating/kubernetes.md
       - Sizing: operating/sizing.md
       - Overload protection: operating/overload.md

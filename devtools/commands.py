@@ -148,6 +148,11 @@ def faults(arguments: list[str]) -> int:
     exec_command([str(PYTHON), "-m", "faults", *arguments], env)
 
 
+def kubernetes(arguments: list[str]) -> int:
+    os.environ |= {"PETCD_KUBERNETES": "all", "CI": "true"}  # a missing tool is a failure
+    return testing.test(["tests/robustness/test_kubernetes.py", "-n0", "-sv", *arguments])
+
+
 def soak(arguments: list[str]) -> int:
     ensure("runtime", "bench")
     exec_command([str(PYTHON), "-m", "tools.leaks", *arguments], with_checkout_on_path())
@@ -213,6 +218,9 @@ COMMANDS = {
     ),
     "faults": Command(
         faults, "faults [OPTIONS]", "inject faults into a local cluster", "faults/__main__.py"
+    ),
+    "kubernetes": Command(
+        kubernetes, "kubernetes [-k NAME]", "test the Helm chart on a local control plane"
     ),
     "soak": Command(
         soak, "soak [OPTIONS]", "check a local cluster for leaks", "tools/leaks/__main__.py"

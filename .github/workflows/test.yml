@@ -31,4 +31,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: "20"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: bash .ci/run

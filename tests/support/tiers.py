@@ -38,6 +38,7 @@ LONG_FIRST = (
     "simulation/test_campaign.py",
     "robustness/test_migration.py",
     "robustness/test_hazards.py",
+    "robustness/test_kubernetes.py",
     "robustness/test_deployments.py",
     "robustness/test_cluster.py",
     "smoke/test_apis.py",  # short, because the worker that runs the simulation is given this next

@@ -1,0 +1,107 @@
+{{- define "petcd.name" -}}
+{{- $release := .Release.Name -}}
+{{- .Values.fullnameOverride | default (ternary $release (print $release "-petcd") (contains "petcd" $release)) -}}
+{{- end -}}
+
+{{/* A selector cannot change, so this is the only label, as in the manifests of petcd 0.2.0. */}}
+{{- define "petcd.label" -}}
+app.kubernetes.io/name: {{ include "petcd.name" . }}
+{{- end -}}
+
+{{/* Takes the context and the suffix of the object's name. Ends inside the labels. */}}
+{{- define "petcd.metadata" -}}
+{{- $ := first . -}}
+metadata:
+  name: {{ include "petcd.name" $ }}{{ last . }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{ include "petcd.label" $ }}
+{{- end -}}
+
+{{/* For volumes, and for the secrets that their data needs. */}}
+{{- define "petcd.keep" -}}
+annotations:
+  helm.sh/resource-policy: keep
+  argocd.argoproj.io/sync-options: Prune=false,Delete=false
+{{- end -}}
+
+{{/* The first pods bootstrap the cluster. Scaling between 3 and 7 therefore restarts no pod. */}}
+{{- define "petcd.initialMembers" -}}
+{{- eq (int .Values.replicaCount) 1 | ternary 1 3 -}}
+{{- end -}}
+
+{{/* Takes the context, "peer" or "client", and a pod's name. */}}
+{{- define "petcd.url" -}}
+{{- $ := first . -}}
+{{- $use := index . 1 -}}
+{{- (get $.Values.tls $use).enabled | ternary "https" "http" -}}
+://{{ last . }}.{{ include "petcd.name" $ }}-members.$(NAMESPACE).svc:{{ eq $use "peer" | ternary 2380 2379 }}
+{{- end -}}
+
+{{- define "petcd.backupClaim" -}}
+{{- .Values.backup.existingClaim | default (print (include "petcd.name" .) "-backup") -}}
+{{- end -}}
+
+{{- define "petcd.storage" -}}
+resources:
+  requests:
+    storage: {{ .size }}
+{{- with .storageClass }}
+storageClassName: {{ quote . }}
+{{- end }}
+{{- end -}}
+
+{{/* What the members' pods and the restore Job's pod have in common. */}}
+{{- define "petcd.pod" -}}
+enableServiceLinks: false # A Service named etcd would add ETCD_* variables.
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- range $key := list "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
+{{- with get $.Values $key }}
+{{ dict $key . | toYaml }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* A bare repository name means a local image, which must not come from a public registry. */}}
+{{- define "petcd.container" -}}
+{{- $image := .Values.image -}}
+image: {{ $image.repository }}:{{ $image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ $image.pullPolicy | default (contains "/" $image.repository | ternary "IfNotPresent" "Never") }}
+resources: {{- toYaml .Values.resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end -}}
+
+{{/*
+Takes the context, the suffix of the Secret's name, and the data for a new Secret. An existing Secret
+keeps its data. `helm template` cannot see that data, so it renders an immutable Secret: the API
+server then rejects the other random values of the next rendering.
+*/}}
+{{- define "petcd.generatedSecret" -}}
+{{- $ := first . -}}
+{{- $name := print (include "petcd.name" $) (index . 1) -}}
+{{- $old := lookup "v1" "Secret" $.Release.Namespace $name -}}
+{{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "petcd.name" $) -}}
+{{- range dig "spec" "template" "spec" "volumes" list $running -}}
+{{- if and (not $old) (eq (dig "secret" "secretName" "" .) $name) -}}
+{{- fail (printf "the Secret %s is missing, and new values would not match the cluster; recreate it from `helm get manifest`" $name) -}}
+{{- end -}}
+{{- end -}}
+apiVersion: v1
+kind: Secret
+{{ include "petcd.metadata" (initial .) }}
+  {{- include "petcd.keep" $ | nindent 2 }}
+{{- if or $old.immutable (not (lookup "v1" "Service" $.Release.Namespace "")) }}
+immutable: true
+{{- end }}
+data: {{- $old.data | default (last .) | toYaml | nindent 2 }}
+{{- end -}}

@@ -1,0 +1,76 @@
+{{- /* Rejects unsafe values and changes. `helm template` skips the checks that need `lookup`. */ -}}
+{{- $name := include "petcd.name" . }}
+{{- $namespace := .Release.Namespace }}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$" $name) }}
+  {{- fail (printf "%s is not a DNS label of at most 52 characters; set fullnameOverride" $name) }}
+{{- end }}
+{{- if hasKey .Values.podLabels "app.kubernetes.io/name" }}
+  {{- fail "podLabels cannot set app.kubernetes.io/name, which selects the members" }}
+{{- end }}
+{{- range $use, $tls := .Values.tls }}
+  {{- if and $tls.existingSecret $tls.issuerRef }}
+    {{- fail (printf "tls.%s has both existingSecret and issuerRef; set only one" $use) }}
+  {{- else if and (not $tls.enabled) (or $tls.existingSecret $tls.issuerRef $tls.requireCertificate) }}
+    {{- fail (printf "tls.%s is configured but disabled; set tls.%s.enabled=true" $use $use) }}
+  {{- else if and $tls.requireCertificate (not (or $tls.existingSecret $tls.issuerRef)) }}
+    {{- fail "a generated CA cannot issue client certificates; set tls.client.existingSecret or tls.client.issuerRef" }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.auth.existingSecret (not .Values.auth.enabled) }}
+  {{- fail "auth is configured but disabled; set auth.enabled=true" }}
+{{- end }}
+{{- if and .Values.backup.existingClaim (not .Values.backup.enabled) }}
+  {{- fail "backup is configured but disabled; set backup.enabled=true" }}
+{{- end }}
+{{- if and .Values.metrics.prometheusRule.enabled (not .Values.metrics.podMonitor.enabled) }}
+  {{- fail "the alert rules select the PodMonitor's job; set metrics.podMonitor.enabled=true" }}
+{{- end }}
+
+{{- $claims := list }}
+{{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
+  {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
+    {{- $claims = append $claims .metadata.name }}
+  {{- end }}
+{{- end }}
+{{- $first := printf "data-%s-0" $name }}
+{{- $wanted := int .Values.replicaCount }}
+{{- if and (eq $wanted 1) (without $claims $first) }}
+  {{- fail "cannot scale to 1: other members have volumes, and pod 0 alone is no quorum; keep at least 3 replicas" }}
+{{- end }}
+
+{{- $job := lookup "batch/v1" "Job" $namespace (print $name "-restore") }}
+{{- if .Values.restore.enabled }}
+  {{- if not (or .Values.backup.enabled .Values.restore.existingClaim) }}
+    {{- fail "the restore has no volume to read; set backup.enabled or restore.existingClaim" }}
+  {{- end }}
+  {{- with empty $job | ternary $claims (without $claims $first) }}
+    {{- fail (printf "cannot restore while data volumes exist (%s); scale to 0 and delete these claims first" (join ", " .)) }}
+  {{- end }}
+{{- else if and $job (not $job.status.succeeded) }}
+  {{- fail (printf "the restore has not succeeded; see `kubectl logs job/%s-restore`, or delete that Job to continue without it" $name) }}
+{{- end }}
+
+{{- with and $claims (lookup "apps/v1" "StatefulSet" $namespace $name) }}
+  {{- $volumes := list }}
+  {{- range .spec.template.spec.volumes }}
+    {{- $volumes = append $volumes .name }}
+  {{- end }}
+  {{- if ne (has "peer-tls" $volumes) $.Values.tls.peer.enabled }}
+    {{- fail (printf "cannot change peer TLS, because the members have stored their peer URLs; set tls.peer.enabled=%t, or restore a backup into a new release" (has "peer-tls" $volumes)) }}
+  {{- end }}
+  {{- if and $.Values.auth.enabled (not (has "root" $volumes)) (not $.Values.auth.existingSecret) }}
+    {{- fail "a generated password does not protect an existing cluster; run `etcdctl auth enable` and set auth.existingSecret, or set auth.enabled=false" }}
+  {{- end }}
+  {{- if lt $wanted (int .spec.replicas) }}
+    {{- range until $wanted }}
+      {{- $pod := printf "%s-%d" $name . }}
+      {{- $isReady := false }}
+      {{- range lookup "v1" "Pod" $namespace $pod | dig "status" "conditions" list }}
+        {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+      {{- end }}
+      {{- if not $isReady }}
+        {{- fail (printf "cannot scale down while the remaining pod %s is not ready; repair that pod first" $pod) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,26 @@
+{{- if .Values.metrics.podMonitor.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+{{ include "petcd.metadata" (list . "") }}
+    {{- with .Values.metrics.podMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels:
+      {{ include "petcd.label" . }}
+  podMetricsEndpoints:
+    - port: metrics
+{{- end }}
+{{- if .Values.metrics.prometheusRule.enabled }}
+{{- $job := printf `job="%s/%s"` .Release.Namespace (include "petcd.name" .) }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+{{ include "petcd.metadata" (list . "") }}
+    {{- with .Values.metrics.prometheusRule.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec: {{- .Files.Get "alerts.yaml" | replace `job="petcd"` $job | fromYaml | toYaml | nindent 2 }}
+{{- end }}

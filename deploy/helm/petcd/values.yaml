@@ -1,0 +1,94 @@
+# See docs/operating/kubernetes.md in the petcd repository.
+
+# The number of members: 1, or 3 to 7. 0 stops all members and keeps their volumes.
+replicaCount: 3
+# The name of the StatefulSet and of the client Service. Default: RELEASE-petcd, or the release's
+# name if that contains "petcd".
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+image:
+  repository: petcd
+  tag: "" # Default: the chart's appVersion.
+  pullPolicy: "" # Default: IfNotPresent, but Never for a repository without a slash.
+  pullSecrets: [] # Names of Secrets.
+
+auth:
+  enabled: true
+  existingSecret: "" # A Secret with the root password. Default: a generated Secret.
+  existingSecretKey: password
+
+# Each certificate comes from a Secret with tls.crt, tls.key and ca.crt, or from a cert-manager
+# issuer such as {name: my-ca, kind: Issuer}. With neither, the chart generates a certificate.
+tls:
+  peer:
+    enabled: true # Cannot change after the installation.
+    existingSecret: ""
+    issuerRef: {}
+  client:
+    enabled: false
+    existingSecret: ""
+    issuerRef: {}
+    requireCertificate: false # Mutual TLS: clients need a certificate from the CA in ca.crt.
+
+# Each member's data volume. Kubernetes does not allow changing these values later.
+persistence:
+  size: 10Gi
+  storageClass: ""
+
+# Continuous backup to one ReadWriteMany volume that all members share.
+backup:
+  enabled: false
+  existingClaim: "" # Default: a new claim, which `helm uninstall` keeps.
+  size: 50Gi
+  storageClass: ""
+  retention: 72h
+  keySecret: "" # A Secret whose entry `key` is from `petcd backup keygen`. Enables encryption.
+
+# While this is enabled, no member runs, and a Job restores the volume of pod 0.
+restore:
+  enabled: false
+  existingClaim: "" # The volume to read. Default: the backup volume.
+  directory: "" # The backup directory on that volume. Default: the StatefulSet's name.
+  snapshot: "" # A file from `etcdctl snapshot save` on that volume, instead of the directory.
+  extraArgs: [] # For example, ["--to-revision=1234"].
+
+resources: # No CPU limit, because throttling delays heartbeats.
+  requests:
+    cpu: 500m
+    memory: 1Gi
+
+# The longest time for which the member of a deleted pod keeps running while the quorum needs it.
+terminationGracePeriodSeconds: 86400
+minReadySeconds: 10
+
+# Makes the API server reject an unsafe `kubectl scale`. Installing the policy needs Kubernetes 1.30
+# and cluster-wide permissions.
+admissionPolicy:
+  enabled: false
+
+# Objects for the Prometheus Operator.
+metrics:
+  podMonitor:
+    enabled: false
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+
+extraEnv: [] # Any server flag, for example [{name: ETCD_LOG_LEVEL, value: warn}].
+extraVolumes: []
+extraVolumeMounts: []
+podLabels: {}
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+affinity: {} # Default: prefer a different node for each member.
