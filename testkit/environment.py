@@ -18,6 +18,11 @@ SHIM = Path(__file__).with_name("shim.py")
 SLOW_SYNCS = Path(__file__).with_name("slow_syncs.py")
 
 
+def with_slow_syncs(control_file: Path, program: list[str]) -> list[str]:
+    """Return a command that delays each sync of `program` by the seconds in `control_file`."""
+    return [sys.executable, "-IS", str(SLOW_SYNCS), str(control_file), *program]
+
+
 class Environment:
     """The conditions of one cluster. The control files are written to `directory`."""
 
@@ -35,7 +40,7 @@ class Environment:
         """Return a command that runs `program`, petcd or etcd, with the delay for syncs."""
         if not self._conditions.sync_s:
             return program
-        return [sys.executable, "-IS", str(SLOW_SYNCS), str(self._directory / "sync_s"), *program]
+        return with_slow_syncs(self._directory / "sync_s", program)
 
     def petcd_with_clock(self, name: str, python: str) -> list[str]:
         """Return a command that runs the petcd of `python` with a wall clock that can step."""

@@ -1,5 +1,5 @@
 """`./dev bench loads`: application workloads through etcd's Go client, on many distinct keys.
 
 The Go program in `go_load` generates the load, `setups` starts the clusters and runs the program,
-and `command` compares the servers and prints the results.
+`command` compares the servers, and `tables` formats the results.
 """

@@ -3,27 +3,39 @@
 import asyncio
 import contextlib
 import json
+import subprocess
 from collections.abc import AsyncIterator
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import NamedTuple
 
+from bench.loads.releases import COMMITS, release_command
 from testkit.clusters import Cluster, enable_tls, fresh_members
-from testkit.servers import ServerFailed
+from testkit.environment import with_slow_syncs
+from testkit.ports import free_port
+from testkit.servers import Server, ServerFailed, command_of
 
 SOURCE = Path(__file__).parent / "go_load"
 
 
 class Load(NamedTuple):
-    """A workload of the Go program, and its concurrency."""
+    """A workload of the Go program, and its concurrency.
+
+    Attributes:
+        members: The members that the connections are spread over. 0 is the leader.
+        pause_s: The average random pause before each operation, for a load below saturation.
+    """
 
     title: str
     workload: str
     connections: int
     callers: int
+    members: tuple[int, ...] = (0, 1, 2)
+    pause_s: float = 0.0
 
 
 LOADS = {
-    "one-put": Load("One put at a time", "put", 1, 1),
+    "one-put": Load("One put at a time", "put", 1, 1, (0,)),
     "puts": Load("Puts, 100 connections", "put", 100, 100),
     "many-puts": Load("Puts, 100 connections with 10 callers each", "put", 100, 1_000),
     "gets": Load("Gets, 100 connections", "get", 100, 100),
@@ -32,17 +44,48 @@ LOADS = {
     "leases": Load("Grant, put, renew and revoke, 100 connections", "lease", 100, 100),
     "locks": Load("Lock and unlock, 100 clients on 20 locks", "lock", 100, 100),
     "lists": Load("List 200 keys, 10 connections", "list", 10, 10),
+    "leader-puts": Load("Light load: puts at the leader", "put", 20, 20, (0,), 0.1),
+    "follower-puts": Load("Light load: puts at a follower", "put", 20, 20, (1,), 0.1),
+    "leader-gets": Load("Light load: gets at the leader", "get", 20, 20, (0,), 0.1),
+    "follower-gets": Load("Light load: gets at a follower", "get", 20, 20, (1,), 0.1),
 }
+# The writes and the leadership confirmations that a workload's median operation needs in sequence.
+# The time that a lock waits for other holders is not counted.
+STEPS = {
+    "put": (1, 0), "get": (0, 1), "mixed": (0, 1), "swap": (1, 1), "lease": (3, 1), "lock": (2, 0),
+    "list": (0, 1),
+}  # fmt: skip
+
+
+class Setup(NamedTuple):
+    """Three members with TLS and authentication, or one member without, and the added delays."""
+
+    title: str
+    is_cluster: bool = True
+    round_trip_s: float = 0.0
+    sync_s: float = 0.0
+
+
 SETUPS = {
-    "production": "Three members with TLS and authentication",
-    "single": "One member without TLS or authentication",
+    "production": Setup("Three members on loopback"),
+    "zones": Setup("Three zones: 2 ms round trip, syncs +1 ms", True, 0.002, 0.001),
+    "regions": Setup("Three regions: 40 ms round trip, syncs +1 ms", True, 0.04, 0.001),
+    "single": Setup("One member without TLS or authentication", is_cluster=False),
 }
+
+
+def floor_s(load: Load, setup: Setup, *, is_leader: bool) -> float:
+    """Return the added delays that Raft requires for one operation at one of three voters."""
+    writes, confirmations = STEPS[load.workload]
+    write_s = setup.round_trip_s * (1 if is_leader else 2) + setup.sync_s
+    return writes * write_s + confirmations * setup.round_trip_s
 
 
 class Figures(NamedTuple):
     """The result of one run. `cpu_s` is the CPU time of all members per operation."""
 
     rate: float
+    median_s: float
     p99_s: float
     cpu_s: float
 
@@ -50,18 +93,21 @@ class Figures(NamedTuple):
 class Target:
     """A running cluster, and the Go program that sends it load."""
 
-    def __init__(self, cluster: Cluster, command: list[str]) -> None:
+    def __init__(self, cluster: Cluster, urls: list[str], command: list[str]) -> None:
+        self._urls = urls
         self._cluster = cluster
         self._command = command
 
     async def prepare(self) -> None:
         """Write the keys, and create the users. Raises ServerFailed."""
-        await self._finish(await self._start("-workload=prepare"))
+        await self._finish(await self._start((0,), "-workload=prepare"))
 
     async def run(self, load: Load, duration_s: float) -> Figures:
         """Run a load. Raises ServerFailed if any operation fails."""
         process = await self._start(
+            load.members,
             f"-workload={load.workload}",
+            f"-pause={load.pause_s}s",
             f"-connections={load.connections}",
             f"-callers={load.callers}",
             f"-duration={duration_s}s",
@@ -73,15 +119,27 @@ class Target:
         if result["failures"]:
             raise ServerFailed(f"{result['failures']} operations failed")
         count = result["operations"]
-        return Figures(count / result["seconds"], result["p99"], (self._cpu_s() - before_s) / count)
+        cpu_s = (self._cpu_s() - before_s) / count
+        return Figures(count / result["seconds"], result["median"], result["p99"], cpu_s)
+
+    def _leader(self) -> int:
+        """Return the leader's position. Unlike Status, the metrics need no login."""
+        for number, member in enumerate(self._cluster.members):
+            with contextlib.closing(HTTPConnection("127.0.0.1", member.port, timeout=30)) as http:
+                http.request("GET", "/metrics")
+                if b"\netcd_server_is_leader 1" in http.getresponse().read():
+                    return number
+        raise ServerFailed("the cluster has lost its leader")
 
     def _cpu_s(self) -> float:
         return sum(member.usage().cpu_s for member in self._cluster.members)
 
-    async def _start(self, *flags: str) -> asyncio.subprocess.Process:
+    async def _start(self, members: tuple[int, ...], *flags: str) -> asyncio.subprocess.Process:
+        leader = self._leader()
+        urls = ",".join(self._urls[(leader + each) % len(self._urls)] for each in members)
         pipe = asyncio.subprocess.PIPE
         return await asyncio.create_subprocess_exec(
-            *self._command, *flags, stdout=pipe, stderr=pipe
+            *self._command, f"-endpoints={urls}", *flags, stdout=pipe, stderr=pipe
         )
 
     async def _finish(self, process: asyncio.subprocess.Process) -> bytes:
@@ -91,20 +149,34 @@ class Target:
         return output
 
 
+def _start_relay(members: list[Server], program: Path, delay_s: float) -> subprocess.Popen[bytes]:
+    """Put a relay in front of the members' peer ports. The relay exits when its input is closed."""
+    routes = []
+    for member in members:
+        address = f"127.0.0.1:{free_port()}"
+        member.peer_url = f"https://{address}"
+        routes.append(f"{address}=127.0.0.1:{member.peer_port}")
+    return subprocess.Popen([program, f"-relay={delay_s}s", *routes], stdin=subprocess.PIPE)
+
+
 @contextlib.asynccontextmanager
-async def running_target(kind: str, setup: str, program: Path, keys: int) -> AsyncIterator[Target]:
-    """Yield a cluster of `kind` in one of the `SETUPS`, with its keys written."""
-    is_secure = setup == "production"
-    members = fresh_members([kind] * (3 if is_secure else 1))
-    urls = [enable_tls(m) if is_secure else f"http://127.0.0.1:{m.port}" for m in members]
-    cluster = Cluster(members)
-    try:
+async def running_target(
+    kind: str, setup: Setup, program: Path, keys: int
+) -> AsyncIterator[Target]:
+    """Yield a cluster of `petcd`, `etcd` or a petcd release, with its keys written."""
+    command = release_command(kind) if kind in COMMITS else command_of(kind)
+    members = fresh_members([kind] * (3 if setup.is_cluster else 1))
+    urls = [enable_tls(m) if setup.is_cluster else f"http://127.0.0.1:{m.port}" for m in members]
+    for member in members:
+        member.program = command
+        if setup.sync_s:
+            (member.folder / "sync_s").write_text(str(setup.sync_s))
+            member.program = with_slow_syncs(member.folder / "sync_s", command)
+    with contextlib.ExitStack() as stack:
+        if setup.round_trip_s:
+            stack.enter_context(_start_relay(members, program, setup.round_trip_s / 2))
+        cluster = stack.enter_context(contextlib.closing(Cluster(members)))
         await cluster.start()
-        leader = cluster.members.index(await cluster.leader())
-        urls = urls[leader:] + urls[:leader]  # a load with one connection uses the leader
-        flags = [f"-endpoints={','.join(urls)}", f"-keys={keys}", f"-auth={is_secure}"]
-        target = Target(cluster, [str(program), *flags])
+        target = Target(cluster, urls, [str(program), f"-keys={keys}", f"-auth={setup.is_cluster}"])
         await target.prepare()
         yield target
-    finally:
-        cluster.close()

@@ -35,14 +35,16 @@ def test_the_overload_bench_reports_each_scenario() -> None:
 
 
 @pytest.mark.timeout(600)  # the first run builds the Go programs
-def test_the_go_client_completes_its_loads_with_tls_and_authentication() -> None:
+def test_the_go_client_completes_its_loads_with_tls_authentication_and_delays() -> None:
     etcd_release("3.7")
     require_tool("go")
-    command = [sys.executable, "-m", "bench", "loads", "--quick", "--setup", "production"]
+    command = [sys.executable, "-m", "bench", "loads", "--quick", "--setup", "zones"]
     command += ["one-put", "swaps", "leases", "locks", "lists"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     assert ended.stdout.count("/s |") == 10, ended.stdout
+    put = next(line for line in ended.stdout.splitlines() if "One put" in line).split(" | ")
+    assert put[4] == "3" and min(map(float, put[5].split(" / "))) >= 3, "the delays had no effect"
 
 
 def test_the_failover_bench_reports_the_time_until_writes_resume() -> None:

@@ -8,9 +8,11 @@ import (
 	"encoding/json"
 	"flag"
 	"log"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -19,11 +21,14 @@ import (
 
 const callTimeout = 30 * time.Second
 
+var pause = flag.Duration("pause", 0, "the average random pause before each operation")
+
 // result is the output. Latencies are in seconds, and cover successful operations only.
 type result struct {
 	Operations int     `json:"operations"`
 	Failures   int     `json:"failures"`
 	Seconds    float64 `json:"seconds"`
+	Median     float64 `json:"median"`
 	P99        float64 `json:"p99"`
 }
 
@@ -37,6 +42,20 @@ func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+// inParallel calls work with each number below count. On a slow network, a loop would take minutes.
+func inParallel(count int, work func(int)) {
+	const workers = 50
+	var group sync.WaitGroup
+	for first := range workers {
+		group.Go(func() {
+			for number := first; number < count; number += workers {
+				work(number)
+			}
+		})
+	}
+	group.Wait()
 }
 
 // connect returns a client whose connection is established.
@@ -57,9 +76,11 @@ func connect(endpoint string, logIn bool) *clientv3.Client {
 	return client
 }
 
-// repeat runs the operation back to back until the deadline.
+// repeat runs the operation until the deadline.
 func repeat(run operation, deadline time.Time) (measured tally) {
-	for began := time.Now(); began.Before(deadline); began = time.Now() {
+	for time.Now().Before(deadline) {
+		time.Sleep(rand.N(2**pause + 1))
+		began := time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		if run(ctx) == nil {
 			measured.latencies = append(measured.latencies, time.Since(began))
@@ -87,7 +108,8 @@ func measure(operations []operation, duration time.Duration) result {
 		log.Fatal("every operation failed")
 	}
 	slices.Sort(total.latencies)
-	return result{count, total.failures, seconds, total.latencies[count*99/100].Seconds()}
+	median, p99 := total.latencies[count/2], total.latencies[count*99/100]
+	return result{count, total.failures, seconds, median.Seconds(), p99.Seconds()}
 }
 
 func main() {
@@ -99,7 +121,11 @@ func main() {
 	duration := flag.Duration("duration", time.Second, "how long to run")
 	auth := flag.Bool("auth", false, "log in; with `prepare`, enable authentication")
 	flag.IntVar(&keyCount, "keys", 100_000, "the number of distinct keys")
+	delay := flag.Duration("relay", 0, "instead of a workload, relay ADDRESS=TARGET arguments with this delay")
 	flag.Parse()
+	if *delay > 0 {
+		relay(flag.Args(), *delay)
+	}
 
 	urls := strings.Split(*endpoints, ",")
 	if *name == "prepare" {
@@ -111,12 +137,12 @@ func main() {
 		log.Fatalf("unknown workload %q", *name)
 	}
 	clients := make([]*clientv3.Client, *connections)
-	for i := range clients {
-		clients[i] = connect(urls[i%len(urls)], *auth)
-	}
+	inParallel(len(clients), func(i int) { clients[i] = connect(urls[i%len(urls)], *auth) })
 	operations := make([]operation, *callers)
-	for i := range operations {
-		operations[i] = create(clients[i%len(clients)])
+	inParallel(len(operations), func(i int) { operations[i] = create(clients[i%len(clients)]) })
+	if *name == "lock" {
+		// All new sessions renew their leases at once, for which the members open connections.
+		time.Sleep(min(*duration, 1500*time.Millisecond))
 	}
 	// The benchmark reads the servers' CPU time at this line, so that logins are not counted.
 	_, err := os.Stdout.WriteString("connected\n")

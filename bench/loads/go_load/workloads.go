@@ -40,13 +40,14 @@ func key(number int) string { return fmt.Sprintf("%sitem-%07d", directory(number
 // prepare writes the keys, and optionally enables authentication with a user who is not root.
 func prepare(client *clientv3.Client, auth bool) {
 	ctx, done := context.Background(), func(_ any, err error) { check(err) }
-	for first := 0; first < keyCount; first += putsPerTxn {
+	inParallel((keyCount+putsPerTxn-1)/putsPerTxn, func(txn int) {
+		first := txn * putsPerTxn
 		var puts []clientv3.Op
 		for number := first; number < min(first+putsPerTxn, keyCount); number++ {
 			puts = append(puts, clientv3.OpPut(key(number), value))
 		}
 		done(client.Txn(ctx).Then(puts...).Commit())
-	}
+	})
 	if !auth {
 		return
 	}

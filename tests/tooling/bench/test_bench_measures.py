@@ -220,13 +220,18 @@ def test_a_page_keeps_what_stands_around_the_table(pages: Path) -> None:
 
 
 def test_the_readme_gets_the_production_loads(pages: Path) -> None:
-    ours, theirs = Figures(3.0, 0.01, 1e-5), Figures(2.0, 0.02, 4e-5)
-    results = {"production": {"gets": (ours, theirs)}, "single": {"puts": (ours, theirs)}}
-    loads.write_pages(pages, "etcd 3.7.4", results, 3)
+    three = [Figures(rate, 0.09, 0.2, 1e-5) for rate in (3.0, 2.0, 1.0)]
+    results = {
+        "production": {"swaps": three},
+        "regions": {"swaps": three},
+        "single": {"puts": three},
+    }
+    loads.write_pages(pages, ["etcd 3.7.4", "petcd 0.2.0"], results, 3)
     content = (pages / "README.md").read_text()
     assert "stale" not in content and "old" in content and "Puts" not in content
-    assert "| Gets, 100 connections | 3/s | 2/s | 1.50x | 0.50x | 0.25x |" in content
-    assert "Puts" in (pages / "docs" / "reference" / "performance.md").read_text()
+    assert "90 callers | 3/s (1.50x) | 3/s (1.50x) |" in content
+    manual = (pages / "docs" / "reference" / "performance.md").read_text()
+    assert "Puts" in manual and "| 3/s | 2/s | 1/s | 1.50x | 81 or 121 | 90.0 / " in manual
 
 
 @pytest.mark.parametrize(
