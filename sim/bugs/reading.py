@@ -30,12 +30,26 @@ def _read_without_confirmation() -> list[Patch]:
     return [Patch(reads, "_confirm", confirm)]
 
 
+def _any_requester_is_a_quorum() -> list[Patch]:
+    return [Patch(reads, "_is_quorum_with", lambda r, requester: requester not in (0, r.id))]
+
+
+def _response_confirms_later_rounds() -> list[Patch]:
+    original = LinearReads.confirmed
+
+    def confirmed(self: LinearReads, context: bytes, index: int) -> None:
+        if any(context in asking.requests for asking in self._asking):
+            original(self, next(iter(self._asking[-1].requests)), index)
+
+    return [Patch(LinearReads, "confirmed", confirmed)]
+
+
 def _read_round_reuses_its_id() -> list[Patch]:
     """An answer that comes late confirms a round it was not given for."""
 
     def ask(self: LinearReads, now_s: float) -> None:
         request = bytes(8)
-        self._round_ids[request] = now_s
+        self._asking[-1].requests[request] = now_s
         self._asked_s = now_s
         self._leader_id = self._member.leader_id
         self._member.node.read_index(request)
@@ -110,6 +124,27 @@ EXHIBITS = (
         _read_without_confirmation,
         options={"kinds": "pause,leader-isolated,split", "interval_s": 1.0},
         first_seed=5,
+    ),
+    Exhibit(
+        "read confirmed by two of five voters",
+        "Raft dissertation section 6.4, step 3",
+        "A leader counts itself and the requesting follower as a quorum in a cluster of any size.",
+        _STALE,
+        _any_requester_is_a_quorum,
+        options={"kinds": "split", "interval_s": 1.0, "members": 5, "clients": 30},
+    ),
+    Exhibit(
+        "read index confirms later rounds",
+        "Raft dissertation section 6.4, step 2",
+        "A ReadIndex response also confirms the reads that arrived after its request.",
+        _STALE,
+        _response_confirms_later_rounds,
+        options={
+            "kinds": "bad-weather",
+            "interval_s": 1.0,
+            "operations_per_s": 100.0,
+            "clients": 30,
+        },
     ),
     Exhibit(
         "read round reuses its id",

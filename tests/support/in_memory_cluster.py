@@ -147,6 +147,7 @@ class Net:
         self.nodes = {}
         self._cut = set()
         self._sent = {}
+        self.delay_s = DELAY_S
         self.doubles = False
         self.dropped_kinds = set()
 
@@ -164,19 +165,19 @@ class Net:
         if message.type in self.dropped_kinds:
             return
         for _ in range(2 if self.doubles else 1):
-            self._clockwork.call_later(DELAY_S, self._deliver, sender, message)
+            self._clockwork.call_later(self.delay_s, self._deliver, sender, message)
 
     def ask(self, sender, member_id, target, body, done):
         node = self.nodes.get(member_id)
         if not node or not node.running or {sender, node.name} & self._cut:
-            self._clockwork.call_later(DELAY_S, done, 0, b"")
+            self._clockwork.call_later(self.delay_s, done, 0, b"")
             return
 
         def respond(status, body):
-            self._clockwork.call_later(DELAY_S, done, status, body)
+            self._clockwork.call_later(self.delay_s, done, status, body)
 
         handle = node.engine.peer_requests.handle
-        self._clockwork.call_later(DELAY_S, handle, target, body, respond)
+        self._clockwork.call_later(self.delay_s, handle, target, body, respond)
 
     def post_snapshot(self, sender, message, body):
         """A second for the body; both sides hear how it went."""

@@ -291,6 +291,7 @@ class Engine:
             election_timeout_s=config.election_ms / 1000,
         )
         self.reads = LinearReads(
+            loop=self._environment.loop,
             member=self.member,
             trigger=self.trigger,
             ids=ids,

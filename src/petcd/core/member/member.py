@@ -13,10 +13,10 @@ The runtime (or the simulator) drives the `Member` by repeating these steps, cal
 
 1. Call propose(), step() and tick() as events arrive.
 2. Call ready = take_ready(). If it returns None, there is nothing to do.
-3. Write ready.entries and ready.hard_state to the WAL, and sync if ready.must_sync. A leader may
-   send ready.messages during the write. Other members must send them afterwards.
+3. Write ready.entries and ready.hard_state to the WAL, and sync if ready.must_sync. Votes, vote
+   requests and acknowledgements must wait for the write. Other messages need not.
 4. Call complete(ready, now_s) once the entries are durable. This adds the committed entries to the
-   apply queue.
+   apply queue. queue_durable() may add those that earlier writes made durable at any time.
 5. Call outcomes = apply_some(...) while has_unapplied. Each call does a bounded amount of work, and
    steps 1 to 4 may run between two calls.
 
@@ -62,6 +62,7 @@ from petcd.wire.raftpb import ConfChange as WireConfChange
 
 NORMAL: Final = EntryType.NORMAL
 PROP: Final = MessageType.PROP
+VOTE: Final = MessageType.VOTE
 
 
 class Member:
@@ -250,19 +251,33 @@ class Member:
     def has_urgent(self) -> bool:
         """Whether `take_urgent` or `take_read_states` would return anything."""
         raft = self.node.raft
-        return bool(raft.read_states) or (raft.state == StateType.LEADER and bool(raft.msgs))
+        return bool(raft.read_states) or (raft.lead != 0 and bool(raft.msgs))
 
     def take_urgent(self) -> list[Message]:
         """Remove and return the outgoing Raft messages that need not wait for the current WAL
         write.
 
-        Only a leader has such messages, and they are mainly heartbeats.
+        Raft holds votes and acknowledgements back itself. A vote request must also wait, because it
+        describes the log. Once a leader is known, that request is obsolete.
         """
         raft = self.node.raft
-        if raft.state != StateType.LEADER:
+        if not raft.lead:
             return []
         messages, raft.msgs = raft.msgs, []
-        return messages
+        return [message for message in messages if message.type != VOTE]
+
+    def queue_durable(self) -> None:
+        """Queue the committed entries that are already in the WAL, without waiting for a Ready.
+
+        A membership change is left to a Ready, which first makes the commit index durable.
+        """
+        log = self.node.raft.log
+        queued_index = self.applied_index + len(self._committed) - self._position
+        if log.applying == queued_index:  # otherwise an incomplete Ready has earlier entries
+            entries = log.next_committed(False)
+            if entries and all(entry.type == NORMAL for entry in entries):
+                log.accept_applying(entries[-1].index, 0, False)
+                self._enqueue(entries)
 
     def take_read_states(self) -> list[ReadState]:
         """Take the read indexes that Raft has confirmed since the last Ready.

@@ -35,7 +35,7 @@ class Config:
         check_quorum: A leader steps down if it has not heard from a quorum for an election
             timeout, and a follower ignores vote requests while it hears from its leader.
         pre_vote: Run a pre-vote before incrementing the term (dissertation section 9.6).
-        read_only_option: SAFE or LEASE_BASED. LEASE_BASED requires `check_quorum` and clocks
+        read_only_option: A `ReadOnlyOption`. LEASE_BASED requires `check_quorum` and clocks
             that do not jump.
         logger: Receives Raft's log lines. By default they are discarded.
         disable_proposal_forwarding: Followers drop proposals instead of forwarding them.

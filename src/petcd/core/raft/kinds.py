@@ -154,8 +154,9 @@ class ReadOnlyOption:
 
     SAFE confirms leadership with a quorum. LEASE_BASED relies on the leader's lease instead and
     requires `check_quorum`. LEASE_BASED needs no messages, but reads can be stale if clock drift is
-    unbounded.
+    unbounded. SAFE_LEAN is SAFE with fewer messages than etcd sends (see `roles.reads`).
     """
 
     SAFE: Final = 0
     LEASE_BASED: Final = 1
+    SAFE_LEAN: Final = 2

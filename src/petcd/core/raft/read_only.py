@@ -37,10 +37,12 @@ class ReadRequest:
 class ReadOnly:
     """The reads that are waiting for confirmation during one term of leadership."""
 
-    __slots__ = ("_acks", "_confirmed", "_waiting", "option")
+    __slots__ = ("_acks", "_confirmed", "_waiting", "option", "responded")
 
     def __init__(self, option: int) -> None:
         self.option = option
+        self.responded: set[int] = set()
+        """The nodes that have responded to a heartbeat since the last heartbeat tick."""
         self._acks: dict[int, int] = {}
         self._waiting: list[ReadRequest] = []
         self._confirmed = 0

@@ -164,4 +164,5 @@ def _tick_leader(r: Raft) -> None:
             r.lead_transferee = NONE
     if r.state == _LEADER and r.heartbeat_elapsed >= r.heartbeat_timeout:
         r.heartbeat_elapsed = 0
+        r.read_only.responded.clear()
         broadcast_heartbeat(r)

@@ -1,11 +1,12 @@
 """Carries out Raft's `Ready`: persists entries, sends messages and queues committed entries.
 
-    Ready --> leader's messages --> one WAL write and one fsync --> other messages --> apply queue
+    Ready --> most messages --> one WAL write and one fsync --> other messages --> apply queue
 
-No further `Ready` is taken while the WAL write runs in the background.
+No further `Ready` is taken while the WAL write runs in the background. Messages, read indexes and
+committed entries that do not depend on that write are taken from Raft separately.
 
-Invariant: an entry reaches the apply queue, and a vote or an acknowledgement is sent, only after
-the WAL is synced. `wal_writer` performs the write, and `applying` drains the apply queue.
+Invariant: an entry reaches the apply queue, and a vote or an entry is acknowledged, only after it
+is synced to the WAL. `wal_writer` performs the write, and `applying` drains the apply queue.
 """
 
 from functools import partial
@@ -46,6 +47,7 @@ class Effects:
     def perform(self) -> None:
         """Process each `Ready` until none is left or the WAL is busy. Raises StorageFailed."""
         writer = self._writer
+        self._member.queue_durable()
         while writer.is_free:
             ready = self._member.take_ready()
             if ready is None:
@@ -60,7 +62,7 @@ class Effects:
 
     @property
     def has_urgent(self) -> bool:
-        """Whether heartbeats or read confirmations are waiting during a background WAL write.
+        """Whether messages or read confirmations are waiting during a background WAL write.
 
         Lease renewals depend on both. Both stop once the write has run for one election timeout, so
         that the followers replace a leader whose disk hangs.

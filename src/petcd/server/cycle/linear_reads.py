@@ -3,8 +3,10 @@
     next round --ReadIndex request--> asking --confirmed--> waiting for its index --> served
 
 Reads that arrive while a round is asking join the next round, because the current round's index may
-be older than a write that they must see. A confirmed round does not delay the next round, so lease
-renewals, which need only the confirmation, never wait for entries to be applied.
+be older than a write that they must see. Rounds overlap: the next round starts when no round is
+asking, or `SPACING_S` after the last request. A response confirms its own round and all earlier
+rounds, whose reads also arrived before the request. Only the newest round is therefore retried.
+Lease renewals need only the confirmation, and never wait for entries to be applied.
 
 Each ReadIndex request, including each retry, has its own ID, so that a late response cannot confirm
 a later round. When the leader changes, the request is resent to the new leader immediately, and
@@ -28,8 +30,15 @@ from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.read_serving import ByConnection, Read, ReadServing, add_by_connection
 from petcd.server.cycle.request_ids import RequestIds
 from petcd.server.observability.slow_requests import SlowRequests
+from petcd.server.process.loop_and_clocks import Loop
 
 RETRY_S: Final = 0.5
+# The least time between the requests of overlapping rounds. It bounds the cost of their messages.
+SPACING_S: Final = 0.004
+# The event loop rounds a shorter delay down to zero.
+TIMER_S_MIN: Final = 0.001
+# The most rounds that overlap. Enough for a round trip of half a second.
+ASKING_MAX: Final = 128
 # While reads wait for entries to be applied, the leader reconfirms its leadership at this interval,
 # so that the time of the last confirmation (`LinearReads.led_s`) stays recent.
 CONFIRM_AGAIN_S: Final = 0.1
@@ -45,15 +54,17 @@ class _Round:
         of_clients: Reads with a caller.
         of_member: Reads without a caller.
         index: The read index, or -1 until the round is confirmed.
+        requests: The ID and send time of each ReadIndex request of the round.
     """
 
-    __slots__ = ("confirmations", "index", "of_clients", "of_member", "started_s")
+    __slots__ = ("confirmations", "index", "of_clients", "of_member", "requests", "started_s")
 
     def __init__(self) -> None:
         self.confirmations: ByConnection = {}
         self.of_clients: ByConnection = {}
         self.of_member: list[Read] = []
         self.index = -1
+        self.requests: dict[bytes, float] = {}
         self.started_s = 0.0
 
 
@@ -63,6 +74,7 @@ class LinearReads:
     def __init__(
         self,
         *,
+        loop: Loop,
         member: Member,
         trigger: CycleTrigger,
         ids: RequestIds,
@@ -77,6 +89,7 @@ class LinearReads:
         # Send time of the latest confirmed ReadIndex request. The member that confirmed the request
         # was the leader at this time or later.
         self.led_s = 0.0
+        self._loop = loop
         self._member = member
         self._trigger = trigger
         self._ids = ids
@@ -84,10 +97,9 @@ class LinearReads:
         self._timeout_s = request_timeout_s
         self._slow_requests = slow_requests
         self._next: _Round | None = None
-        self._asking: _Round | None = None
+        self._asking: deque[_Round] = deque()
         self._confirmed: deque[_Round] = deque()
-        # The ID and send time of each ReadIndex request that was sent for the round that is asking.
-        self._round_ids: dict[bytes, float] = {}
+        self._has_timer = False
         self._asked_s = 0.0
         self._asked_id = 0
         self._leader_id = 0
@@ -133,37 +145,50 @@ class LinearReads:
     def has_work(self) -> bool:
         """Whether `advance` would make progress without any new event."""
         asking = self._asking
-        can_move = self._next is not None if asking is None else asking.index >= 0
+        can_move = asking[0].index >= 0 if asking else self._next is not None
         return can_move or self._serving.has_work
 
     def confirmed(self, context: bytes, index: int) -> None:
-        """Record a read index that Raft confirmed. Responses to earlier rounds are ignored."""
-        asking = self._asking
-        if asking is None:
-            return
-        asked_s = self._round_ids.get(context)
-        if asked_s is None:
+        """Record a read index that Raft confirmed. Responses to finished rounds are ignored."""
+        for position, asking in enumerate(self._asking):
+            if context in asking.requests:
+                self.led_s = max(self.led_s, asking.requests[context])
+                for earlier in islice(self._asking, position + 1):
+                    if earlier.index < 0:  # keep the first read index that a round receives
+                        earlier.index = index
+                return
+        if self._asking:
             self.slow_total += 1
-            return
-        if asking.index < 0:  # keep the first read index that this round receives
-            asking.index = index
-        self.led_s = max(self.led_s, asked_s)
 
     def advance(self, now_s: float) -> None:
         """Serve, retry or time out the rounds in progress, and start the next round if possible."""
-        if self._asking is not None:
-            self._continue_asking(self._asking, now_s)
+        if self._asking:
+            self._continue_asking(now_s)
         confirmed = self._confirmed
         while confirmed and self._release(confirmed[0], now_s):
             confirmed.popleft()
         if confirmed and self._member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
             self._join()
         self._serving.serve_between_entries()
-        starting = self._next
-        if self._asking is None and starting is not None:
-            self._asking, self._next = starting, None
+        if self._next is not None and len(self._asking) < ASKING_MAX:
+            wait_s = self._asked_s + SPACING_S - now_s
+            if wait_s <= 0 or not self._asking:
+                self._start_next(now_s)
+                self._ask(now_s)
+            elif not self._has_timer:
+                self._has_timer = True
+                self._loop.call_later(max(wait_s, TIMER_S_MIN), self._timer_fired)
+
+    def _timer_fired(self) -> None:
+        self._has_timer = False
+        if self._next is not None:
+            self._trigger.request()
+
+    def _start_next(self, now_s: float) -> None:
+        starting, self._next = self._next, None
+        if starting is not None:
             starting.started_s = now_s
-            self._ask(now_s)
+            self._asking.append(starting)
 
     def fail_if_disk_hangs(self, busy_s: float, now_s: float) -> None:
         """Fail the unconfirmed reads if a WAL write has run for longer than the request timeout.
@@ -172,41 +197,41 @@ class LinearReads:
         """
         if busy_s <= self._timeout_s:
             return
-        rounds, self._next = (self._asking, self._next), None
-        for failed in rounds:
-            if failed is not None:
-                failed.started_s = failed.started_s or now_s
-                self._stop_asking(failed, TimedOut())
-                self._serve(failed, now_s, TimedOut())
+        self._start_next(now_s)
+        while self._asking:
+            self._serve(self._stop_asking(TimedOut()), now_s, TimedOut())
 
     def _ask(self, now_s: float) -> None:
         self._asked_id = self._ids.take()
         request = self._asked_id.to_bytes(8, "big")
-        self._round_ids[request] = self._asked_s = now_s
+        self._asking[-1].requests[request] = self._asked_s = now_s
         self._leader_id = self._member.leader_id
         self._member.node.read_index(request)
 
-    def _continue_asking(self, asking: _Round, now_s: float) -> None:
-        if asking.index >= 0:
-            self._stop_asking(asking, None)
-            if asking.of_clients or asking.of_member:
-                self._confirmed.append(asking)
-        elif now_s - asking.started_s > self._timeout_s:
+    def _continue_asking(self, now_s: float) -> None:
+        asking = self._asking
+        while asking and asking[0].index >= 0:
+            confirmed = self._stop_asking(None)
+            if confirmed.of_clients or confirmed.of_member:
+                self._confirmed.append(confirmed)
+        while asking and now_s - asking[0].started_s > self._timeout_s:
             self.failed_total += 1
             self.slow_total += 1
             self._slow_requests.read_index_failed(self._timeout_s)
-            self._stop_asking(asking, TimedOut())
-            self._serve(asking, now_s, TimedOut())
-        elif now_s - self._asked_s >= RETRY_S:
+            self._serve(self._stop_asking(TimedOut()), now_s, TimedOut())
+        if not asking:
+            return
+        if now_s - self._asked_s >= RETRY_S:
             self._slow_requests.read_index_retried(self._asked_id, RETRY_S)
             self._ask(now_s)
         elif self._member.leader_id not in (0, self._leader_id):
             self._ask(now_s)  # Raft drops the request when the leader changes
 
-    def _stop_asking(self, asking: _Round, error: Exception | None) -> None:
-        self._asking = None
-        self._round_ids.clear()
-        self._serving.schedule(asking.confirmations, error, URGENT)
+    def _stop_asking(self, error: Exception | None) -> _Round:
+        """Remove and return the oldest round that is asking."""
+        oldest = self._asking.popleft()
+        self._serving.schedule(oldest.confirmations, error, URGENT)
+        return oldest
 
     def _release(self, confirmed: _Round, now_s: float) -> bool:
         """Serve a confirmed round, or time it out. Returns False if the round must keep waiting."""

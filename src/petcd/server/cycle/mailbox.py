@@ -3,8 +3,8 @@
 Incoming messages wait for the next Raft cycle (one batch of messages, proposals and reads).
 
     Network --received--> inbox --next cycle: step each--> Raft
-    Raft --Ready.messages--> before the fsync: a leader's messages, except append and vote responses
-                             after the fsync:  all other messages
+    Raft --Ready.messages--> after the fsync:  votes, vote requests and append responses
+                             before the fsync: all other messages
 
 The network may deliver a late duplicate of a message. Raft tolerates duplicates, except that a
 forwarded proposal would be applied twice. Forwarded proposals are therefore deduplicated by the
@@ -45,8 +45,8 @@ from petcd.wire.codec import DecodeError
 INBOX_MAX: Final = 10_000
 # How many forwarded proposal batches are remembered for deduplication.
 FORWARDED_MAX: Final = 4_096
-_PROMISES: Final = frozenset(
-    (MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
+_AFTER_SYNC: Final = frozenset(
+    (MessageType.APP_RESP, MessageType.VOTE, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
 )
 _SNAP: Final = MessageType.SNAP
 _PROP: Final = MessageType.PROP
@@ -89,6 +89,7 @@ class Mailbox:
         self._refused_id = 0  # the leader, if its port has refused since the last cycle
         self.transfer = LeadershipTransfer(member)
         self._inbox: list[Message] = []
+        self._acknowledged = (0, 0)  # the term and index of the last acknowledgement
         self._held: list[Message] = []
         self._reports: list[tuple[int, int | None]] = []
         self._forwarded: OrderedDict[tuple[int, int], None] = OrderedDict()
@@ -248,15 +249,15 @@ class Mailbox:
     def send_before_sync(self, ready: Ready) -> None:
         """Send the messages that need not wait for the fsync; leave the rest in `ready.messages`.
 
-        Only a leader sends messages early. If `ready` needs no fsync, the messages only announce
-        the commit index and are not urgent. They are then deferred until other messages are sent or
-        until the Raft cycle ends, so that the responses to clients go out first.
+        If `ready` needs no fsync, a leader's messages mostly announce the commit index. They are
+        then deferred until other messages are sent or until the Raft cycle ends, so that the
+        responses to clients go out first.
         """
-        if not self._member.is_leader:
+        if not (ready.must_sync or self._member.is_leader):
             return
         messages = ready.messages
-        ready.messages = [m for m in messages if m.type in _PROMISES]
-        self._held += self._for_members([m for m in messages if m.type not in _PROMISES])
+        ready.messages = [m for m in messages if m.type in _AFTER_SYNC]
+        self._held += self._for_members([m for m in messages if m.type not in _AFTER_SYNC])
         if ready.must_sync:
             self.send_held()
 
@@ -272,10 +273,22 @@ class Mailbox:
     def send_after_sync(self, ready: Ready) -> None:
         """Send the messages that had to wait for the fsync."""
         self.send_held()
-        self._send(self._for_members(latest_acknowledgements(ready.messages)))
+        messages = latest_acknowledgements(ready.messages)
+        self._send(self._for_members([m for m in messages if not self._is_repetition(m, ready)]))
+
+    def _is_repetition(self, message: Message, ready: Ready) -> bool:
+        """Whether `message` repeats the last acknowledgement, because a commit index has arrived.
+
+        If the last acknowledgement was lost, the leader probes after each heartbeat. The commit
+        index cannot pass the acknowledged index, so a probe soon gets a response.
+        """
+        if message.type != MessageType.APP_RESP or message.reject:
+            return False
+        last, self._acknowledged = self._acknowledged, (message.term, message.index)
+        return last == self._acknowledged and ready.hard_state is not None
 
     def send_while_syncing(self) -> None:
-        """Send the leader's urgent messages, such as heartbeats, during a background fsync."""
+        """Send urgent messages, such as heartbeats, during a background fsync."""
         self.send_held()
         messages = self._member.take_urgent()
         if messages:

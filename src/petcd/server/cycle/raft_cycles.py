@@ -8,7 +8,7 @@
     6. Release the reads whose index is applied, and run the hooks.
 
 While a WAL write runs in the background, a cycle skips the proposals and the WAL in steps 3 and 4.
-A leader still sends heartbeats, and all members still apply entries and serve reads.
+Members still exchange heartbeats, apply entries that are already durable, and serve reads.
 
 The cycle is the unit of batching. Under load, hundreds of proposals share one fsync; a single
 proposal does not wait for a batch to fill. Any exception in a cycle is fatal, because it means a

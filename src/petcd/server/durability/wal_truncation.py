@@ -178,10 +178,11 @@ class WalTruncation:
 
         The caller must ensure that no WAL write is in progress. Raises StorageFailed.
         """
-        if not self._cut_at:
+        storage = self._member.raft_storage
+        # Entries can be applied before a Ready reports their commit index, which `_cut` must save.
+        if not self._cut_at or self._cut_at > storage.initial_state()[0].commit:
             return
         index, self._cut_at = self._cut_at, 0
-        storage = self._member.raft_storage
         if index <= self._last_cut or index < storage.first_index():
             self._waiting = False
             self._forget_entries()

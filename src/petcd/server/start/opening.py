@@ -22,6 +22,7 @@ from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
 from petcd.core.member.quota import Quota
 from petcd.core.mvcc.store import Store
 from petcd.core.raft.config import Config
+from petcd.core.raft.kinds import ReadOnlyOption
 from petcd.core.raft.rawnode import RawNode
 from petcd.core.raft.start import Peer
 from petcd.core.raft.storage import MemoryStorage
@@ -247,6 +248,7 @@ class Opening:
                 max_committed_size_per_ready=COMMITTED_BYTES_MAX,
                 max_inflight_msgs=INFLIGHT_MESSAGES_MAX,
                 check_quorum=True,
+                read_only_option=ReadOnlyOption.SAFE_LEAN,
                 pre_vote=config.pre_vote,
             )
         )

@@ -8,7 +8,7 @@ import pytest
 from petcd.base.scheduler import CallerGone, Scheduler
 from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.errors import TimedOut
-from petcd.server.cycle.linear_reads import RETRY_S, LinearReads
+from petcd.server.cycle.linear_reads import ASKING_MAX, RETRY_S, SPACING_S, LinearReads
 from petcd.server.cycle.read_serving import ReadServing
 from tests.support.in_memory_cluster import Clockwork
 
@@ -55,6 +55,7 @@ class Rig:
         self.loop = Clockwork()
         self.scheduler = Scheduler(self.loop, self.loop.time)
         self.queue = LinearReads(
+            loop=self.loop,
             member=self.member,
             trigger=SimpleNamespace(is_stopped=False, request=lambda: None),
             ids=SimpleNamespace(take=itertools.count(1).__next__),
@@ -274,3 +275,24 @@ def test_a_confirmation_does_not_wait_for_entries_or_for_earlier_reads(rig):
     rig.queue.confirm(rig.serve, "renewal")
     rig.confirm(11)
     assert rig.served == [("renewal", None)]
+
+
+def test_a_response_confirms_earlier_rounds_but_no_later_round(rig):
+    for number in range(3):
+        rig.add(number)
+        rig.queue.advance(2 * number * SPACING_S)
+    rig.queue.confirmed(rig.asked[1], 10)
+    rig.queue.advance(0.1)
+    assert rig.served == [(0, None), (1, None)] and rig.queue.led_s == 2 * SPACING_S
+
+
+def test_without_responses_the_overlapping_rounds_are_limited_and_all_reads_end(rig):
+    for number in range(500):
+        rig.add(number)
+        rig.queue.advance(number / 100)
+    assert len(rig.asked) <= ASKING_MAX + 5 / RETRY_S
+    rig.queue.advance(10)
+    rig.queue.advance(20)
+    while rig.queue.has_work:
+        rig.queue.advance(20)
+    assert [type(error) for _, error in rig.served] == [TimedOut] * 500

@@ -107,10 +107,15 @@ EVERYTHING = (
     MessageType.HEARTBEAT,
     MessageType.PRE_VOTE_RESP,
 )
-PROMISES = [MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP]
+PROMISES = [
+    MessageType.APP_RESP,
+    MessageType.VOTE,
+    MessageType.VOTE_RESP,
+    MessageType.PRE_VOTE_RESP,
+]
 
 
-def test_who_does_not_lead_sends_nothing_before_the_sync(rig):
+def test_without_a_sync_a_follower_sends_all_messages_together(rig):
     ready = rig.ready(*EVERYTHING)
     rig.mailbox.send_before_sync(ready)
     assert rig.kinds_sent() == []
@@ -118,8 +123,9 @@ def test_who_does_not_lead_sends_nothing_before_the_sync(rig):
     assert rig.kinds_sent() == list(EVERYTHING)
 
 
-def test_a_leader_waits_with_promises_only(rig):
-    rig.member.is_leader = True
+@pytest.mark.parametrize("is_leader", [True, False])
+def test_only_votes_and_acknowledgements_wait_for_the_sync(rig, is_leader):
+    rig.member.is_leader = is_leader
     ready = rig.ready(*EVERYTHING)
     ready.must_sync = True
     rig.mailbox.send_before_sync(ready)

@@ -277,9 +277,10 @@ def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
     If the follower lacks entries or is in the PROBE state, the leader also sends it an append, even
     if that append has no entries. This restarts replication if earlier appends were lost.
     """
-    progress.heartbeat_acked()
-    if progress.match < r.log.last_index() or progress.state == _PROBE:
-        send_append(r, m.from_)
+    if not reads.is_extra_response(r, m.from_, m.context):
+        progress.heartbeat_acked()
+        if progress.match < r.log.last_index() or progress.state == _PROBE:
+            send_append(r, m.from_)
     reads.acknowledge(r, m.from_, m.context)
 
 

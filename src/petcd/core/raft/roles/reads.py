@@ -7,6 +7,10 @@
        that there is no newer leader. LEASE_BASED relies on the leader's lease instead. A leader
        that is the only voter needs no confirmation.
 
+A heartbeat response shows that its sender was in no later term after the read began. A follower
+that requests a read shows the same by accepting the response, because a node ignores messages of
+earlier terms. With SAFE_LEAN, such a follower and the leader can therefore be the quorum.
+
 Waiting reads are dropped when the node loses leadership. The caller retries with a new context.
 
 Source: dissertation section 6.4 (and 6.4.1 for leases).
@@ -18,6 +22,7 @@ from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import NONE, MessageType, ReadOnlyOption
 from petcd.core.raft.read_only import ReadRequest
 from petcd.core.raft.roles.replication import broadcast_heartbeat
+from petcd.core.raft.tracking.quorum import VoteResult
 from petcd.core.raft.types import Entry, Message, ReadState
 
 
@@ -46,9 +51,21 @@ def release_pending(r: Raft) -> None:
 
 def acknowledge(r: Raft, node: int, context: bytes) -> None:
     """Record a heartbeat response from `node` and respond to the reads that it confirms."""
-    if r.read_only.option == ReadOnlyOption.SAFE and context:
+    if r.read_only.option != ReadOnlyOption.LEASE_BASED and context:
         r.read_only.acknowledge(node, context)
         respond_to_confirmed(r)
+
+
+def is_extra_response(r: Raft, node: int, context: bytes) -> bool:
+    """Record a heartbeat response. Return whether it must only confirm reads.
+
+    A heartbeat response normally makes the leader repeat an append, which can have a megabyte. With
+    SAFE_LEAN, reads do not raise the rate of those appends above one per heartbeat interval.
+    """
+    read_only = r.read_only
+    is_extra = bool(context) and node in read_only.responded
+    read_only.responded.add(node)
+    return is_extra and read_only.option == ReadOnlyOption.SAFE_LEAN
 
 
 def respond_to_confirmed(r: Raft) -> None:
@@ -66,8 +83,15 @@ def _is_only_voter(r: Raft) -> bool:
     return r.tracker.is_singleton and r.id in r.tracker.config.voters.incoming
 
 
+def _is_quorum_with(r: Raft, requester: int) -> bool:
+    return r.tracker.config.voters.vote_result({r.id: True, requester: True}) == VoteResult.WON
+
+
 def _confirm(r: Raft, read: ReadRequest) -> None:
-    if r.read_only.option == ReadOnlyOption.LEASE_BASED:
+    option = r.read_only.option
+    if option == ReadOnlyOption.LEASE_BASED or (
+        option == ReadOnlyOption.SAFE_LEAN and _is_quorum_with(r, read.from_)
+    ):
         _answer(r, read.from_, read.context, r.log.committed)
         return
     r.read_only.add(read, r.log.committed)
