@@ -19,8 +19,9 @@ from petcd.core.raft.types import Entry, HardState
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.opening import WriteAheadLog
 
-# The longest time for which the event loop waits for a job.
-WAIT_S: Final = 0.002
+# The longest time for which the event loop waits for a job. Local SSDs sync within this time. On a
+# cloud disk, waiting would block the loop for most of the time.
+WAIT_S: Final = 0.001
 # If the average job takes longer than `WAIT_S`, the loop waits only this long. The short wait
 # releases the GIL, which the WAL thread needs until it has started the fsync.
 SHORT_WAIT_S: Final = 0.0002
