@@ -16,6 +16,7 @@ passes in simulated ones.
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from petcd.api.v3.maintenance import status_message
 from petcd.base.memory_budget import MemoryBudget
@@ -518,6 +519,8 @@ class Engine:
         """
         self.peers.assume(hosts)
         config, runtime = self._config, self.runtime
+        if not self.member.timeline_id:  # peers identify a disk's history by the stored ID
+            published = partial(self.committer.when_synced, published)
         ready = InitialPassword(
             password=config.initial_root_password,
             runtime=runtime,

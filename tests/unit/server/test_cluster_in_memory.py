@@ -250,3 +250,13 @@ def test_a_lone_member_serves_before_its_first_heartbeat(in_memory_cluster):
     alone = in_memory_cluster("a")
     alone.run_until(lambda: alone["a"].published)
     assert alone.loop.now_s < alone["a"].config.heartbeat_ms / 1000
+
+
+@pytest.mark.parametrize("name", "abc")
+def test_a_member_that_was_ready_knows_its_timeline_after_a_power_failure(in_memory_cluster, name):
+    cluster = in_memory_cluster("a", "b", "c")
+    cluster.run_until(lambda: cluster[name].published)
+    timeline_id = cluster[name].member.timeline_id
+    cluster.crash(name)
+    cluster.start(name)
+    assert cluster[name].member.timeline_id == timeline_id != 0
