@@ -30,10 +30,6 @@ def _read_without_confirmation() -> list[Patch]:
     return [Patch(reads, "_confirm", confirm)]
 
 
-def _any_requester_is_a_quorum() -> list[Patch]:
-    return [Patch(reads, "_is_quorum_with", lambda r, requester: requester not in (0, r.id))]
-
-
 def _response_confirms_later_rounds() -> list[Patch]:
     original = LinearReads.confirmed
 
@@ -124,14 +120,6 @@ EXHIBITS = (
         _read_without_confirmation,
         options={"kinds": "pause,leader-isolated,split", "interval_s": 1.0},
         first_seed=5,
-    ),
-    Exhibit(
-        "read confirmed by two of five voters",
-        "Raft dissertation section 6.4, step 3",
-        "A leader counts itself and the requesting follower as a quorum in a cluster of any size.",
-        _STALE,
-        _any_requester_is_a_quorum,
-        options={"kinds": "split", "interval_s": 1.0, "members": 5, "clients": 30},
     ),
     Exhibit(
         "read index confirms later rounds",

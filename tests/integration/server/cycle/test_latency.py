@@ -130,3 +130,14 @@ def test_reads_do_not_multiply_the_appends_to_a_lagging_follower(start):
     cluster.run(1)
     assert kinds.count(MessageType.HEARTBEAT) > 300
     assert 2 * 9 <= kinds.count(MessageType.APP) <= 2 * 12
+
+
+@pytest.mark.parametrize("names", ["ab", "abc", "abcd", "abcde"])
+def test_the_leader_and_one_follower_confirm_a_read_only_if_they_are_a_quorum(start, names):
+    cluster = start(names)
+    follower, *others = cluster.followers()
+    for name in others:
+        cluster.net.cut(name)
+    outcome = cluster.read(follower, b"k")
+    cluster.run(0.5)
+    assert outcome == ([None] if len(names) <= 3 else [])
