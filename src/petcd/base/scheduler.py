@@ -9,12 +9,12 @@
 Each priority has its own budget, so no priority can starve another. Raft ticks and cycles are plain
 callbacks of the event loop. They never queue here, and wait for at most one iteration.
 
-Work starts inline, without queueing, while its priority has budget left. Queued work is ordered by
+Work starts inline while its priority has budget left and nothing queued. Queued work is ordered by
 virtual time, as in fair queueing (Demers, Keshav and Shenker, 1989): the `Share` that has used the
 least time runs next, and a share that was idle has a bounded credit. With hundreds of busy shares,
 one round of fair turns is long. Up to half of the time therefore goes to the express queue, which
-holds the shares that have just got work, ordered by the typical cost of their input. A client
-that sends one small request at a time thus waits for a few steps instead of one round.
+holds the shares that have just got work, ordered by arrival and by the typical cost of their input.
+Among heavy clients, a small request thus waits for a few steps instead of one round.
 
 Invariants:
 
@@ -38,7 +38,7 @@ URGENT: Final = 1
 CLIENT: Final = 2
 BACKGROUND: Final = 3
 
-BUDGETS_S: Final = [0.004, 0.001, 0.0008, 0.0005]  # mypyc cannot load a Final tuple of floats
+BUDGETS_S: Final = [0.004, 0.001, 0.002, 0.0005]  # mypyc cannot load a Final tuple of floats
 """For each priority, the time per loop iteration after which no further queued step starts. Work
 that starts inline has a second budget of the same size."""
 STEP_S: Final = 0.001
@@ -54,6 +54,9 @@ _INPUT_BYTE_S: Final = 0.0000002
 _EXPRESS_STEPS: Final = 3
 """A share stays in the express queue for this many steps after its input arrives. A small request
 needs a second step if its first step was interrupted."""
+_EXPRESS_WEIGHT: Final = 4.0
+"""The weight of a share's typical cost against its arrival time in the express queue. Ordered by
+cost alone, the cheapest of many similar shares would get half of the time."""
 _OUTLIER_FACTOR: Final = 4.0
 """One input counts toward a share's typical cost with at most this multiple of that cost, because
 the operating system or the garbage collector may have interrupted a step."""
@@ -361,7 +364,7 @@ class Lane:
         share.ticket = self._tickets
         self._add(self._fair, share.used_s, share)
         if was_idle or share.express_steps > 0:
-            self._add(self._express, share.typical_s, share)
+            self._add(self._express, self.virtual_s + _EXPRESS_WEIGHT * share.typical_s, share)
         self.scheduler.wake()
 
     def _add(self, queue: list[Entry], key: float, share: Share) -> None:
@@ -495,12 +498,11 @@ class Scheduler:
 
     def admits(self, share: Share) -> bool:
         """Whether `share` may run a step now, between `begin_step` and `end_inline_step`. While
-        other work is queued, only a share that has used less than its fair part may do so."""
+        other work is queued, only a light share may do so."""
         lane = share.lane
         if self.is_in_step:
             return False
-        is_fair = not lane.queued or (share.used_s <= lane.virtual_s and not share.is_queued)
-        return (is_fair and lane.inline_s < lane.budget_s) or lane.is_light(share)
+        return (not lane.queued and lane.inline_s < lane.budget_s) or lane.is_light(share)
 
     def admits_output(self, share: Share) -> bool:
         """Like `admits`, for writing responses. Output has twice the budget, so that the input of

@@ -178,6 +178,25 @@ def test_a_burst_of_new_connections_does_not_overtake_a_cheap_connection(bench: 
     assert "get" in bench.outcomes
 
 
+@pytest.mark.parametrize(("count", "cost_s"), [(10, MS), (40, MS / 2), (200, MS / 10)])
+def test_similar_connections_wait_similarly_long(bench: Bench, count: int, cost_s: float) -> None:
+    """Each client sends its next request as soon as it has a response. Costs differ by 10 %."""
+    clients = [bench.connection() for _ in range(count)]
+    idle, latencies_s = list(range(count)), []
+
+    def done(sent: tuple[int, float], outcome: object) -> None:
+        idle.append(sent[0])
+        latencies_s.append(bench.now_s - sent[1])
+
+    while len(latencies_s) < 100 * count:
+        for number in [idle.pop(0) for _ in range(len(idle))]:
+            client, steps = clients[number], bench.steps("", 1, cost_s * (1 + number / count / 10))
+            client.share.input_arrived(100)
+            bench.scheduler.run(steps, done, (number, bench.now_s), name="get", caller=client)
+        bench.iterate()
+    assert max(latencies_s[50 * count :]) < 1.5 * count * cost_s
+
+
 def test_a_series_of_new_connections_does_not_starve_an_old_connection(bench: Bench) -> None:
     bench.run("old", caller=bench.connection())
     lane = bench.scheduler.common_share(CLIENT).lane
