@@ -36,7 +36,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument(
         "--release",
-        choices=[*COMMITS, "none"],
+        choices=[*COMMITS, "all", "none"],
         help=f"the earlier petcd (default: {LAST_RELEASE}; none if quick or not compiled)",
     )
     parser.add_argument("--plain", action="store_true", help="do not compile petcd with mypyc")
@@ -56,7 +56,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
             parser.error(f"there is no etcd in {chosen.etcd}")
         os.environ["PETCD_REAL_ETCD"] = str(chosen.etcd.resolve())
     release = chosen.release or (LAST_RELEASE if compiled() and not chosen.quick else "none")
-    chosen.releases = [] if release == "none" else [release]
+    chosen.releases = [each for each in reversed(COMMITS) if release in (each, "all")]
     return chosen
 
 
@@ -96,5 +96,6 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
         say(f"failed: {error}")
         return 1
     if chosen.readme:
-        write_pages(ROOT, others, results, chosen.repeat)
+        release = f" --release {chosen.release}" if chosen.release else ""
+        write_pages(ROOT, others, results, f"--repeat {chosen.repeat}{release}")
     return 0

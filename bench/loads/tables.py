@@ -57,11 +57,11 @@ def summary(results: dict[str, Rows]) -> str:
     return "\n".join(lines)
 
 
-def write_pages(root: Path, others: list[str], results: dict[str, Rows], rounds: int) -> None:
+def write_pages(root: Path, others: list[str], results: dict[str, Rows], flags: str) -> None:
     """Write all tables to performance.md, and the summary to the README."""
     about = machine(others[0])
     conditions = ", ".join(about[field] for field in ("processor", "build", "when"))
-    parts = [f"Measured with `./dev bench loads --repeat {rounds} --readme` ({conditions})."]
+    parts = [f"Measured with `./dev bench loads {flags} --readme` ({conditions})."]
     for setup, rows in results.items():
         lines = [heading(setup, others), *(row(setup, *each) for each in rows.items())]
         parts += [f"### {SETUPS[setup].title}", "\n".join(lines)]

@@ -226,7 +226,7 @@ def test_the_readme_gets_the_production_loads(pages: Path) -> None:
         "regions": {"swaps": three},
         "single": {"puts": three},
     }
-    loads.write_pages(pages, ["etcd 3.7.4", "petcd 0.2.0"], results, 3)
+    loads.write_pages(pages, ["etcd 3.7.4", "petcd 0.2.0"], results, "--repeat 3")
     content = (pages / "README.md").read_text()
     assert "stale" not in content and "old" in content and "Puts" not in content
     assert "90 callers | 3/s (1.50x) | 3/s (1.50x) |" in content
