@@ -10,7 +10,8 @@ from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import Final
 
-from petcd.base.scheduler import CallerGone, Wakeup, run_for
+from petcd.base.scheduler import CallerGone, Wakeup
+from petcd.base.task_start import run_for
 from petcd.transport.http import Header, HttpResponder
 
 # The size of one write, and the unsent output at which writing pauses.

@@ -20,8 +20,8 @@ from petcd.base.scheduler import (
     Steps,
     Task,
     Wakeup,
-    run_for,
 )
+from petcd.base.task_start import run_for
 
 MS = 0.001
 

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.base.scheduler import RAFT, CallerGone, Scheduler, Steps, Wakeup, run_for
+from petcd.base.scheduler import RAFT, CallerGone, Scheduler, Steps, Wakeup
 from petcd.base.steps import STEP_ROWS
+from petcd.base.task_start import run_for
 from petcd.transport.buffer_budget import STALL_CHECKS
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder

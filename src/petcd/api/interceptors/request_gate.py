@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from petcd.api.errors import status_of
 from petcd.api.peer_urls import PEER_URLS_MAX
-from petcd.base.scheduler import run_for
 from petcd.base.steps import StepBudget
+from petcd.base.task_start import run_for
 from petcd.transport.router import UNARY, Method
 from petcd.wire.codec import Message
 from petcd.wire.kv import TxnRequest

@@ -14,7 +14,8 @@ from petcd.api.json_gateway.routes import Route
 from petcd.api.json_gateway.stepwise_reading import read_steps
 from petcd.api.json_gateway.streamed_json import WHOLE_BYTES_MAX, json_portions
 from petcd.api.json_gateway.writing import AT_ONCE_BYTES, write_message, write_steps
-from petcd.base.scheduler import Share, run_for
+from petcd.base.scheduler import Share
+from petcd.base.task_start import run_for
 from petcd.transport.call_meter import head_of
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.hpack import Field

@@ -29,8 +29,9 @@ from petcd.api.json_gateway.shared_json import converted
 from petcd.api.json_gateway.stepwise_reading import read_steps
 from petcd.api.json_gateway.stream_calls import StreamCall
 from petcd.api.json_gateway.writing import write_message
-from petcd.base.scheduler import CallerGone, run_for
+from petcd.base.scheduler import CallerGone
 from petcd.base.steps import StepBudget
+from petcd.base.task_start import run_for
 from petcd.transport.grpc_status import INTERNAL, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder

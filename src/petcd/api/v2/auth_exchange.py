@@ -20,7 +20,7 @@ from petcd.api.v2.responses import (
     send_message,
 )
 from petcd.base.go_text.json_strings import quote_json, replace_surrogates
-from petcd.base.scheduler import run_for
+from petcd.base.task_start import run_for
 from petcd.core.auth import AuthError, Identity
 from petcd.core.auth.identity import NOBODY
 from petcd.core.auth.listings import at_one_revision

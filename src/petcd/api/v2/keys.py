@@ -38,7 +38,8 @@ from petcd.api.v2.listing import Listing
 from petcd.api.v2.listings import Listings
 from petcd.api.v2.responses import Responses, send_not_allowed
 from petcd.api.v2.watching import Watching
-from petcd.base.scheduler import Steps, Wakeup, run_for
+from petcd.base.scheduler import Steps, Wakeup
+from petcd.base.task_start import run_for
 from petcd.core.auth import AuthError, Identity
 from petcd.core.auth.errors import OldRevision
 from petcd.core.auth.identity import NOBODY

@@ -34,7 +34,7 @@ from petcd.api.v3.inner_calls import CallError, Resume, Waits, inner_call
 from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.kv import KvService
 from petcd.api.v3.lease import LeaseService
-from petcd.base.scheduler import created_later
+from petcd.base.task_start import created_later
 from petcd.core.member.errors import Stopped
 from petcd.core.mvcc.errors import StoreReplaced
 from petcd.core.mvcc.range import RangeResult

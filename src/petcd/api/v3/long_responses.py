@@ -3,7 +3,7 @@
 from collections.abc import Generator
 
 from petcd.api.errors import status_of
-from petcd.base.scheduler import run_for
+from petcd.base.task_start import run_for
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.codec import Message
 from petcd.wire.stepwise import encode_parts_steps, release_steps

@@ -9,7 +9,7 @@ from petcd.api.v3.downgrade import DowngradeHandler
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.snapshot import SnapshotSender
-from petcd.base.scheduler import created_later
+from petcd.base.task_start import created_later
 from petcd.core.member.apply import ALARM
 from petcd.core.member.errors import NoLeader
 from petcd.transport.http2.call import Call

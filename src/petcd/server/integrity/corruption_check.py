@@ -21,7 +21,8 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
-from petcd.base.scheduler import BACKGROUND, Scheduler, created_later
+from petcd.base.scheduler import BACKGROUND, Scheduler
+from petcd.base.task_start import created_later
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member import Member
 from petcd.core.member.apply import ALARM

@@ -11,7 +11,8 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from petcd.base.scheduler import BACKGROUND, Scheduler, created_later
+from petcd.base.scheduler import BACKGROUND, Scheduler
+from petcd.base.task_start import created_later
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member import Member
 from petcd.server.observability.log import LogLines

@@ -9,7 +9,8 @@ recognize errors by their text.
 
 import json
 
-from petcd.base.scheduler import BACKGROUND, Scheduler, created_later
+from petcd.base.scheduler import BACKGROUND, Scheduler
+from petcd.base.task_start import created_later
 from petcd.core.cluster import format_id
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.store import Store

@@ -18,7 +18,8 @@ from petcd.api.service_host import Host
 from petcd.api.v3.cluster import member_message
 from petcd.api.v3.header import header_message
 from petcd.api.v3.maintenance import status_message
-from petcd.base.scheduler import BACKGROUND, created_later
+from petcd.base.scheduler import BACKGROUND
+from petcd.base.task_start import created_later
 from petcd.core.cluster import MemberInfo
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.server.observability.member_facts import OwnFacts

@@ -13,7 +13,7 @@ A module with a class that derives from a compiled class must be compiled too.
 from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
-    "base": ("memory_budget", "scheduler", "steps"),
+    "base": ("memory_budget", "scheduler", "steps", "task_start"),
     "base/go_text": ("json_strings",),
     "wire": ("varint", "walking", "stepwise"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
