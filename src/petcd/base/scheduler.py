@@ -9,7 +9,7 @@
 Each priority has its own budget, so no priority can starve another. Raft ticks and cycles are plain
 callbacks of the event loop. They never queue here, and wait for at most one iteration.
 
-Work starts inline while its priority has budget left and nothing queued. Queued work is ordered by
+Work starts inline if it is next and its priority has budget left. Queued work is ordered by
 virtual time, as in fair queueing (Demers, Keshav and Shenker, 1989): the `Share` that has used the
 least time runs next, and a share that was idle has a bounded credit. With hundreds of busy shares,
 one round of fair turns is long. Up to half of the time therefore goes to the express queue, which
@@ -396,6 +396,11 @@ class Lane:
         share.express_steps = max(share.express_steps - 1, 0)
         self.typical_s += (share.typical_s - self.typical_s) / 8
 
+    def is_next(self, share: Share) -> bool:
+        """Whether no waiting share has used less time than `share`, which does not wait yet."""
+        used_s = max(share.used_s, self.virtual_s - CREDIT_S)
+        return not self.queued or (not share.is_queued and used_s <= self._fair[0][0])
+
     def is_light(self, share: Share) -> bool:
         """Whether `share` is idle and its input is much cheaper than the others'. A light share
         may run inline after the others have used up the budget."""
@@ -498,11 +503,11 @@ class Scheduler:
 
     def admits(self, share: Share) -> bool:
         """Whether `share` may run a step now, between `begin_step` and `end_inline_step`. While
-        other work is queued, only a light share may do so."""
+        other work is queued, only a share that is next or light may do so."""
         lane = share.lane
         if self.is_in_step:
             return False
-        return (not lane.queued and lane.inline_s < lane.budget_s) or lane.is_light(share)
+        return (lane.inline_s < lane.budget_s and lane.is_next(share)) or lane.is_light(share)
 
     def admits_output(self, share: Share) -> bool:
         """Like `admits`, for writing responses. Output has twice the budget, so that the input of
