@@ -37,7 +37,7 @@ from testkit.servers import Server
 Scenario = Callable[[Trial], Awaitable[None]]
 DELETE_ALL = DeleteRangeRequest(key=PREFIX, range_end=END).encode()
 LEASE_ID = 42
-WATCH_TIMEOUT_S = 120.0
+WATCH_TIMEOUT_S = 300.0
 HANG_S = 3.0
 
 
