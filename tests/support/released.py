@@ -8,7 +8,7 @@ from pathlib import Path
 from external_tools import missing_tool, require_tool
 
 ROOT = Path(__file__).resolve().parents[2]
-RELEASES = {"0.1.0": "37fcd43", "0.2.0": "e062f1f1"}
+RELEASES = {"0.1.0": "37fcd43", "0.2.0": "e062f1f1", "0.3.0": "79013b06"}
 
 
 def extract_release(directory: Path, *paths: str, version: str = "0.1.0") -> Path:
