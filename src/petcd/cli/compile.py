@@ -88,6 +88,14 @@ a C compiler.""",
         ("% compile", "replace the installed petcd with a compiled build"),
         ("% compile --into ./compiled", "leave the installation unchanged"),
     ),
-    (Flag("into", STRING, "", "write a compiled copy to this directory, for use with PYTHONPATH"),),
+    (
+        Flag(
+            "into",
+            STRING,
+            "",
+            "write a compiled copy to this directory, for use with PYTHONPATH",
+            guard=None,
+        ),
+    ),
     flag_error_code=UsageError.EXIT_CODE,
 )

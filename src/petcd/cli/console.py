@@ -1,6 +1,7 @@
 """`petcd console`: serves a local web console for any petcd or etcd cluster."""
 
 from petcd.api.console.standalone import DIAL_TIMEOUT_S, Standalone
+from petcd.base.guards import STRICT
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
@@ -93,8 +94,16 @@ petcd members also serve the console themselves, at /console.""",
         ("% console --read-only", "browse the local cluster without allowing changes"),
     ),
     (
-        Flag("listen-addr", STRING, "127.0.0.1:2378", "HOST:PORT to serve the console on"),
-        Flag("read-only", BOOL, False, "reject all requests that would modify the cluster"),
+        Flag(
+            "listen-addr", STRING, "127.0.0.1:2378", "HOST:PORT to serve the console on", guard=None
+        ),
+        Flag(
+            "read-only",
+            BOOL,
+            False,
+            "reject all requests that would modify the cluster",
+            guard=STRICT,
+        ),
     ),
     flag_error_code=UsageError.EXIT_CODE,
 )

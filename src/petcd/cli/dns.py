@@ -153,22 +153,38 @@ system resolver to forward only these zones to this server.""",
         ("% dns --domain '' --skydns-zones example.org", "serve only /skydns/org/example"),
     ),
     (
-        Flag("listen-addr", STRING, "127.0.0.1:1053", "address to listen on, for UDP and TCP"),
-        Flag("domain", STRING, "services.petcd.local", "zone for registered services; '' for none"),
-        Flag("prefix", STRING, "services/", "key prefix of registered services"),
-        Flag("ttl", DURATION, 5 * SECOND, "DNS TTL of the records of registered services"),
+        Flag(
+            "listen-addr",
+            STRING,
+            "127.0.0.1:1053",
+            "address to listen on, for UDP and TCP",
+            guard=None,
+        ),
+        Flag(
+            "domain",
+            STRING,
+            "services.petcd.local",
+            "zone for registered services; '' for none",
+            guard=None,
+        ),
+        Flag("prefix", STRING, "services/", "key prefix of registered services", guard=None),
+        Flag(
+            "ttl", DURATION, 5 * SECOND, "DNS TTL of the records of registered services", guard=None
+        ),
         Flag(
             "skydns-zones",
             STRINGS,
             ["skydns.local", "cluster.local"],
             "SkyDNS domains or CIDR networks to serve; '' for none",
+            guard=None,
         ),
-        Flag("skydns-path", STRING, "/skydns", "key prefix of SkyDNS records"),
+        Flag("skydns-path", STRING, "/skydns", "key prefix of SkyDNS records", guard=None),
         Flag(
             "stale",
             DURATION,
             24 * 3600 * SECOND,
             "time to serve stale records in an outage; 0 for no limit",
+            guard=None,
         ),
     ),
 )

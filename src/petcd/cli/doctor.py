@@ -253,19 +253,21 @@ cluster cannot be checked. A check that cannot run is listed as not checked.
         ("% doctor --skip hashes -w json", "for monitoring: do not hash the whole key history"),
     ),
     (
-        Flag("write-out", STRING, "simple", "output format: simple, json", "w"),
-        Flag("skip", STRINGS, [], "comma-separated names of checks to skip"),
+        Flag("write-out", STRING, "simple", "output format: simple, json", "w", guard=None),
+        Flag("skip", STRINGS, [], "comma-separated names of checks to skip", guard=None),
         Flag(
             "max-backup-age",
             DURATION,
             int(BACKUP_AGE_MAX_S) * SECOND,
             "warn if a member's backup has not advanced for this long",
+            guard=None,
         ),
         Flag(
             "max-scrub-delay",
             DURATION,
             int(SCRUB_DELAY_MAX_S) * SECOND,
             "warn if a member's database scrub is overdue by this long",
+            guard=None,
         ),
     ),
     flag_error_code=UsageError.EXIT_CODE,

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from petcd.base.go_text.redaction import redact_urls
 from petcd.base.go_text.units import SECOND
+from petcd.base.guards import LENIENT
 from petcd.cli.framework.flags import (
     BOOL,
     DURATION,
@@ -26,13 +27,33 @@ from petcd.proxy.srv_endpoints import discover_remotes, remote_of
 from petcd.server.observability.log import Logger
 
 FLAGS = (
-    Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address"),
-    Flag("discovery-srv", STRING, "", "DNS domain used to bootstrap initial cluster"),
-    Flag("discovery-srv-name", STRING, "", "service name to query when using DNS discovery"),
-    Flag("insecure-discovery", BOOL, False, "accept insecure SRV records"),
-    Flag("trusted-ca-file", STRING, "", "CA file for verifying the discovered endpoints"),
-    Flag("endpoints", STRINGS, ["127.0.0.1:2379"], "comma separated etcd cluster endpoints"),
-    Flag("retry-delay", DURATION, 60 * SECOND, "delay before retrying failed endpoints"),
+    Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address", guard=None),
+    Flag("discovery-srv", STRING, "", "DNS domain used to bootstrap initial cluster", guard=None),
+    Flag(
+        "discovery-srv-name",
+        STRING,
+        "",
+        "service name to query when using DNS discovery",
+        guard=None,
+    ),
+    Flag("insecure-discovery", BOOL, False, "accept insecure SRV records", guard=LENIENT),
+    Flag(
+        "trusted-ca-file",
+        STRING,
+        "",
+        "CA file for verifying the discovered endpoints",
+        guard=LENIENT,
+    ),
+    Flag(
+        "endpoints",
+        STRINGS,
+        ["127.0.0.1:2379"],
+        "comma separated etcd cluster endpoints",
+        guard=None,
+    ),
+    Flag(
+        "retry-delay", DURATION, 60 * SECOND, "delay before retrying failed endpoints", guard=None
+    ),
 )
 
 GROUP_HELP = group_help("gateway", "gateway related command", "start the gateway")

@@ -10,6 +10,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from petcd.base.go_text.units import SECOND
+from petcd.base.guards import LENIENT
 from petcd.cli.etcd_gateway import (
     StartupError,
     find_remotes,
@@ -44,125 +45,203 @@ GRPC_OVERHEAD_BYTES = 512 << 10
 allowance to its own request size limit."""
 
 _USED = (
-    Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address"),
-    Flag("endpoints", STRINGS, ["127.0.0.1:2379"], "comma separated etcd cluster endpoints"),
+    Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address", guard=None),
+    Flag(
+        "endpoints",
+        STRINGS,
+        ["127.0.0.1:2379"],
+        "comma separated etcd cluster endpoints",
+        guard=None,
+    ),
     Flag(
         "advertise-client-url",
         STRING,
         "127.0.0.1:23790",
         "proxy address that clients get in the member list; if unset, --listen-addr is used",
+        guard=None,
     ),
-    Flag("namespace", STRING, "", "prefix that the proxy adds to every key"),
-    Flag("discovery-srv", STRING, "", "DNS domain whose SRV records list the cluster endpoints"),
-    Flag("discovery-srv-name", STRING, "", "service name to query when using DNS discovery"),
-    Flag("insecure-discovery", BOOL, False, "accept insecure SRV records"),
-    Flag("max-send-bytes", INT, 1536 << 10, "maximum size of a client request in bytes"),
+    Flag("namespace", STRING, "", "prefix that the proxy adds to every key", guard=LENIENT),
+    Flag(
+        "discovery-srv",
+        STRING,
+        "",
+        "DNS domain whose SRV records list the cluster endpoints",
+        guard=None,
+    ),
+    Flag(
+        "discovery-srv-name",
+        STRING,
+        "",
+        "service name to query when using DNS discovery",
+        guard=None,
+    ),
+    Flag("insecure-discovery", BOOL, False, "accept insecure SRV records", guard=LENIENT),
+    Flag(
+        "max-send-bytes", INT, 1536 << 10, "maximum size of a client request in bytes", guard=None
+    ),
     Flag(
         "grpc-keepalive-min-time",
         DURATION,
         5 * SECOND,
         "minimum interval that clients must leave between keepalive pings",
+        guard=None,
     ),
     Flag(
         "grpc-keepalive-interval",
         DURATION,
         7200 * SECOND,
         "interval between keepalive pings to clients",
+        guard=None,
     ),
     Flag(
         "grpc-keepalive-timeout",
         DURATION,
         20 * SECOND,
         "time to wait for a client to acknowledge a keepalive ping",
+        guard=None,
     ),
     Flag(
         "max-concurrent-streams",
         UINT,
         TransportLimits().max_concurrent_streams,
         "maximum number of concurrent gRPC streams per client connection",
+        guard=None,
     ),
-    Flag("max-recv-bytes", INT, (1 << 31) - 1, "maximum size of a member's response in bytes"),
+    Flag(
+        "max-recv-bytes",
+        INT,
+        (1 << 31) - 1,
+        "maximum size of a member's response in bytes",
+        guard=None,
+    ),
     Flag(
         "dial-keepalive-time",
         DURATION,
         0,
         "idle time before the proxy pings a member; 0 means 10s, which is also the minimum",
+        guard=None,
     ),
     Flag(
         "dial-keepalive-timeout",
         DURATION,
         20 * SECOND,
         "time to wait for a member to acknowledge a keepalive ping",
+        guard=None,
     ),
     Flag(
         "permit-without-stream",
         BOOL,
         False,
         "send keepalive pings to members even when no calls are open",
+        guard=None,
     ),
     Flag(
         "endpoints-auto-sync-interval",
         DURATION,
         0,
         "interval for refreshing the endpoints from the member list; 0 disables refreshing",
+        guard=None,
     ),
-    Flag("metrics-addr", STRING, "", "additional URL that serves /metrics and /health"),
-    Flag("resolver-prefix", STRING, "", "key prefix under which proxies register for discovery"),
+    Flag("metrics-addr", STRING, "", "additional URL that serves /metrics and /health", guard=None),
+    Flag(
+        "resolver-prefix",
+        STRING,
+        "",
+        "key prefix under which proxies register for discovery",
+        guard=None,
+    ),
     Flag(
         "resolver-ttl",
         INT,
         0,
         "TTL in seconds of the proxy's registration under --resolver-prefix",
+        guard=None,
     ),
     Flag(
         "experimental-leasing-prefix",
         STRING,
         "",
         "key prefix for the leasing cache, which serves linearizable reads from the proxy",
+        guard=None,
     ),
     Flag(
         "experimental-serializable-ordering",
         BOOL,
         False,
         "guarantee monotonic reads: never return a revision older than one a client has seen",
+        guard=None,
     ),
-    Flag("cacert", STRING, "", "CA file for verifying members' certificates"),
-    Flag("cert", STRING, "", "TLS client certificate for connections to members"),
-    Flag("key", STRING, "", "private key file for --cert"),
+    Flag("cacert", STRING, "", "CA file for verifying members' certificates", guard=LENIENT),
+    Flag("cert", STRING, "", "TLS client certificate for connections to members", guard=LENIENT),
+    Flag("key", STRING, "", "private key file for --cert", guard=LENIENT),
     Flag(
         "insecure-skip-tls-verify",
         BOOL,
         False,
         "do not verify members' certificates (for testing only)",
+        guard=LENIENT,
     ),
-    Flag("cert-file", STRING, "", "TLS server certificate; clients must then use TLS"),
-    Flag("key-file", STRING, "", "private key file for --cert-file"),
+    Flag(
+        "cert-file", STRING, "", "TLS server certificate; clients must then use TLS", guard=LENIENT
+    ),
+    Flag("key-file", STRING, "", "private key file for --cert-file", guard=LENIENT),
     Flag(
         "trusted-ca-file",
         STRING,
         "",
         "CA file for verifying clients, which must then present a certificate (mTLS)",
+        guard=LENIENT,
     ),
-    Flag("client-crl-file", STRING, "", "revocation list (CRL) for client certificates"),
-    Flag("listen-cipher-suites", STRINGS, [], "TLS 1.2 cipher suites for client connections"),
+    Flag(
+        "client-crl-file",
+        STRING,
+        "",
+        "revocation list (CRL) for client certificates",
+        guard=LENIENT,
+    ),
+    Flag(
+        "listen-cipher-suites",
+        STRINGS,
+        [],
+        "TLS 1.2 cipher suites for client connections",
+        guard=LENIENT,
+    ),
     Flag(
         "tls-min-version",
         STRING,
         "TLS1.2",
         "minimum TLS version for client connections: TLS1.2 or TLS1.3",
+        guard=LENIENT,
     ),
     Flag(
         "tls-max-version",
         STRING,
         "",
         "maximum TLS version for client connections; empty means no limit",
+        guard=None,
     ),
-    Flag("auto-tls", BOOL, False, "serve clients over TLS with a self-signed certificate"),
-    Flag("self-signed-cert-validity", INT, 1, "validity of the --auto-tls certificate in years"),
-    Flag("data-dir", STRING, "default.proxy", "directory for the --auto-tls certificate"),
-    Flag("debug", BOOL, False, "enable debug logging"),
+    Flag(
+        "auto-tls",
+        BOOL,
+        False,
+        "serve clients over TLS with a self-signed certificate",
+        guard=LENIENT,
+    ),
+    Flag(
+        "self-signed-cert-validity",
+        INT,
+        1,
+        "validity of the --auto-tls certificate in years",
+        guard=None,
+    ),
+    Flag(
+        "data-dir", STRING, "default.proxy", "directory for the --auto-tls certificate", guard=None
+    ),
+    Flag("debug", BOOL, False, "enable debug logging", guard=None),
 )
-_WITHOUT_EFFECT = (Flag("enable-pprof", BOOL, False, "accepted for compatibility; has no effect"),)
+_WITHOUT_EFFECT = (
+    Flag("enable-pprof", BOOL, False, "accepted for compatibility; has no effect", guard=None),
+)
 FLAGS = (*_USED, *_WITHOUT_EFFECT)
 
 GROUP_HELP = group_help("grpc-proxy", "grpc-proxy related command", "start the grpc proxy")

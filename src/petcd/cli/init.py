@@ -14,18 +14,66 @@ from petcd.cli.framework.flags import BOOL, INT, STRING, STRINGS, Flag, FlagSet
 DAYS_MAX = 3650
 
 FLAGS = (
-    Flag("member", STRINGS, [], "member to add, as NAME=HOST[:PORT][,HOST...] (repeatable)"),
-    Flag("client", STRINGS, [], "comma-separated names of clients to issue certificates for"),
-    Flag("days", INT, 365, "validity period of new certificates, in days"),
-    Flag("config-dir", STRING, "", "directory of members' files (remote default: /etc/etcd)"),
-    Flag("data-dir", STRING, "", "directory for members' data (remote default: /var/lib/etcd)"),
+    Flag(
+        "member",
+        STRINGS,
+        [],
+        "member to add, as NAME=HOST[:PORT][,HOST...] (repeatable)",
+        guard=None,
+    ),
+    Flag(
+        "client",
+        STRINGS,
+        [],
+        "comma-separated names of clients to issue certificates for",
+        guard=None,
+    ),
+    Flag("days", INT, 365, "validity period of new certificates, in days", guard=None),
+    Flag(
+        "config-dir",
+        STRING,
+        "",
+        "directory of members' files (remote default: /etc/etcd)",
+        guard=None,
+    ),
+    Flag(
+        "data-dir",
+        STRING,
+        "",
+        "directory for members' data (remote default: /var/lib/etcd)",
+        guard=None,
+    ),
 )
 ACTIONS = (
-    Flag("list", BOOL, False, "list the certificates with their subjects and expiry dates"),
-    Flag("renew", BOOL, False, "renew certificates with less than a third of their lifetime left"),
-    Flag("all", BOOL, False, "with --renew, renew every certificate regardless of its expiry date"),
-    Flag("new-ca", BOOL, False, "CA rotation step 1: sign with new CAs, and trust old and new CAs"),
-    Flag("end-old-ca", BOOL, False, "CA rotation step 2: stop trusting the old CAs"),
+    Flag(
+        "list",
+        BOOL,
+        False,
+        "list the certificates with their subjects and expiry dates",
+        guard=None,
+    ),
+    Flag(
+        "renew",
+        BOOL,
+        False,
+        "renew certificates with less than a third of their lifetime left",
+        guard=None,
+    ),
+    Flag(
+        "all",
+        BOOL,
+        False,
+        "with --renew, renew every certificate regardless of its expiry date",
+        guard=None,
+    ),
+    Flag(
+        "new-ca",
+        BOOL,
+        False,
+        "CA rotation step 1: sign with new CAs, and trust old and new CAs",
+        guard=None,
+    ),
+    Flag("end-old-ca", BOOL, False, "CA rotation step 2: stop trusting the old CAs", guard=None),
 )
 
 

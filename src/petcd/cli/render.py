@@ -70,9 +70,27 @@ To write an application's configuration files from keys, use `petcd config rende
         ("% render ./systemd m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3", "a three-member cluster"),
     ),
     (
-        Flag("data-dir", STRING, f"{STATE_DIR}default.etcd", "data directory of each member"),
-        Flag("program", STRING, "", "path of the etcd command (default: this installation's)"),
-        Flag("token", STRING, "etcd-cluster", "initial cluster token, unique to this cluster"),
+        Flag(
+            "data-dir",
+            STRING,
+            f"{STATE_DIR}default.etcd",
+            "data directory of each member",
+            guard=None,
+        ),
+        Flag(
+            "program",
+            STRING,
+            "",
+            "path of the etcd command (default: this installation's)",
+            guard=None,
+        ),
+        Flag(
+            "token",
+            STRING,
+            "etcd-cluster",
+            "initial cluster token, unique to this cluster",
+            guard=None,
+        ),
     ),
     flag_error_code=UsageError.EXIT_CODE,
 )

@@ -114,9 +114,9 @@ def test_the_help_tells_of_both_sets(etcdctl, api: str) -> None:
 def read(*words: str) -> tuple[dict[str, object], list[str]]:
     flags = FlagSet(
         [
-            Flag("ttl", INT, 0, ""),
-            Flag("recursive", BOOL, False, "", "r"),
-            Flag("with-value", STRING, "", ""),
+            Flag("ttl", INT, 0, "", guard=None),
+            Flag("recursive", BOOL, False, "", "r", guard=None),
+            Flag("with-value", STRING, "", "", guard=None),
         ]
     )
     go_flags.read(flags, go_flags.flags_first(flags, words))

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
+from petcd.base.guards import LENIENT
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import UsageError
@@ -15,8 +16,12 @@ from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError
 
-KEY_FILE = Flag("key-file", STRING, "", "encryption key file, from `petcd backup keygen`")
-SCRATCH_DIR = Flag("scratch-dir", STRING, "", "directory for temporary files (default: $TMPDIR)")
+KEY_FILE = Flag(
+    "key-file", STRING, "", "encryption key file, from `petcd backup keygen`", guard=LENIENT
+)
+SCRATCH_DIR = Flag(
+    "scratch-dir", STRING, "", "directory for temporary files (default: $TMPDIR)", guard=None
+)
 
 
 def directory_of(session: Session) -> str:

@@ -55,10 +55,18 @@ histories and --timeline selects none.""",
         ("% backup prune /srv/copy --retention 30d", "keep 30 days restorable"),
     ),
     (
-        Flag("retention", STRING, "", "keep every state of this period restorable, such as 30d"),
-        Flag("retention-count", UINT, 2, "keep at least this many snapshots, however old"),
-        Flag("timeline", STRING, "", "prune only this timeline"),
-        Flag("dry-run", BOOL, False, "only count the files to remove"),
+        Flag(
+            "retention",
+            STRING,
+            "",
+            "keep every state of this period restorable, such as 30d",
+            guard=None,
+        ),
+        Flag(
+            "retention-count", UINT, 2, "keep at least this many snapshots, however old", guard=None
+        ),
+        Flag("timeline", STRING, "", "prune only this timeline", guard=None),
+        Flag("dry-run", BOOL, False, "only count the files to remove", guard=None),
         KEY_FILE,
         SCRATCH_DIR,
     ),

@@ -63,8 +63,8 @@ Makes a member or the `petcd backup run` that writes to <directory> take a full 
 waits until the snapshot is stored. The command needs write access to the directory.""",
     (("% backup snapshot /var/backups/etcd", "take a snapshot, for example before an upgrade"),),
     (
-        Flag("timeline", STRING, "", "timeline for the snapshot, if several qualify"),
-        Flag("timeout", DURATION, 120 * SECOND, "how long to wait for the snapshot"),
+        Flag("timeline", STRING, "", "timeline for the snapshot, if several qualify", guard=None),
+        Flag("timeout", DURATION, 120 * SECOND, "how long to wait for the snapshot", guard=None),
         KEY_FILE,
         SCRATCH_DIR,
     ),

@@ -39,12 +39,34 @@ _REASONS: Final = {
 }
 
 FLAGS: Final = (
-    Flag("prefix", STRING, "", "restore the keys with this prefix into the cluster at --endpoints"),
-    Flag("yes", BOOL, False, "with --prefix: write and delete keys without asking", "y"),
-    Flag("dry-run", BOOL, False, "with --prefix: only show the difference"),
-    Flag("keep-newer", BOOL, False, "with --prefix: keep the keys that were created later"),
-    Flag("values", BOOL, False, "with --prefix: also show the values of differing keys"),
-    Flag("max-txn-ops", UINT, 128, "with --prefix: maximum number of keys per transaction"),
+    Flag(
+        "prefix",
+        STRING,
+        "",
+        "restore the keys with this prefix into the cluster at --endpoints",
+        guard=None,
+    ),
+    Flag(
+        "yes", BOOL, False, "with --prefix: write and delete keys without asking", "y", guard=None
+    ),
+    Flag("dry-run", BOOL, False, "with --prefix: only show the difference", guard=None),
+    Flag(
+        "keep-newer",
+        BOOL,
+        False,
+        "with --prefix: keep the keys that were created later",
+        guard=None,
+    ),
+    Flag(
+        "values", BOOL, False, "with --prefix: also show the values of differing keys", guard=None
+    ),
+    Flag(
+        "max-txn-ops",
+        UINT,
+        128,
+        "with --prefix: maximum number of keys per transaction",
+        guard=None,
+    ),
 )
 
 

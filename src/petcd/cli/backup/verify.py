@@ -60,5 +60,5 @@ restore could not choose between several histories.""",
         ("% backup verify /var/backups/etcd", "verify a backup"),
         ("% backup verify /var/backups/etcd --key-file backup.key", "verify an encrypted backup"),
     ),
-    (KEY_FILE, SCRATCH_DIR, Flag("timeline", STRING, "", "verify only this timeline")),
+    (KEY_FILE, SCRATCH_DIR, Flag("timeline", STRING, "", "verify only this timeline", guard=None)),
 )

@@ -63,10 +63,18 @@ RANDOM_BYTES = 8
 
 def _flags(prefix: str) -> tuple[Flag, ...]:
     return (
-        Flag("load", STRING, "s", "workload size: s (small), m (medium), l (large) or xl (xLarge)"),
-        Flag("prefix", STRING, prefix, "prefix for the test keys; must have no keys yet"),
-        Flag("auto-compact", BOOL, False, "compact the key history after the test"),
-        Flag("auto-defrag", BOOL, False, "defragment each endpoint after the test"),
+        Flag(
+            "load",
+            STRING,
+            "s",
+            "workload size: s (small), m (medium), l (large) or xl (xLarge)",
+            guard=None,
+        ),
+        Flag(
+            "prefix", STRING, prefix, "prefix for the test keys; must have no keys yet", guard=None
+        ),
+        Flag("auto-compact", BOOL, False, "compact the key history after the test", guard=None),
+        Flag("auto-defrag", BOOL, False, "defragment each endpoint after the test", guard=None),
     )
 
 

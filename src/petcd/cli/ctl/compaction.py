@@ -11,7 +11,13 @@ from petcd.client import methods
 from petcd.wire.kv import CompactionRequest, CompactionResponse
 
 FLAGS = (
-    Flag("physical", BOOL, False, "wait until the old revisions are removed from the database"),
+    Flag(
+        "physical",
+        BOOL,
+        False,
+        "wait until the old revisions are removed from the database",
+        guard=None,
+    ),
 )
 
 

@@ -12,12 +12,13 @@ from petcd.client.errors import ClientError
 from petcd.wire.maintenance import DefragmentRequest, DefragmentResponse
 
 FLAGS = (
-    Flag("cluster", BOOL, False, "defragment all members of the cluster"),
+    Flag("cluster", BOOL, False, "defragment all members of the cluster", guard=None),
     Flag(
         "data-dir",
         STRING,
         "",
         "defragment the data directory of a stopped member, without connecting",
+        guard=None,
     ),
 )
 

@@ -11,10 +11,16 @@ from petcd.client import methods
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse
 
 FLAGS = (
-    Flag("prefix", BOOL, False, "delete all keys that start with <key>"),
-    Flag("prev-kv", BOOL, False, "also print the deleted keys and values"),
-    Flag("from-key", BOOL, False, "delete all keys greater than or equal to <key>"),
-    Flag("range", BOOL, False, "accepted for compatibility; [range_end] works without this flag"),
+    Flag("prefix", BOOL, False, "delete all keys that start with <key>", guard=None),
+    Flag("prev-kv", BOOL, False, "also print the deleted keys and values", guard=None),
+    Flag("from-key", BOOL, False, "delete all keys greater than or equal to <key>", guard=None),
+    Flag(
+        "range",
+        BOOL,
+        False,
+        "accepted for compatibility; [range_end] works without this flag",
+        guard=None,
+    ),
 )
 
 

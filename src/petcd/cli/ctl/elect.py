@@ -64,5 +64,5 @@ the leader until Ctrl-C or SIGTERM. With --listen, only prints the leader and ea
         ("% elect scheduler $(hostname)", "campaign with the host name as the proposal"),
         ("% elect -l scheduler", "observe the election"),
     ),
-    (Flag("listen", BOOL, False, "observe the election without campaigning", "l"),),
+    (Flag("listen", BOOL, False, "observe the election without campaigning", "l", guard=None),),
 )

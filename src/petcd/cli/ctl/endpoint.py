@@ -178,5 +178,13 @@ hashes at the same revision.""",
         ("% endpoint hashkv --cluster", "compare all members"),
         ("% endpoint hashkv --rev 1000", "hash the history up to revision 1000"),
     ),
-    (Flag("rev", INT, 0, "last revision to include in the hash; 0 means the current revision"),),
+    (
+        Flag(
+            "rev",
+            INT,
+            0,
+            "last revision to include in the hash; 0 means the current revision",
+            guard=None,
+        ),
+    ),
 )

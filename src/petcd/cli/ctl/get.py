@@ -29,25 +29,53 @@ FLAGS = (
         STRING,
         "l",
         "l for a linearizable read, s for a serializable (possibly stale) read",
+        guard=None,
     ),
-    Flag("order", STRING, "", "sort order: ASCEND or DESCEND"),
-    Flag("sort-by", STRING, "", "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION"),
-    Flag("limit", INT, 0, "maximum number of keys to return; 0 means no limit"),
-    Flag("prefix", BOOL, False, "read all keys that start with <key>"),
-    Flag("from-key", BOOL, False, "read all keys greater than or equal to <key>"),
-    Flag("rev", INT, 0, "revision to read at; 0 means the current revision"),
-    Flag("keys-only", BOOL, False, "return keys without their values"),
-    Flag("count-only", BOOL, False, "return only the number of keys (requires -w fields)"),
-    Flag("print-value-only", BOOL, False, "print values without their keys (requires -w simple)"),
-    Flag("min-create-rev", INT, 0, "return only keys created at or after this revision"),
-    Flag("max-create-rev", INT, 0, "return only keys created at or before this revision"),
-    Flag("min-mod-rev", INT, 0, "return only keys last modified at or after this revision"),
-    Flag("max-mod-rev", INT, 0, "return only keys last modified at or before this revision"),
+    Flag("order", STRING, "", "sort order: ASCEND or DESCEND", guard=None),
+    Flag(
+        "sort-by", STRING, "", "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION", guard=None
+    ),
+    Flag("limit", INT, 0, "maximum number of keys to return; 0 means no limit", guard=None),
+    Flag("prefix", BOOL, False, "read all keys that start with <key>", guard=None),
+    Flag("from-key", BOOL, False, "read all keys greater than or equal to <key>", guard=None),
+    Flag("rev", INT, 0, "revision to read at; 0 means the current revision", guard=None),
+    Flag("keys-only", BOOL, False, "return keys without their values", guard=None),
+    Flag(
+        "count-only", BOOL, False, "return only the number of keys (requires -w fields)", guard=None
+    ),
+    Flag(
+        "print-value-only",
+        BOOL,
+        False,
+        "print values without their keys (requires -w simple)",
+        guard=None,
+    ),
+    Flag(
+        "min-create-rev", INT, 0, "return only keys created at or after this revision", guard=None
+    ),
+    Flag(
+        "max-create-rev", INT, 0, "return only keys created at or before this revision", guard=None
+    ),
+    Flag(
+        "min-mod-rev",
+        INT,
+        0,
+        "return only keys last modified at or after this revision",
+        guard=None,
+    ),
+    Flag(
+        "max-mod-rev",
+        INT,
+        0,
+        "return only keys last modified at or before this revision",
+        guard=None,
+    ),
     Flag(
         "stream",
         BOOL,
         False,
         "receive a large result in chunks (requires petcd, or etcd 3.7 or later)",
+        guard=None,
     ),
 )
 _ORDERS = {"": SortOrder.NONE, "ASCEND": SortOrder.ASCEND, "DESCEND": SortOrder.DESCEND}

@@ -139,7 +139,7 @@ TIME_TO_LIVE = Command(
         ("% lease timetolive 694d81417a8e3f0b", "show the remaining TTL in seconds"),
         ("% lease timetolive 694d81417a8e3f0b --keys", "also list the keys attached to the lease"),
     ),
-    (Flag("keys", BOOL, False, "also list the keys attached to the lease"),),
+    (Flag("keys", BOOL, False, "also list the keys attached to the lease", guard=None),),
 )
 LIST = Command(
     "list", run_list, "", (("% lease list", "list the IDs of all leases, in hexadecimal"),)
@@ -157,5 +157,5 @@ revoked, or until Ctrl-C.""",
             "renew once; the exit code is 2 if the lease no longer exists",
         ),
     ),
-    (Flag("once", BOOL, False, "renew the lease once and exit"),),
+    (Flag("once", BOOL, False, "renew the lease once and exit", guard=None),),
 )

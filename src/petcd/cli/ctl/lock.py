@@ -75,5 +75,5 @@ If the holder crashes or is disconnected, the lock is released after --ttl secon
         ("% lock backup", "hold the lock until Ctrl-C"),
         ("% lock backup -- make -C /srv backup", "hold the lock while a command runs"),
     ),
-    (Flag("ttl", INT, 10, "TTL of the lock's lease, in seconds"),),
+    (Flag("ttl", INT, 10, "TTL of the lock's lease, in seconds", guard=None),),
 )

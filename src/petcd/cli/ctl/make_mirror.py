@@ -6,6 +6,7 @@ import os
 from _thread import start_new_thread
 from time import sleep
 
+from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.password import ask_password
 from petcd.cli.ctl.session import Session
@@ -85,23 +86,56 @@ destination. Keys that exist only at the destination are not changed.""",
         ("% make-mirror --rev 4711 10.0.0.9:2379", "resume mirroring at revision 4711"),
     ),
     (
-        Flag("prefix", STRING, "", "mirror only keys that start with this prefix"),
-        Flag("rev", INT, 0, "skip the initial copy and mirror changes from this revision on"),
-        Flag("max-txn-ops", UINT, 128, "maximum number of operations in one transaction"),
-        Flag("dest-prefix", STRING, "", "prefix that replaces --prefix in the destination keys"),
-        Flag("no-dest-prefix", BOOL, False, "remove --prefix from the destination keys"),
-        Flag("dest-cert", STRING, "", "TLS client certificate file for the destination"),
-        Flag("dest-key", STRING, "", "private key file for --dest-cert"),
-        Flag("dest-cacert", STRING, "", "CA certificate file for verifying the destination"),
+        Flag("prefix", STRING, "", "mirror only keys that start with this prefix", guard=None),
+        Flag(
+            "rev",
+            INT,
+            0,
+            "skip the initial copy and mirror changes from this revision on",
+            guard=None,
+        ),
+        Flag(
+            "max-txn-ops", UINT, 128, "maximum number of operations in one transaction", guard=None
+        ),
+        Flag(
+            "dest-prefix",
+            STRING,
+            "",
+            "prefix that replaces --prefix in the destination keys",
+            guard=None,
+        ),
+        Flag(
+            "no-dest-prefix", BOOL, False, "remove --prefix from the destination keys", guard=None
+        ),
+        Flag(
+            "dest-cert",
+            STRING,
+            "",
+            "TLS client certificate file for the destination",
+            guard=LENIENT,
+        ),
+        Flag("dest-key", STRING, "", "private key file for --dest-cert", guard=LENIENT),
+        Flag(
+            "dest-cacert",
+            STRING,
+            "",
+            "CA certificate file for verifying the destination",
+            guard=LENIENT,
+        ),
         Flag(
             "dest-insecure-transport",
             BOOL,
             True,
             "use plaintext to the destination unless TLS is configured",
+            guard=LENIENT,
         ),
         Flag(
-            "dest-user", STRING, "", "destination user as name[:password]; prompts if no password"
+            "dest-user",
+            STRING,
+            "",
+            "destination user as name[:password]; prompts if no password",
+            guard=LENIENT_SECRET,
         ),
-        Flag("dest-password", STRING, "", "password for --dest-user"),
+        Flag("dest-password", STRING, "", "password for --dest-user", guard=LENIENT_SECRET),
     ),
 )

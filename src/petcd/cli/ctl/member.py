@@ -27,7 +27,7 @@ from petcd.wire.cluster import (
     MemberUpdateResponse,
 )
 
-PEER_URLS = Flag("peer-urls", STRING, "", "comma-separated peer URLs of the member")
+PEER_URLS = Flag("peer-urls", STRING, "", "comma-separated peer URLs of the member", guard=None)
 
 
 def member_list(session: Session, channel: Channel | None = None) -> MemberListResponse:
@@ -153,6 +153,7 @@ The simple format prints these columns: ID, status, name, peer URLs, client URLs
             STRING,
             "l",
             "l for a linearizable read, s for a serializable read, which works without a quorum",
+            guard=None,
         ),
     ),
 )
@@ -173,7 +174,7 @@ quorum size immediately, so until it starts, it has the same effect as a failed 
     ),
     (
         PEER_URLS,
-        Flag("learner", BOOL, False, "add the member as a non-voting learner"),
+        Flag("learner", BOOL, False, "add the member as a non-voting learner", guard=None),
     ),
 )
 REMOVE = Command(

@@ -166,10 +166,22 @@ Stop the member first. Run this command on the host that has the member's data d
         ),
     ),
     (
-        Flag("data-dir", STRING, "", "data directory of the member to replace (required)"),
-        Flag("wal-dir", STRING, "", "WAL directory of the member, if outside the data directory"),
         Flag(
-            "dry-run", BOOL, False, "run the checks and print the steps, without changing anything"
+            "data-dir", STRING, "", "data directory of the member to replace (required)", guard=None
+        ),
+        Flag(
+            "wal-dir",
+            STRING,
+            "",
+            "WAL directory of the member, if outside the data directory",
+            guard=None,
+        ),
+        Flag(
+            "dry-run",
+            BOOL,
+            False,
+            "run the checks and print the steps, without changing anything",
+            guard=None,
         ),
     ),
 )

@@ -14,10 +14,16 @@ from petcd.client import methods
 from petcd.wire.kv import PutRequest, PutResponse
 
 FLAGS = (
-    Flag("lease", STRING, "0", "hexadecimal ID of the lease to attach the key to; 0 means none"),
-    Flag("prev-kv", BOOL, False, "also print the previous key and value"),
-    Flag("ignore-value", BOOL, False, "keep the key's current value"),
-    Flag("ignore-lease", BOOL, False, "keep the key's current lease"),
+    Flag(
+        "lease",
+        STRING,
+        "0",
+        "hexadecimal ID of the lease to attach the key to; 0 means none",
+        guard=None,
+    ),
+    Flag("prev-kv", BOOL, False, "also print the previous key and value", guard=None),
+    Flag("ignore-value", BOOL, False, "keep the key's current value", guard=None),
+    Flag("ignore-lease", BOOL, False, "keep the key's current lease", guard=None),
 )
 _NEEDS = "put command needs 1 argument and input from stdin or 2 arguments"
 

@@ -35,8 +35,8 @@ FIRST_KEY = b"\0"
 """The smallest valid key. It is sent when the user gives an empty key, because a permission's range
 cannot start with the empty key."""
 RANGE_FLAGS = (
-    Flag("prefix", BOOL, False, "select all keys that start with <key>"),
-    Flag("from-key", BOOL, False, "select all keys greater than or equal to <key>"),
+    Flag("prefix", BOOL, False, "select all keys that start with <key>", guard=None),
+    Flag("from-key", BOOL, False, "select all keys greater than or equal to <key>", guard=None),
 )
 _TYPES = {
     "READ": PermissionType.READ,

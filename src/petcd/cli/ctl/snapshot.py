@@ -6,6 +6,7 @@ import os
 import time
 
 from petcd.base.go_text.units import format_size
+from petcd.base.guards import STRICT
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.output.printers import SnapshotStatus, load_printer
@@ -253,23 +254,33 @@ revision, the number of keys in all buckets, and the size.""",
     ),
 )
 CLUSTER_FLAGS = (
-    Flag("data-dir", STRING, "", "data directory to create"),
-    Flag("wal-dir", STRING, "", "WAL directory, if outside the data directory"),
-    Flag("name", STRING, DEFAULT_NAME, "name of the restored member"),
+    Flag("data-dir", STRING, "", "data directory to create", guard=None),
+    Flag("wal-dir", STRING, "", "WAL directory, if outside the data directory", guard=None),
+    Flag("name", STRING, DEFAULT_NAME, "name of the restored member", guard=None),
     Flag(
         "initial-cluster",
         STRING,
         f"{DEFAULT_NAME}={DEFAULT_URL}",
         "members of the new cluster: name=URL,name=URL",
+        guard=None,
     ),
     Flag(
         "initial-cluster-token",
         STRING,
         "etcd-cluster",
         "token that makes the new cluster's IDs unique",
+        guard=None,
     ),
-    Flag("initial-advertise-peer-urls", STRING, DEFAULT_URL, "peer URLs of the restored member"),
-    Flag("require-auth", BOOL, False, "fail unless the data has authentication enabled"),
+    Flag(
+        "initial-advertise-peer-urls",
+        STRING,
+        DEFAULT_URL,
+        "peer URLs of the restored member",
+        guard=None,
+    ),
+    Flag(
+        "require-auth", BOOL, False, "fail unless the data has authentication enabled", guard=STRICT
+    ),
 )
 RESTORE_FLAGS = (
     *CLUSTER_FLAGS,
@@ -278,10 +289,13 @@ RESTORE_FLAGS = (
         BOOL,
         False,
         "skip the SHA-256 check (needed for a db copy)",
+        guard=None,
     ),
-    Flag("bump-revision", UINT, 0, "amount to add to the snapshot's revision"),
-    Flag("mark-compacted", BOOL, False, "mark the revisions before the bump as compacted"),
-    Flag("initial-memory-map-size", UINT, 0, "no effect; accepted for compatibility"),
+    Flag("bump-revision", UINT, 0, "amount to add to the snapshot's revision", guard=None),
+    Flag(
+        "mark-compacted", BOOL, False, "mark the revisions before the bump as compacted", guard=None
+    ),
+    Flag("initial-memory-map-size", UINT, 0, "no effect; accepted for compatibility", guard=None),
 )
 RESTORE = Command(
     "restore <filename>",

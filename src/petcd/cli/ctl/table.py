@@ -6,6 +6,7 @@ To add a command, add an `Entry` here and a `Command` in the module that the ent
 from __future__ import annotations
 
 from petcd.base.go_text.units import SECOND
+from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.cli.framework.commands import Entry, Group
 from petcd.cli.framework.flags import BOOL, DURATION, INT, STRING, STRINGS, Flag
 
@@ -17,62 +18,123 @@ GLOBAL_FLAGS = (
         STRINGS,
         ["127.0.0.1:2379"],
         "comma-separated client URLs or host:port addresses of members",
+        guard=None,
     ),
-    Flag("debug", BOOL, False, "print the global settings in effect to stderr"),
+    Flag("debug", BOOL, False, "print the global settings in effect to stderr", guard=None),
     Flag(
         "write-out",
         STRING,
         "simple",
         "output format: simple, fields, json, protobuf, table",
         "w",
+        guard=None,
     ),
-    Flag("hex", BOOL, False, "print keys and values as \\xNN escapes"),
-    Flag("dial-timeout", DURATION, 2 * SECOND, "timeout for connecting and authenticating"),
+    Flag("hex", BOOL, False, "print keys and values as \\xNN escapes", guard=None),
+    Flag(
+        "dial-timeout",
+        DURATION,
+        2 * SECOND,
+        "timeout for connecting and authenticating",
+        guard=None,
+    ),
     Flag(
         "command-timeout",
         DURATION,
         5 * SECOND,
         "timeout for each request of a short-running command",
+        guard=None,
     ),
     Flag(
         "keepalive-time",
         DURATION,
         2 * SECOND,
         "send a keepalive ping after a connection is idle this long",
+        guard=None,
     ),
     Flag(
         "keepalive-timeout",
         DURATION,
         6 * SECOND,
         "close the connection if a keepalive ping takes longer than this",
+        guard=None,
     ),
     Flag(
-        "insecure-transport", BOOL, True, "use plaintext unless a TLS flag or an https URL is given"
+        "insecure-transport",
+        BOOL,
+        True,
+        "use plaintext unless a TLS flag or an https URL is given",
+        guard=LENIENT,
     ),
-    Flag("insecure-discovery", BOOL, True, "accept endpoints without TLS from SRV discovery"),
+    Flag(
+        "insecure-discovery",
+        BOOL,
+        True,
+        "accept endpoints without TLS from SRV discovery",
+        guard=LENIENT,
+    ),
     Flag(
         "insecure-skip-tls-verify",
         BOOL,
         False,
         "skip verification of the server certificate (for testing only)",
+        guard=LENIENT,
     ),
-    Flag("cert", STRING, "", "TLS client certificate file"),
-    Flag("key", STRING, "", "private key file for --cert"),
-    Flag("cacert", STRING, "", "CA certificate file for verifying servers"),
-    Flag("user", STRING, "", "user as name[:password]; prompts if no password is given"),
-    Flag("password", STRING, "", "password for --user, which is then read as a name only"),
-    Flag("discovery-srv", STRING, "", "DNS domain whose SRV records list the endpoints", "d"),
-    Flag("discovery-srv-name", STRING, "", "service name suffix of the --discovery-srv records"),
+    Flag("cert", STRING, "", "TLS client certificate file", guard=LENIENT),
+    Flag("key", STRING, "", "private key file for --cert", guard=LENIENT),
+    Flag("cacert", STRING, "", "CA certificate file for verifying servers", guard=LENIENT),
+    Flag(
+        "user",
+        STRING,
+        "",
+        "user as name[:password]; prompts if no password is given",
+        guard=LENIENT_SECRET,
+    ),
+    Flag(
+        "password",
+        STRING,
+        "",
+        "password for --user, which is then read as a name only",
+        guard=LENIENT_SECRET,
+    ),
+    Flag(
+        "discovery-srv",
+        STRING,
+        "",
+        "DNS domain whose SRV records list the endpoints",
+        "d",
+        guard=None,
+    ),
+    Flag(
+        "discovery-srv-name",
+        STRING,
+        "",
+        "service name suffix of the --discovery-srv records",
+        guard=None,
+    ),
 )
 
 NEWER_FLAGS = (
-    Flag("auth-jwt-token", STRING, "", "auth token to send instead of logging in with --user"),
-    Flag("max-request-bytes", INT, 0, "reject larger requests before sending them; 0 is no limit"),
-    Flag("max-recv-bytes", INT, 0, "fail if a response message is larger; 0 is no limit"),
+    Flag(
+        "auth-jwt-token",
+        STRING,
+        "",
+        "auth token to send instead of logging in with --user",
+        guard=LENIENT_SECRET,
+    ),
+    Flag(
+        "max-request-bytes",
+        INT,
+        0,
+        "reject larger requests before sending them; 0 is no limit",
+        guard=None,
+    ),
+    Flag(
+        "max-recv-bytes", INT, 0, "fail if a response message is larger; 0 is no limit", guard=None
+    ),
 )
 """The global flags that etcdctl 3.6 and 3.7 added. The subcommands of `petcd` do not have them."""
 
-_CLUSTER = Flag("cluster", BOOL, False, "use the endpoints of all cluster members")
+_CLUSTER = Flag("cluster", BOOL, False, "use the endpoints of all cluster members", guard=None)
 
 API_SELECTION_HELP = """
 These commands use the v3 API. etcdctl also has the commands of the v2 API, which stores keys in

@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
     _Item = TypeVar("_Item")
 
-FLAGS = (Flag("interactive", BOOL, False, "print a prompt before each block of input", "i"),)
+FLAGS = (
+    Flag("interactive", BOOL, False, "print a prompt before each block of input", "i", guard=None),
+)
 
 
 def read_block(

@@ -5,6 +5,7 @@ As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefin
 
 from __future__ import annotations
 
+from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.password import ask_password, read_password
 from petcd.cli.ctl.role import role_get
@@ -31,7 +32,11 @@ from petcd.wire.auth import (
 )
 
 INTERACTIVE = Flag(
-    "interactive", BOOL, True, "prompt for the password; if false, use the first word of stdin"
+    "interactive",
+    BOOL,
+    True,
+    "prompt for the password; if false, use the first word of stdin",
+    guard=None,
 )
 
 
@@ -181,12 +186,14 @@ a role with `user grant-role`.""",
             STRING,
             "",
             "password of the new user; the argument is then a name only",
+            guard=LENIENT_SECRET,
         ),
         Flag(
             "no-password",
             BOOL,
             False,
             "create a user who authenticates only with a client certificate",
+            guard=LENIENT,
         ),
     ),
 )
@@ -201,7 +208,7 @@ GET = Command(
         ("% user get alice", "list the user's roles"),
         ("% user get alice --detail", "also show the permissions of each role"),
     ),
-    (Flag("detail", BOOL, False, "also show the permissions of each role"),),
+    (Flag("detail", BOOL, False, "also show the permissions of each role", guard=None),),
 )
 LIST = Command("list", run_list, "", (("% user list", "list the user names, one per line"),))
 PASSWD = Command(

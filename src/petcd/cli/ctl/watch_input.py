@@ -19,15 +19,18 @@ KEY_VARIABLE = "ETCDCTL_WATCH_KEY"
 END_VARIABLE = "ETCDCTL_WATCH_RANGE_END"
 
 FLAGS = (
-    Flag("interactive", BOOL, False, "read watch requests from stdin, one per line", "i"),
-    Flag("prefix", BOOL, False, "watch all keys that start with [key]"),
-    Flag("rev", INT, 0, "revision to start at; 0 watches only future changes"),
-    Flag("prev-kv", BOOL, False, "also print the previous key and value"),
+    Flag(
+        "interactive", BOOL, False, "read watch requests from stdin, one per line", "i", guard=None
+    ),
+    Flag("prefix", BOOL, False, "watch all keys that start with [key]", guard=None),
+    Flag("rev", INT, 0, "revision to start at; 0 watches only future changes", guard=None),
+    Flag("prev-kv", BOOL, False, "also print the previous key and value", guard=None),
     Flag(
         "progress-notify",
         BOOL,
         False,
         "print the revision periodically while there are no events",
+        guard=None,
     ),
 )
 BAD_NUMBER = "bad number of arguments"

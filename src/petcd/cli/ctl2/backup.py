@@ -72,10 +72,12 @@ DESCRIPTION = """
 Copies a data directory for use as a new cluster. The member can keep running during the backup.
 The backup contains all v2 and v3 keys, and has new cluster and member IDs."""
 DIRECTORY_FLAGS = (
-    Flag("data-dir", STRING, "", "data directory to back up"),
-    Flag("wal-dir", STRING, "", "WAL directory to back up, if outside --data-dir"),
-    Flag("backup-dir", STRING, "", "data directory to create for the backup"),
-    Flag("backup-wal-dir", STRING, "", "WAL directory to create, if outside --backup-dir"),
+    Flag("data-dir", STRING, "", "data directory to back up", guard=None),
+    Flag("wal-dir", STRING, "", "WAL directory to back up, if outside --data-dir", guard=None),
+    Flag("backup-dir", STRING, "", "data directory to create for the backup", guard=None),
+    Flag(
+        "backup-wal-dir", STRING, "", "WAL directory to create, if outside --backup-dir", guard=None
+    ),
 )
 WITH_V3 = "no effect; the backup always includes v3 keys"
 
@@ -87,5 +89,5 @@ BACKUP = Command(
 
 $ etcdctl backup --data-dir /var/lib/etcd --backup-dir /root/etcd_backup
 $ etcd --data-dir /root/etcd_backup --force-new-cluster""",
-    flags=(*DIRECTORY_FLAGS, Flag("with-v3", BOOL, False, WITH_V3)),
+    flags=(*DIRECTORY_FLAGS, Flag("with-v3", BOOL, False, WITH_V3, guard=None)),
 )

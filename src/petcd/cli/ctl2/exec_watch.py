@@ -90,6 +90,6 @@ ETCD_WATCH_VALUE.
 $ etcdctl exec-watch --recursive / -- sh -c 'echo $ETCD_WATCH_KEY'""",
     flags=(
         AFTER_INDEX,
-        Flag("recursive", BOOL, False, "also watch all keys under <key>", "r"),
+        Flag("recursive", BOOL, False, "also watch all keys under <key>", "r", guard=None),
     ),
 )

@@ -81,5 +81,14 @@ def _health(cluster: Cluster, text: str) -> bool:
 CLUSTER_HEALTH = Command(
     " ",
     run,
-    flags=(Flag("forever", BOOL, False, "repeat the check every 10 seconds until Ctrl-C", "f"),),
+    flags=(
+        Flag(
+            "forever",
+            BOOL,
+            False,
+            "repeat the check every 10 seconds until Ctrl-C",
+            "f",
+            guard=None,
+        ),
+    ),
 )

@@ -163,20 +163,24 @@ With --data-dir, imports all v2 keys of a stopped etcd 2.3 to 3.5 member, includ
 with their remaining TTLs. Keys that already exist in the cluster are not overwritten, and are
 listed if their values differ.""",
     flags=(
-        Flag("snap", STRING, "", "etcd 0.4 snapshot file to import"),
+        Flag("snap", STRING, "", "etcd 0.4 snapshot file to import", guard=None),
         Flag(
             "data-dir",
             STRING,
             "",
             "data directory of a stopped etcd member, before or after take-over",
+            guard=None,
         ),
-        Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),
+        Flag(
+            "wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir", guard=None
+        ),
         Flag(
             "hidden",
             STRINGS,
             [],
             "hidden key or directory of the snapshot to import; can be repeated",
+            guard=None,
         ),
-        Flag("c", INT, 10, "number of concurrent clients"),
+        Flag("c", INT, 10, "number of concurrent clients", guard=None),
     ),
 )

@@ -8,9 +8,14 @@ from petcd.cli.ctl2.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, Flag
 
-SORT = Flag("sort", BOOL, False, "sort the results by key")
+SORT = Flag("sort", BOOL, False, "sort the results by key", guard=None)
 QUORUM = Flag(
-    "quorum", BOOL, False, "read through the quorum, so that the result is never stale", "q"
+    "quorum",
+    BOOL,
+    False,
+    "read through the quorum, so that the result is never stale",
+    "q",
+    guard=None,
 )
 
 
@@ -56,8 +61,8 @@ LS = Command(
     run_ls,
     flags=(
         SORT,
-        Flag("recursive", BOOL, False, "also list the contents of subdirectories", "r"),
-        Flag("p", BOOL, False, "append a slash to directory names"),
+        Flag("recursive", BOOL, False, "also list the contents of subdirectories", "r", guard=None),
+        Flag("p", BOOL, False, "append a slash to directory names", guard=None),
         QUORUM,
     ),
 )

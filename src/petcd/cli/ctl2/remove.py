@@ -35,10 +35,16 @@ RM = Command(
     "<key>",
     run_rm,
     flags=(
-        Flag("dir", BOOL, False, "allow removing an empty directory"),
-        Flag("recursive", BOOL, False, "remove a directory and all its contents", "r"),
-        Flag("with-value", STRING, "", "remove the key only if it has this value"),
-        Flag("with-index", INT, 0, "remove the key only if its modified index equals this value"),
+        Flag("dir", BOOL, False, "allow removing an empty directory", guard=None),
+        Flag("recursive", BOOL, False, "remove a directory and all its contents", "r", guard=None),
+        Flag("with-value", STRING, "", "remove the key only if it has this value", guard=None),
+        Flag(
+            "with-index",
+            INT,
+            0,
+            "remove the key only if its modified index equals this value",
+            guard=None,
+        ),
     ),
 )
 RMDIR = Command("<key>", run_rmdir)

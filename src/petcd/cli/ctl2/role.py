@@ -12,10 +12,12 @@ from petcd.client.v2.errors import V2Failure
 from petcd.client.v2.url import clean_path
 
 ACCESS = (
-    Flag("path", STRING, "", "key path; a trailing * matches all keys with that prefix"),
-    Flag("read", BOOL, False, "select read permission"),
-    Flag("write", BOOL, False, "select write permission"),
-    Flag("readwrite", BOOL, False, "select read and write permission", "rw"),
+    Flag(
+        "path", STRING, "", "key path; a trailing * matches all keys with that prefix", guard=None
+    ),
+    Flag("read", BOOL, False, "select read permission", guard=None),
+    Flag("write", BOOL, False, "select write permission", guard=None),
+    Flag("readwrite", BOOL, False, "select read and write permission", "rw", guard=None),
 )
 
 

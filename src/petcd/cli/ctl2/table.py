@@ -3,35 +3,69 @@
 from __future__ import annotations
 
 from petcd.base.go_text.units import SECOND
+from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.cli.framework.commands import Entry, Group
 from petcd.cli.framework.flags import BOOL, DURATION, STRING, Flag
 
 _HERE = "petcd.cli.ctl2."
 DEFAULT_ENDPOINTS = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 
-HELP = Flag("help", BOOL, False, "show help", "h")
-VERSION = Flag("version", BOOL, False, "show the version", "v")
+HELP = Flag("help", BOOL, False, "show help", "h", guard=None)
+VERSION = Flag("version", BOOL, False, "show the version", "v", guard=None)
 
 GLOBAL_FLAGS = (
-    Flag("debug", BOOL, False, "print each request to stderr as a curl command"),
-    Flag("no-sync", BOOL, False, "use the given endpoints instead of the members' advertised URLs"),
-    Flag("output", STRING, "simple", "output format: simple, extended, json", "o"),
-    Flag("discovery-srv", STRING, "", "DNS domain whose SRV records list the endpoints", "D"),
-    Flag("insecure-discovery", BOOL, False, "accept endpoints without TLS from SRV discovery"),
-    Flag("peers", STRING, "", "deprecated alias for --endpoints", "C"),
-    Flag("endpoint", STRING, "", "deprecated alias for --endpoints"),
+    Flag("debug", BOOL, False, "print each request to stderr as a curl command", guard=None),
+    Flag(
+        "no-sync",
+        BOOL,
+        False,
+        "use the given endpoints instead of the members' advertised URLs",
+        guard=None,
+    ),
+    Flag("output", STRING, "simple", "output format: simple, extended, json", "o", guard=None),
+    Flag(
+        "discovery-srv",
+        STRING,
+        "",
+        "DNS domain whose SRV records list the endpoints",
+        "D",
+        guard=None,
+    ),
+    Flag(
+        "insecure-discovery",
+        BOOL,
+        False,
+        "accept endpoints without TLS from SRV discovery",
+        guard=LENIENT,
+    ),
+    Flag("peers", STRING, "", "deprecated alias for --endpoints", "C", guard=None),
+    Flag("endpoint", STRING, "", "deprecated alias for --endpoints", guard=None),
     Flag(
         "endpoints",
         STRING,
         "",
         f'client URLs (default: "{DEFAULT_ENDPOINTS}")',
+        guard=None,
     ),
-    Flag("cert-file", STRING, "", "TLS client certificate file"),
-    Flag("key-file", STRING, "", "private key file for --cert-file"),
-    Flag("ca-file", STRING, "", "CA certificate file for verifying servers"),
-    Flag("username", STRING, "", "user as name[:password]; prompts if no password is given", "u"),
-    Flag("timeout", DURATION, 2 * SECOND, "timeout for a response from one endpoint"),
-    Flag("total-timeout", DURATION, 5 * SECOND, "timeout for the whole command, except watches"),
+    Flag("cert-file", STRING, "", "TLS client certificate file", guard=LENIENT),
+    Flag("key-file", STRING, "", "private key file for --cert-file", guard=LENIENT),
+    Flag("ca-file", STRING, "", "CA certificate file for verifying servers", guard=LENIENT),
+    Flag(
+        "username",
+        STRING,
+        "",
+        "user as name[:password]; prompts if no password is given",
+        "u",
+        guard=LENIENT_SECRET,
+    ),
+    Flag("timeout", DURATION, 2 * SECOND, "timeout for a response from one endpoint", guard=None),
+    Flag(
+        "total-timeout",
+        DURATION,
+        5 * SECOND,
+        "timeout for the whole command, except watches",
+        guard=None,
+    ),
     HELP,
     VERSION,
 )

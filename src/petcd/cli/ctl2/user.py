@@ -7,7 +7,7 @@ from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRINGS, Flag
 
-ROLES = Flag("roles", STRINGS, [], "role to grant or revoke; can be repeated")
+ROLES = Flag("roles", STRINGS, [], "role to grant or revoke; can be repeated", guard=None)
 
 
 def run_add(session: Session) -> None:

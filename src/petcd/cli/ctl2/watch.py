@@ -13,7 +13,9 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, Flag
 from petcd.client.v2.keys import Event, Keys
 
-AFTER_INDEX = Flag("after-index", INT, 0, "start after this index; 0 watches only future changes")
+AFTER_INDEX = Flag(
+    "after-index", INT, 0, "start after this index; 0 watches only future changes", guard=None
+)
 
 
 def run(session: Session) -> None:
@@ -60,8 +62,9 @@ WATCH = Command(
             False,
             "keep watching until Ctrl-C instead of exiting after one change",
             "f",
+            guard=None,
         ),
         AFTER_INDEX,
-        Flag("recursive", BOOL, False, "also watch all keys under <key>", "r"),
+        Flag("recursive", BOOL, False, "also watch all keys under <key>", "r", guard=None),
     ),
 )

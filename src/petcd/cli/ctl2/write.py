@@ -7,7 +7,7 @@ from petcd.cli.ctl2.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, Flag
 
-TTL = Flag("ttl", INT, 0, "time to live in seconds; 0 means no expiry")
+TTL = Flag("ttl", INT, 0, "time to live in seconds; 0 means no expiry", guard=None)
 DASHES = """
 If <value> is omitted, all of stdin is used as the value. If the value starts with a dash, put
 `--` before the key so that the value is not parsed as a flag:
@@ -71,9 +71,19 @@ SET = Command(
     flags=(
         TTL,
         Flag(
-            "swap-with-value", STRING, "", "write only if the key has this value (compare-and-swap)"
+            "swap-with-value",
+            STRING,
+            "",
+            "write only if the key has this value (compare-and-swap)",
+            guard=None,
         ),
-        Flag("swap-with-index", INT, 0, "write only if the key's modified index equals this value"),
+        Flag(
+            "swap-with-index",
+            INT,
+            0,
+            "write only if the key's modified index equals this value",
+            guard=None,
+        ),
     ),
 )
 MK = Command(
@@ -82,7 +92,11 @@ MK = Command(
     DASHES.format(name="mk"),
     flags=(
         Flag(
-            "in-order", BOOL, False, "create a key with an increasing name in the directory <key>"
+            "in-order",
+            BOOL,
+            False,
+            "create a key with an increasing name in the directory <key>",
+            guard=None,
         ),
         TTL,
     ),

@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
 from petcd.base.go_text.quoting import quote
 from petcd.base.go_text.units import DurationFault, format_duration, parse_duration
+from petcd.base.guards import Guard
 
 STRING, BOOL, INT, UINT, DURATION, STRINGS = range(6)
 
@@ -30,11 +31,22 @@ class Flag:
 
     `name` has no dashes, `short` is one letter or "", and `usage` is one line of help. The type of
     `default` depends on `kind`: str, bool, int, a duration in nanoseconds, or a list of str.
+    `guard` is None if the flag protects nothing; `petcd.base.guards` explains the other choices.
     """
 
-    __slots__ = ("default", "kind", "name", "short", "usage")
+    __slots__ = ("default", "guard", "kind", "name", "short", "usage")
 
-    def __init__(self, name: str, kind: int, default: Value, usage: str, short: str = "") -> None:
+    def __init__(
+        self,
+        name: str,
+        kind: int,
+        default: Value,
+        usage: str,
+        short: str = "",
+        *,
+        guard: Guard | None,
+    ) -> None:
+        self.guard = guard
         self.name = name
         self.kind = kind
         self.default = default
@@ -57,7 +69,7 @@ class Flag:
         return str(value)
 
 
-HELP = Flag("help", BOOL, False, "show this help", "h")
+HELP = Flag("help", BOOL, False, "show this help", "h", guard=None)
 
 
 def _csv_field(item: str) -> str:

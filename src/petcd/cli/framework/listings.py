@@ -9,7 +9,9 @@ from petcd.cli.framework.commands import UsageError
 from petcd.cli.framework.flags import STRING, Flag, FlagSet
 from petcd.tools.keys.lines import json_bytes
 
-WRITE_OUT = Flag("write-out", STRING, "table", "output format: table (or simple), json", "w")
+WRITE_OUT = Flag(
+    "write-out", STRING, "table", "output format: table (or simple), json", "w", guard=None
+)
 
 
 def wants_json(flags: FlagSet) -> bool:

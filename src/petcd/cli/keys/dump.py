@@ -24,7 +24,7 @@ from petcd.tools.keys.v2_tree import (
 )
 from petcd.tools.special_files import is_stdout
 
-API = Flag("api", UINT, 3, "API version of the keys to export: 3 or 2")
+API = Flag("api", UINT, 3, "API version of the keys to export: 3 or 2", guard=None)
 
 
 def run(session: Session) -> None:
@@ -142,8 +142,20 @@ With --api 2, exports the v2 keys and directories with their remaining TTLs.""",
     ),
     (
         API,
-        Flag("prefix", STRING, "", "export only the keys with this prefix (--api 2: directory)"),
-        Flag("rev", INT, 0, "export the keys at this revision instead of the current revision"),
-        Flag("overwrite", BOOL, False, "replace the output file if it exists"),
+        Flag(
+            "prefix",
+            STRING,
+            "",
+            "export only the keys with this prefix (--api 2: directory)",
+            guard=None,
+        ),
+        Flag(
+            "rev",
+            INT,
+            0,
+            "export the keys at this revision instead of the current revision",
+            guard=None,
+        ),
+        Flag("overwrite", BOOL, False, "replace the output file if it exists", guard=None),
     ),
 )

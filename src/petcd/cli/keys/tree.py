@@ -164,10 +164,20 @@ size. An etcd member has to visit every key to count it.""",
         ("% tree --separator : --sizes", "split keys at colons, and show each folder's size"),
     ),
     (
-        Flag("depth", UINT, 2, "number of tree levels to show (0: all)"),
-        Flag("max", UINT, 100, "maximum number of children to show per folder (0: all)"),
-        Flag("separator", STRING, "/", "string that separates the path segments of a key"),
-        Flag("sizes", BOOL, False, "show the total size of keys and values (reads every key)"),
+        Flag("depth", UINT, 2, "number of tree levels to show (0: all)", guard=None),
+        Flag(
+            "max", UINT, 100, "maximum number of children to show per folder (0: all)", guard=None
+        ),
+        Flag(
+            "separator", STRING, "/", "string that separates the path segments of a key", guard=None
+        ),
+        Flag(
+            "sizes",
+            BOOL,
+            False,
+            "show the total size of keys and values (reads every key)",
+            guard=None,
+        ),
         WRITE_OUT,
     ),
 )

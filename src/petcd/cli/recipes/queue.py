@@ -81,9 +81,21 @@ rejects new jobs.""",
         ("ls *.png | % queue push --priority 9 images", "add a low-priority job for each file"),
     ),
     (
-        Flag("priority", UINT, 5, "job priority from 0 to 999; lower numbers are delivered first"),
-        Flag("max-jobs", UINT, 100_000, "reject a job if the queue already holds this many jobs"),
-        Flag("max-age", DURATION, WEEK, "time after which an unfinished job expires"),
+        Flag(
+            "priority",
+            UINT,
+            5,
+            "job priority from 0 to 999; lower numbers are delivered first",
+            guard=None,
+        ),
+        Flag(
+            "max-jobs",
+            UINT,
+            100_000,
+            "reject a job if the queue already holds this many jobs",
+            guard=None,
+        ),
+        Flag("max-age", DURATION, WEEK, "time after which an unfinished job expires", guard=None),
     ),
 )
 PULL = Command(

@@ -13,7 +13,13 @@ from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, valu
 from petcd.cli.recipes.queue import WEEK
 from petcd.cli.recipes.worker import FLAGS, check_command, work
 
-AFTER = Flag("after", UINT, 0, "start after this position (0: oldest message; unset: new messages)")
+AFTER = Flag(
+    "after",
+    UINT,
+    0,
+    "start after this position (0: oldest message; unset: new messages)",
+    guard=None,
+)
 
 
 def publish(session: Session) -> None:
@@ -79,8 +85,14 @@ only that many of the newest messages are retained, regardless of their publishe
         ("tail -f access.log | % topic publish visits", "publish each line as it is written"),
     ),
     (
-        Flag("max-messages", UINT, 0, "maximum number of messages to retain (0: no limit)"),
-        Flag("max-age", DURATION, WEEK, "time after which a message expires"),
+        Flag(
+            "max-messages",
+            UINT,
+            0,
+            "maximum number of messages to retain (0: no limit)",
+            guard=None,
+        ),
+        Flag("max-age", DURATION, WEEK, "time after which a message expires", guard=None),
     ),
 )
 SUBSCRIBE = Command(
@@ -97,8 +109,10 @@ and pass it to --after. The subscriber then misses only messages that are no lon
     ),
     (
         AFTER,
-        Flag("count", UINT, 0, "exit after this many messages (0: no limit)"),
-        Flag("positions", BOOL, False, "print each message's position before its content"),
+        Flag("count", UINT, 0, "exit after this many messages (0: no limit)", guard=None),
+        Flag(
+            "positions", BOOL, False, "print each message's position before its content", guard=None
+        ),
         WRITE_OUT,
     ),
 )

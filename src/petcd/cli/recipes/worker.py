@@ -23,11 +23,21 @@ from petcd.client.blocking.recipes.queue import Job, Queue
 from petcd.client.errors import ClientError, OutcomeUnknown
 
 FLAGS = (
-    Flag("each", BOOL, False, "keep processing jobs, even after the command fails"),
-    Flag("drain", BOOL, False, "on SIGTERM, finish the current job and then exit with 0"),
-    Flag("wait", DURATION, 0, "exit if no job arrives within this time (0: wait forever)"),
-    Flag("ttl", DURATION, 10 * SECOND, "time until a dead worker's job is redelivered"),
-    Flag("attempts", UINT, 5, "delivery attempts before a job is moved to the dead-letter queue"),
+    Flag("each", BOOL, False, "keep processing jobs, even after the command fails", guard=None),
+    Flag(
+        "drain", BOOL, False, "on SIGTERM, finish the current job and then exit with 0", guard=None
+    ),
+    Flag(
+        "wait", DURATION, 0, "exit if no job arrives within this time (0: wait forever)", guard=None
+    ),
+    Flag("ttl", DURATION, 10 * SECOND, "time until a dead worker's job is redelivered", guard=None),
+    Flag(
+        "attempts",
+        UINT,
+        5,
+        "delivery attempts before a job is moved to the dead-letter queue",
+        guard=None,
+    ),
 )
 
 

@@ -6,6 +6,7 @@ import secrets
 import shlex
 from collections.abc import Sequence
 
+from petcd.base.guards import LENIENT, STRICT
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
@@ -28,15 +29,45 @@ from petcd.transport.tls.settings import TlsError
 from petcd.wire.maintenance import AlarmType
 
 MEMBER_FLAGS = (
-    Flag("config-file", STRING, "", "the member's configuration file, instead of its flags"),
-    Flag("data-dir", STRING, "", "data directory of the stopped survivor"),
-    Flag("wal-dir", STRING, "", "WAL directory, if it is outside the data directory"),
-    Flag("backup-dir", STRING, "", "the cluster's continuous backup, to compare with the survivor"),
-    Flag("backup-key-file", STRING, "", "encryption key file of --backup-dir"),
-    Flag("peer-cert-file", STRING, "", "certificate for connections to the other members"),
-    Flag("peer-key-file", STRING, "", "private key of --peer-cert-file"),
-    Flag("peer-trusted-ca-file", STRING, "", "CAs that signed the other members' certificates"),
-    Flag("peer-auto-tls", BOOL, False, "accept the other members' self-signed certificates"),
+    Flag(
+        "config-file",
+        STRING,
+        "",
+        "the member's configuration file, instead of its flags",
+        guard=None,
+    ),
+    Flag("data-dir", STRING, "", "data directory of the stopped survivor", guard=None),
+    Flag("wal-dir", STRING, "", "WAL directory, if it is outside the data directory", guard=None),
+    Flag(
+        "backup-dir",
+        STRING,
+        "",
+        "the cluster's continuous backup, to compare with the survivor",
+        guard=None,
+    ),
+    Flag("backup-key-file", STRING, "", "encryption key file of --backup-dir", guard=LENIENT),
+    Flag(
+        "peer-cert-file",
+        STRING,
+        "",
+        "certificate for connections to the other members",
+        guard=STRICT,
+    ),
+    Flag("peer-key-file", STRING, "", "private key of --peer-cert-file", guard=STRICT),
+    Flag(
+        "peer-trusted-ca-file",
+        STRING,
+        "",
+        "CAs that signed the other members' certificates",
+        guard=STRICT,
+    ),
+    Flag(
+        "peer-auto-tls",
+        BOOL,
+        False,
+        "accept the other members' self-signed certificates",
+        guard=STRICT,
+    ),
 )
 """The flags of `etcd` that `petcd recover` also accepts."""
 
@@ -221,11 +252,37 @@ is more recent. The member's settings come from the flags below or from its ETCD
     ),
     (
         *MEMBER_FLAGS,
-        Flag("dry-run", BOOL, False, "run all checks, print the plan and change nothing"),
-        Flag("ignore-backup", BOOL, False, "recover even if the backup is newer or unreadable"),
-        Flag("timeline", STRING, "", "timeline of the backup to compare with, if several qualify"),
-        Flag("survivor", STRINGS, [], "NAME=TERM/INDEX of a stopped survivor, from its --dry-run"),
-        Flag("lost", STRINGS, [], "name of a lost member whose peer URL another process now uses"),
+        Flag(
+            "dry-run", BOOL, False, "run all checks, print the plan and change nothing", guard=None
+        ),
+        Flag(
+            "ignore-backup",
+            BOOL,
+            False,
+            "recover even if the backup is newer or unreadable",
+            guard=None,
+        ),
+        Flag(
+            "timeline",
+            STRING,
+            "",
+            "timeline of the backup to compare with, if several qualify",
+            guard=None,
+        ),
+        Flag(
+            "survivor",
+            STRINGS,
+            [],
+            "NAME=TERM/INDEX of a stopped survivor, from its --dry-run",
+            guard=None,
+        ),
+        Flag(
+            "lost",
+            STRINGS,
+            [],
+            "name of a lost member whose peer URL another process now uses",
+            guard=None,
+        ),
     ),
     flag_error_code=UsageError.EXIT_CODE,
 )

@@ -25,9 +25,17 @@ class Options(NamedTuple):
 def shared_flags(depth: int) -> tuple[Flag, ...]:
     """Return the flags, with `depth` as the default of `--depth`."""
     return (
-        Flag("depth", UINT, depth, "number of path segments by which keys are grouped"),
-        Flag("max", UINT, LIMIT_DEFAULT, f"maximum number of rows per table (up to {LIMIT_MAX})"),
-        Flag("separator", STRING, "/", "string that separates the path segments of a key"),
+        Flag("depth", UINT, depth, "number of path segments by which keys are grouped", guard=None),
+        Flag(
+            "max",
+            UINT,
+            LIMIT_DEFAULT,
+            f"maximum number of rows per table (up to {LIMIT_MAX})",
+            guard=None,
+        ),
+        Flag(
+            "separator", STRING, "/", "string that separates the path segments of a key", guard=None
+        ),
         WRITE_OUT,
     )
 

@@ -218,6 +218,12 @@ history.""",
     ),
     (
         *shared_flags(depth=1),
-        Flag("exact", BOOL, False, "wait for a new, complete measurement instead of an estimate"),
+        Flag(
+            "exact",
+            BOOL,
+            False,
+            "wait for a new, complete measurement instead of an estimate",
+            guard=None,
+        ),
     ),
 )

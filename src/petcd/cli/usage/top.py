@@ -188,7 +188,13 @@ Against etcd, the command can show only the writes by prefix.""",
     ),
     (
         *shared_flags(depth=DEPTH_DEFAULT),
-        Flag("count", UINT, 0, "number of reports (0: unlimited); 1 unless live on a terminal"),
-        Flag("interval", DURATION, 2 * SECOND, "time between two reports"),
+        Flag(
+            "count",
+            UINT,
+            0,
+            "number of reports (0: unlimited); 1 unless live on a terminal",
+            guard=None,
+        ),
+        Flag("interval", DURATION, 2 * SECOND, "time between two reports", guard=None),
     ),
 )

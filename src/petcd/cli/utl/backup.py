@@ -25,5 +25,5 @@ BACKUP = Command(
             "create a backup to start with `etcd --force-new-cluster`",
         ),
     ),
-    (*DIRECTORY_FLAGS, Flag("with-v3", BOOL, True, WITH_V3)),
+    (*DIRECTORY_FLAGS, Flag("with-v3", BOOL, True, WITH_V3, guard=None)),
 )

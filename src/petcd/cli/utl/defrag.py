@@ -18,7 +18,7 @@ from petcd.storage.errors import StorageError
 from petcd.storage.lmdb.backend import LmdbBackend
 
 CALLER = "utl/defrag.py"
-FLAGS = (Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),)
+FLAGS = (Flag("data-dir", STRING, "", "data directory of a stopped member (required)", guard=None),)
 
 
 def run(session: Session) -> None:

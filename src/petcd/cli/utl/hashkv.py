@@ -41,5 +41,13 @@ Prints a hash of the keys and their history in a snapshot file, the revision tha
 and the compaction revision. `etcdctl endpoint hashkv` prints the same hash for a member with
 the same history.""",
     (("% hashkv backup.db", "hash a snapshot up to its latest revision"),),
-    (Flag("rev", INT, 0, "last revision to include in the hash; 0 means the latest revision"),),
+    (
+        Flag(
+            "rev",
+            INT,
+            0,
+            "last revision to include in the hash; 0 means the latest revision",
+            guard=None,
+        ),
+    ),
 )

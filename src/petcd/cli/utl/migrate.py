@@ -94,8 +94,14 @@ target version differs from the data directory's, the command fails and explains
         ),
     ),
     (
-        Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
-        Flag("target-version", STRING, "", "etcd version to migrate to, such as 3.5 (required)"),
-        Flag("force", BOOL, False, "no effect; accepted for compatibility"),
+        Flag("data-dir", STRING, "", "data directory of a stopped member (required)", guard=None),
+        Flag(
+            "target-version",
+            STRING,
+            "",
+            "etcd version to migrate to, such as 3.5 (required)",
+            guard=None,
+        ),
+        Flag("force", BOOL, False, "no effect; accepted for compatibility", guard=None),
     ),
 )

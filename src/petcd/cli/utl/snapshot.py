@@ -76,7 +76,9 @@ For a running member, use `etcdctl snapshot save`.""",
         ),
     ),
     (
-        Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
-        Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),
+        Flag("data-dir", STRING, "", "data directory of a stopped member (required)", guard=None),
+        Flag(
+            "wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir", guard=None
+        ),
     ),
 )

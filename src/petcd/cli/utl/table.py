@@ -81,12 +81,14 @@ ROOT = Group(
             "simple",
             "output format: simple, fields, json, table",
             "w",
+            guard=None,
         ),
         Flag(
             "timeout",
             DURATION,
             10 * SECOND,
             "how long to wait for a data directory that is in use; 0 waits indefinitely",
+            guard=None,
         ),
     ),
 )

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from petcd.base.go_text.units import format_size
+from petcd.base.guards import LENIENT
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
@@ -160,8 +161,13 @@ certificates.""",
         ("% take-over /var/lib/etcd", "convert, after etcd has stopped"),
     ),
     (
-        Flag("dry-run", BOOL, False, "print the plan and change nothing"),
-        Flag("wal-dir", STRING, "", "WAL directory, if it is outside the data directory"),
-        *(Flag(name, STRING, "", f"check the member's {what}") for name, what in TLS_FLAGS.items()),
+        Flag("dry-run", BOOL, False, "print the plan and change nothing", guard=None),
+        Flag(
+            "wal-dir", STRING, "", "WAL directory, if it is outside the data directory", guard=None
+        ),
+        *(
+            Flag(name, STRING, "", f"check the member's {what}", guard=LENIENT)
+            for name, what in TLS_FLAGS.items()
+        ),
     ),
 )

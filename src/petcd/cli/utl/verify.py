@@ -26,8 +26,8 @@ UNREADABLE = (DecodeError, IndexError, LeaseRecordCorrupt, struct.error)
 """The exceptions that decoding a corrupt record can raise when the database page that holds the
 record is itself intact."""
 DIRECTORY_FLAGS = (
-    Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
-    Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),
+    Flag("data-dir", STRING, "", "data directory of a stopped member (required)", guard=None),
+    Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir", guard=None),
 )
 
 

@@ -7,72 +7,87 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from petcd.base.guards import STRICT
 from petcd.server.config.flag import Flag, Kind
 from petcd.storage.backup.hook import parse_command
 
 _INTERVAL_S_MIN = 1.0
-
-
-def _flag(name: str, kind: Kind, default: str, text: str) -> Flag:
-    return Flag(name, kind, default, text, note="petcd only")
-
+_PETCD = "petcd only"
 
 BACKUP = (
-    _flag(
+    Flag(
         "backup-dir",
         Kind.TEXT,
         "",
         "Directory for continuous backup: periodic snapshots, and every change in between.",
+        note=_PETCD,
+        guard=None,
     ),
-    _flag(
+    Flag(
         "backup-snapshot-interval",
         Kind.PERIOD,
         "12h",
         "Time between two full snapshots in the backup directory.",
+        note=_PETCD,
+        guard=None,
     ),
-    _flag(
+    Flag(
         "backup-retention",
         Kind.PERIOD,
         "72h",
         "How far back the backup stays restorable, such as 7d. Older backup files are deleted.",
+        note=_PETCD,
+        guard=None,
     ),
-    _flag(
+    Flag(
         "backup-retention-count",
         Kind.UINT,
         "2",
         "Minimum number of backup snapshots to retain with all later changes, regardless of age.",
+        note=_PETCD,
+        guard=None,
     ),
-    _flag(
+    Flag(
         "backup-hook",
         Kind.TEXT,
         "",
         "Command to run for each finished backup file, without a shell. The file's path is "
         "appended as the last argument.",
+        note=_PETCD,
+        guard=None,
     ),
-    _flag(
+    Flag(
         "backup-hook-timeout",
         Kind.DURATION,
         "5m",
         "Time after which the --backup-hook command is killed and retried.",
+        note=_PETCD,
+        guard=None,
     ),
-    _flag(
+    Flag(
         "backup-key-file",
         Kind.TEXT,
         "",
         "Encrypt backup files with the key in this file. Create it with 'petcd backup keygen'.",
+        note=_PETCD,
+        guard=STRICT,
     ),
-    _flag(
+    Flag(
         "backup-verify-interval",
         Kind.PERIOD,
         "0s",
         "Time between two test restores of the backup. 0 disables periodic verification.",
+        note=_PETCD,
+        guard=None,
     ),
-    _flag(
+    Flag(
         "backup-verify-dir",
         Kind.TEXT,
         "",
         "Scratch directory for periodic backup verification. The default is the system's "
         "temporary directory.",
+        note=_PETCD,
+        guard=None,
     ),
 )
 

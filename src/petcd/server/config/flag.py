@@ -1,7 +1,9 @@
 """The description of one flag of the `etcd` command. `flag_table` declares all the flags."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
+
+from petcd.base.guards import Guard
 
 
 class Kind(Enum):
@@ -36,6 +38,7 @@ class Flag:
     support: Support = Support.USED
     note: str = ""
     yaml: tuple[str, ...] = ()
+    guard: Guard | None = field(kw_only=True)
 
     @property
     def variable(self) -> str:

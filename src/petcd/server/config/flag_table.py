@@ -9,11 +9,13 @@ table.
               NO_EFFECT: the flag is accepted and ignored, and the note gives the reason
               REFUSED: a non-default value fails startup, because ignoring it would be unsafe
     yaml      the path in a configuration file, if it differs from the name
+    guard     None if the flag protects nothing; `petcd.base.guards` explains the other choices
 
 Names, defaults and sections are those of etcd 3.5 and 3.6, so that systemd units, scripts and
 manifests work unchanged. If a default differs intentionally, the note says so.
 """
 
+from petcd.base.guards import LENIENT, STRICT
 from petcd.server.config.backup_flags import BACKUP
 from petcd.server.config.discovery_flags import DISCOVERY
 from petcd.server.config.flag import Flag, Kind, Support
@@ -21,8 +23,9 @@ from petcd.server.config.join_flags import JOINING
 from petcd.server.config.monitoring_flags import MONITORING
 from petcd.server.config.overload_flags import OVERLOAD
 from petcd.server.config.security_flags import AUTH, SECURITY
+from petcd.server.config.tuning_flags import LMDB_NOTE, TUNING
 
-USED, NO_EFFECT, REFUSED = Support.USED, Support.NO_EFFECT, Support.REFUSED
+USED, NO_EFFECT = Support.USED, Support.NO_EFFECT
 T, B, N, U, D, URLS = (
     Kind.TEXT,
     Kind.BOOL,
@@ -31,21 +34,27 @@ T, B, N, U, D, URLS = (
     Kind.DURATION,
     Kind.URLS,
 )
-_LMDB = "petcd's database is LMDB, which has no such setting"
 
 MEMBER = (
-    Flag("name", T, "default", "Human-readable name for this member."),
-    Flag("data-dir", T, "", "Path to the data directory (default: <name>.etcd)."),
-    Flag("wal-dir", T, "", "Path to a dedicated directory for the write-ahead log (WAL)."),
+    Flag("name", T, "default", "Human-readable name for this member.", guard=None),
+    Flag("data-dir", T, "", "Path to the data directory (default: <name>.etcd).", guard=None),
+    Flag(
+        "wal-dir", T, "", "Path to a dedicated directory for the write-ahead log (WAL).", guard=None
+    ),
     Flag(
         "snapshot-count",
         U,
         "10000",
         "Number of applied entries after which the Raft log is truncated and old WAL segments are "
         "released.",
+        guard=None,
     ),
     Flag(
-        "heartbeat-interval", U, "100", "Interval between the leader's heartbeats, in milliseconds."
+        "heartbeat-interval",
+        U,
+        "100",
+        "Interval between the leader's heartbeats, in milliseconds.",
+        guard=None,
     ),
     Flag(
         "election-timeout",
@@ -53,12 +62,14 @@ MEMBER = (
         "1000",
         "Time without a heartbeat after which a follower starts an election, in milliseconds "
         "(randomized between 1x and 2x).",
+        guard=None,
     ),
     Flag(
         "initial-election-tick-advance",
         B,
         "true",
         "Shorten the first election timeout at startup, so that a leader is elected sooner.",
+        guard=None,
     ),
     Flag(
         "listen-peer-urls",
@@ -66,12 +77,14 @@ MEMBER = (
         "http://localhost:2380",
         "Comma-separated URLs to listen on for peer traffic.",
         note="petcd uses TLS on unixs:// URLs, but etcd does not",
+        guard=None,
     ),
     Flag(
         "listen-client-urls",
         URLS,
         "http://localhost:2379",
         "Comma-separated URLs to listen on for client traffic.",
+        guard=None,
     ),
     Flag(
         "listen-client-http-urls",
@@ -79,6 +92,7 @@ MEMBER = (
         "",
         "Comma-separated URLs to listen on for HTTP clients. If set, --listen-client-urls serves "
         "only gRPC.",
+        guard=None,
     ),
     Flag(
         "max-snapshots",
@@ -87,8 +101,15 @@ MEMBER = (
         "Maximum number of snapshot files to retain.",
         NO_EFFECT,
         "petcd uses the database as its snapshot and writes no snapshot files",
+        guard=None,
     ),
-    Flag("max-wals", U, "5", "Maximum number of WAL segment files to retain (0: unlimited)."),
+    Flag(
+        "max-wals",
+        U,
+        "5",
+        "Maximum number of WAL segment files to retain (0: unlimited).",
+        guard=None,
+    ),
     Flag(
         "memory-mlock",
         B,
@@ -96,6 +117,7 @@ MEMBER = (
         "Lock the database pages in RAM.",
         NO_EFFECT,
         "petcd does not lock memory, which requires privileges",
+        guard=None,
     ),
     Flag(
         "quota-backend-bytes",
@@ -103,40 +125,56 @@ MEMBER = (
         "0",
         "Database size in use, in bytes, at which the NOSPACE alarm is raised and writes are "
         "rejected (0: 2 GiB, negative: unlimited).",
+        guard=None,
     ),
-    Flag("backend-bbolt-freelist-type", T, "map", "Type of the bbolt freelist.", NO_EFFECT, _LMDB),
+    Flag(
+        "backend-bbolt-freelist-type",
+        T,
+        "map",
+        "Type of the bbolt freelist.",
+        NO_EFFECT,
+        LMDB_NOTE,
+        guard=None,
+    ),
     Flag(
         "backend-batch-interval",
         D,
         "100ms",
         "Maximum time before applied writes are committed to the database.",
+        guard=None,
     ),
     Flag(
         "backend-batch-limit",
         N,
         "10000",
         "Maximum number of operations before applied writes are committed to the database.",
+        guard=None,
     ),
-    Flag("max-txn-ops", U, "128", "Maximum number of operations in a transaction."),
-    Flag("max-request-bytes", U, "1572864", "Maximum size of a client request, in bytes."),
+    Flag("max-txn-ops", U, "128", "Maximum number of operations in a transaction.", guard=None),
+    Flag(
+        "max-request-bytes", U, "1572864", "Maximum size of a client request, in bytes.", guard=None
+    ),
     Flag(
         "max-concurrent-streams",
         U,
         "4294967295",
         "Maximum number of concurrent streams per client connection, and of JSON gateway calls in "
         "total.",
+        guard=None,
     ),
     Flag(
         "grpc-keepalive-min-time",
         D,
         "5s",
         "Minimum interval that a client must leave between keepalive pings.",
+        guard=None,
     ),
     Flag(
         "grpc-keepalive-interval",
         D,
         "2h",
         "Idle time after which the server sends a keepalive ping to a client (0: the default).",
+        guard=None,
     ),
     Flag(
         "grpc-keepalive-timeout",
@@ -144,6 +182,7 @@ MEMBER = (
         "20s",
         "Close a client connection if a keepalive ping gets no reply within this time (0: the "
         "default).",
+        guard=None,
     ),
     Flag(
         "socket-reuse-port",
@@ -151,6 +190,7 @@ MEMBER = (
         "false",
         "Set SO_REUSEPORT on listeners.",
         yaml=("socket-options", "reuse-port"),
+        guard=None,
     ),
     Flag(
         "socket-reuse-address",
@@ -160,22 +200,39 @@ MEMBER = (
         NO_EFFECT,
         "petcd always sets SO_REUSEADDR",
         yaml=("socket-options", "reuse-address"),
+        guard=None,
     ),
-    Flag("enable-grpc-gateway", B, "true", "Serve the v3 API as JSON over HTTP under /v3/."),
+    Flag(
+        "enable-grpc-gateway",
+        B,
+        "true",
+        "Serve the v3 API as JSON over HTTP under /v3/.",
+        guard=LENIENT,
+    ),
     Flag(
         "console",
         B,
         "true",
         "Serve the web console at /console. Requires --enable-grpc-gateway.",
         note="petcd only",
+        guard=STRICT,
     ),
-    Flag("raft-read-timeout", D, "5s", "Read timeout of peer connections (at least 5s)."),
-    Flag("raft-write-timeout", D, "5s", "Write timeout of peer connections (at least 5s)."),
+    Flag(
+        "raft-read-timeout", D, "5s", "Read timeout of peer connections (at least 5s).", guard=None
+    ),
+    Flag(
+        "raft-write-timeout",
+        D,
+        "5s",
+        "Write timeout of peer connections (at least 5s).",
+        guard=None,
+    ),
     Flag(
         "feature-gates",
         T,
         "",
         "Comma-separated features to enable or disable, such as InitialCorruptCheck=true.",
+        guard=None,
     ),
 )
 
@@ -185,6 +242,7 @@ CLUSTERING = (
         URLS,
         "http://localhost:2380",
         "Comma-separated URLs at which other members reach this member.",
+        guard=None,
     ),
     Flag(
         "initial-cluster",
@@ -192,24 +250,28 @@ CLUSTERING = (
         "default=http://localhost:2380",
         "Initial members for bootstrapping, as name=URL,name=URL. Read only if the data directory "
         "is new.",
+        guard=None,
     ),
     Flag(
         "initial-cluster-state",
         T,
         "new",
         "'new' to bootstrap a cluster, or 'existing' to join a running cluster.",
+        guard=None,
     ),
     Flag(
         "initial-cluster-token",
         T,
         "etcd-cluster",
         "Bootstrap token that distinguishes clusters created with the same peer URLs.",
+        guard=None,
     ),
     Flag(
         "advertise-client-urls",
         URLS,
         "http://localhost:2379",
         "Comma-separated URLs at which clients reach this member.",
+        guard=None,
     ),
     *DISCOVERY,
     Flag(
@@ -217,6 +279,7 @@ CLUSTERING = (
         B,
         "true",
         "Reject membership changes that would cause quorum loss.",
+        guard=None,
     ),
     Flag(
         "pre-vote",
@@ -224,6 +287,7 @@ CLUSTERING = (
         "true",
         "Run Raft's pre-vote phase before an election, so that a rejoining member does not "
         "disrupt the leader.",
+        guard=None,
     ),
     Flag(
         "leader-priority",
@@ -232,6 +296,7 @@ CLUSTERING = (
         "Leadership returns to the healthy voter with the highest priority. A member with "
         "priority 0 leads only until another voter can.",
         note="petcd only",
+        guard=None,
     ),
     Flag(
         "leader-hold-down",
@@ -240,6 +305,7 @@ CLUSTERING = (
         "How long --leader-priority is overridden after 'etcdctl move-leader', or after a leader "
         "stepped down because of its disk or failed repeatedly.",
         note="petcd only",
+        guard=None,
     ),
     Flag(
         "auto-compaction-retention",
@@ -249,6 +315,7 @@ CLUSTERING = (
         "number of revisions in revision mode. 0 disables automatic compaction, and is the "
         "default in a cluster that was migrated from etcd.",
         note="etcd's default is 0, which lets the history grow until it fills the quota",
+        guard=None,
     ),
     Flag(
         "auto-compaction-mode",
@@ -256,14 +323,18 @@ CLUSTERING = (
         "periodic",
         "How to interpret --auto-compaction-retention: 'periodic' for a duration, or 'revision' "
         "for a number of revisions.",
+        guard=None,
     ),
     Flag(
         "max-learners",
         N,
         "1",
         "Maximum number of learners in the cluster. Set the same value on every member.",
+        guard=None,
     ),
-    Flag("enable-v2", B, "true", "Serve the v2 API.", USED, "etcd's default is false"),
+    Flag(
+        "enable-v2", B, "true", "Serve the v2 API.", USED, "etcd's default is false", guard=LENIENT
+    ),
     Flag(
         "v2-guest-access",
         B,
@@ -271,6 +342,7 @@ CLUSTERING = (
         "Give v2 clients without credentials the permissions of the role 'guest'. The default is "
         "false in a cluster that was migrated from etcd.",
         note="petcd only",
+        guard=STRICT,
     ),
     Flag(
         "v2-deprecation",
@@ -279,152 +351,7 @@ CLUSTERING = (
         "Stage of the v2 API's deprecation.",
         NO_EFFECT,
         "petcd does not deprecate the v2 API",
-    ),
-)
-
-TUNING = (
-    Flag(
-        "scrub-interval",
-        D,
-        "6h0m0s",
-        "Pause between background scrubs, which verify all database checksums (0: disabled).",
-        note="petcd only",
-    ),
-    Flag(
-        "corrupt-check-time",
-        D,
-        "0s",
-        "Interval between periodic corruption checks, which compare the members' hashes (0: "
-        "disabled).",
-    ),
-    Flag(
-        "compact-hash-check-time",
-        D,
-        "1m",
-        "Interval between comparisons of the members' compaction hashes.",
-    ),
-    Flag(
-        "compaction-batch-limit",
-        N,
-        "1000",
-        "Maximum number of revisions deleted in one compaction batch.",
-        NO_EFFECT,
-        "petcd limits compaction batches by time",
-    ),
-    Flag(
-        "compaction-sleep-interval",
-        D,
-        "10ms",
-        "Pause between compaction batches.",
-        NO_EFFECT,
-        "petcd adapts the pauses to the load",
-    ),
-    Flag(
-        "bootstrap-defrag-threshold-megabytes",
-        U,
-        "0",
-        "Defragment at startup if that would free at least this many megabytes.",
-        NO_EFFECT,
-        "petcd reuses free space without defragmentation",
-    ),
-    Flag(
-        "downgrade-check-time",
-        D,
-        "5s",
-        "Interval between checks of a cluster downgrade's status.",
-        NO_EFFECT,
-        "petcd checks every 5 seconds",
-    ),
-    Flag(
-        "snapshot-catchup-entries",
-        U,
-        "5000",
-        "Number of Raft entries retained after log truncation, so that slow followers can catch "
-        "up without a snapshot.",
-    ),
-    Flag(
-        "enable-lease-checkpoint",
-        B,
-        "false",
-        "Replicate the remaining TTL of long leases periodically, so that a leader change does "
-        "not reset the TTL.",
-    ),
-    Flag(
-        "enable-lease-checkpoint-persist",
-        B,
-        "false",
-        "Store lease checkpoints in the database.",
-        NO_EFFECT,
-        "petcd always stores checkpoints if lease checkpointing is enabled",
-    ),
-    Flag(
-        "initial-corrupt-check",
-        B,
-        "false",
-        "Compare this member's data with its peers' before serving clients.",
-    ),
-    Flag(
-        "compact-hash-check-enabled",
-        B,
-        "false",
-        "Detect corruption by comparing the hashes that members compute during compaction.",
-    ),
-    Flag(
-        "txn-mode-write-with-shared-buffer",
-        B,
-        "true",
-        "Let write transactions use a shared buffer for their read-only checks.",
-        NO_EFFECT,
-        _LMDB,
-    ),
-    Flag(
-        "stop-grpc-service-on-defrag",
-        B,
-        "false",
-        "Stop serving gRPC requests during defragmentation.",
-        NO_EFFECT,
-        "petcd keeps serving during defragmentation",
-    ),
-    Flag(
-        "enable-distributed-tracing",
-        B,
-        "false",
-        "Export OpenTelemetry traces of requests.",
-        USED,
-        "requires the `opentelemetry-sdk` package",
-    ),
-    Flag(
-        "distributed-tracing-address",
-        T,
-        "localhost:4317",
-        "Address of the trace collector (OTLP over gRPC).",
-    ),
-    Flag(
-        "distributed-tracing-service-name",
-        T,
-        "etcd",
-        "Service name in traces. Use the same name on every member.",
-    ),
-    Flag(
-        "distributed-tracing-instance-id",
-        T,
-        "",
-        "Instance ID that identifies this member in traces.",
-    ),
-    Flag(
-        "distributed-tracing-sampling-rate",
-        N,
-        "0",
-        "Number of requests to trace per million. Requests that the client has sampled are always "
-        "traced.",
-    ),
-    Flag(
-        "enable-v2v3",
-        T,
-        "",
-        "Emulate the v2 API under this v3 key prefix.",
-        REFUSED,
-        "petcd already stores v2 keys in the v3 store",
+        guard=None,
     ),
 )
 
@@ -434,30 +361,35 @@ PROXY = (
         T,
         "off",
         "Run as a v2 proxy that forwards requests to the cluster: 'off', 'readonly' or 'on'.",
+        guard=None,
     ),
     Flag(
         "proxy-failure-wait",
         U,
         "5000",
         "Time for which a v2 proxy avoids a failed endpoint, in milliseconds.",
+        guard=None,
     ),
     Flag(
         "proxy-refresh-interval",
         U,
         "30000",
         "Interval at which a v2 proxy refreshes its member list, in milliseconds.",
+        guard=None,
     ),
     Flag(
         "proxy-dial-timeout",
         U,
         "1000",
         "Timeout for a v2 proxy to connect to a member, in milliseconds (0: none).",
+        guard=None,
     ),
     Flag(
         "proxy-write-timeout",
         U,
         "5000",
         "Timeout for a v2 proxy to send a request to a member, in milliseconds (0: none).",
+        guard=None,
     ),
     Flag(
         "proxy-read-timeout",
@@ -465,6 +397,7 @@ PROXY = (
         "0",
         "Maximum time that a v2 proxy waits for more response data, in milliseconds (0: no "
         "limit). The timeout also closes idle watches.",
+        guard=None,
     ),
 )
 
@@ -474,8 +407,15 @@ UNSAFE = (
         B,
         "false",
         "Keep the data and remove all other members, making this member a one-member cluster.",
+        guard=None,
     ),
-    Flag("unsafe-no-fsync", B, "false", "Disable fsync. A power failure can then lose data."),
+    Flag(
+        "unsafe-no-fsync",
+        B,
+        "false",
+        "Disable fsync. A power failure can then lose data.",
+        guard=None,
+    ),
 )
 
 OTHER = (
@@ -486,6 +426,7 @@ OTHER = (
         "Convert a stopped etcd 3.4 to 3.7 member's data directory in place. The original is kept "
         "in member.etcd.",
         note="petcd only",
+        guard=None,
     ),
     Flag(
         "etcd-version",
@@ -494,6 +435,7 @@ OTHER = (
         "Raise the cluster version to 3.6 or 3.7 as soon as every member can run that version. "
         "This flag never lowers the cluster version.",
         note="petcd only",
+        guard=None,
     ),
     Flag(
         "config-file",
@@ -501,8 +443,9 @@ OTHER = (
         "",
         "Path to a YAML configuration file. ETCD_* variables and all other flags are then "
         "ignored, except --take-over.",
+        guard=LENIENT,
     ),
-    Flag("version", B, "false", "Print the version and exit."),
+    Flag("version", B, "false", "Print the version and exit.", guard=None),
 )
 
 SECTIONS: tuple[tuple[str, tuple[Flag, ...]], ...] = (

@@ -3,6 +3,7 @@
 The `flag_table` module includes these flags and explains the fields of each declaration.
 """
 
+from petcd.base.guards import STRICT, STRICT_SECRET
 from petcd.server.config.flag import Flag, Kind
 
 _PETCD = "petcd only"
@@ -16,17 +17,13 @@ JOINING = (
         "that cluster, and bootstraps a new cluster only with --bootstrap-expect. A member with "
         "data checks that its member ID is still valid.",
         note=_PETCD,
+        guard=None,
     ),
     *(
-        Flag(f"join-{name}", Kind.TEXT, "", text, note=_PETCD)
+        Flag(f"join-{name}", Kind.TEXT, "", text, note=_PETCD, guard=STRICT)
         for name, text in (
             ("user", "User with the root role, for --join if authentication is enabled."),
             ("password-file", "Path to a file that contains the password of --join-user."),
-            (
-                "password",
-                "Password of --join-user. Other local users can read command lines, so prefer "
-                "ETCD_JOIN_PASSWORD or --join-password-file.",
-            ),
             (
                 "cert-file",
                 "Path to the client certificate for --join (default: --client-cert-file, "
@@ -41,12 +38,22 @@ JOINING = (
         )
     ),
     Flag(
+        "join-password",
+        Kind.TEXT,
+        "",
+        "Password of --join-user. Other local users can read command lines, so prefer "
+        "ETCD_JOIN_PASSWORD or --join-password-file.",
+        note=_PETCD,
+        guard=STRICT_SECRET,
+    ),
+    Flag(
         "bootstrap-expect",
         Kind.UINT,
         "0",
         "Number of initial members. The members at the --join URLs bootstrap a cluster when all of "
         "them respond and none has data. 0 disables the bootstrap.",
         note=_PETCD,
+        guard=None,
     ),
     Flag(
         "bootstrap-only",
@@ -55,6 +62,7 @@ JOINING = (
         "Create the data directory of an initial member, and exit. The member can then always run "
         "with --join. Fails if a member at a --join URL has data, or if a request to it times out.",
         note=_PETCD,
+        guard=None,
     ),
     Flag(
         "remove-dead-members-after",
@@ -63,6 +71,7 @@ JOINING = (
         "While this member is the leader, remove members that have not responded for this long. "
         "0 disables the removal.",
         note=_PETCD,
+        guard=None,
     ),
     Flag(
         "min-cluster-size",
@@ -71,6 +80,7 @@ JOINING = (
         "Number of voting members below which --remove-dead-members-after never shrinks the "
         "cluster.",
         note=_PETCD,
+        guard=None,
     ),
     Flag(
         "statefulset-credentials-dir",
@@ -80,5 +90,6 @@ JOINING = (
         "removes scaled-down members, and delays its shutdown while the quorum needs it. The Helm "
         "chart sets this flag.",
         note=_PETCD,
+        guard=None,
     ),
 )

@@ -3,6 +3,7 @@
 The `flag_table` module includes these flags and explains the fields of each declaration.
 """
 
+from petcd.base.guards import STRICT
 from petcd.server.config.flag import Flag, Kind, Support
 
 MONITORING = (
@@ -13,6 +14,7 @@ MONITORING = (
         "Serve Go runtime profiles at /debug/pprof/.",
         Support.NO_EFFECT,
         "petcd has no Go runtime to profile",
+        guard=None,
     ),
     Flag(
         "metrics",
@@ -20,12 +22,14 @@ MONITORING = (
         "basic",
         "Level of detail of the metrics: 'basic', or 'extensive' to add a latency histogram for "
         "each gRPC method.",
+        guard=None,
     ),
     Flag(
         "listen-metrics-urls",
         Kind.URLS,
         "",
         "Comma-separated additional URLs that serve only /metrics and the health endpoints.",
+        guard=None,
     ),
     Flag(
         "logger",
@@ -34,20 +38,23 @@ MONITORING = (
         "Logger implementation. etcd supports only 'zap'.",
         Support.NO_EFFECT,
         "petcd has a single logger, which writes zap's format",
+        guard=None,
     ),
     Flag(
         "log-outputs",
         Kind.LIST,
         "default",
         "Comma-separated log destinations: 'default' (stderr), 'stdout', 'stderr' or file paths.",
+        guard=None,
     ),
     Flag(
         "log-level",
         Kind.TEXT,
         "info",
         "Minimum level to log: debug, info, warn, error, panic or fatal.",
+        guard=None,
     ),
-    Flag("log-format", Kind.TEXT, "json", "Format of log lines: 'json' or 'console'."),
+    Flag("log-format", Kind.TEXT, "json", "Format of log lines: 'json' or 'console'.", guard=None),
     Flag(
         "audit-log",
         Kind.TEXT,
@@ -55,6 +62,7 @@ MONITORING = (
         "Path of the audit log, or 'stdout'. Each request adds a JSON line with the user, the "
         "keys and the result.",
         note="petcd only",
+        guard=STRICT,
     ),
     Flag(
         "request-accounting",
@@ -62,12 +70,14 @@ MONITORING = (
         "true",
         "Sample client requests for `petcd top` and the console's list of top clients.",
         note="petcd only",
+        guard=None,
     ),
     Flag(
         "enable-log-rotation",
         Kind.BOOL,
         "false",
         "Rotate the log file named in --log-outputs when the file reaches its maximum size.",
+        guard=None,
     ),
     Flag(
         "log-rotation-config-json",
@@ -75,12 +85,14 @@ MONITORING = (
         '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
         "Log rotation settings as JSON: maxsize in megabytes, maxage in days, and maxbackups as "
         "the number of old files to retain.",
+        guard=None,
     ),
     Flag(
         "warning-apply-duration",
         Kind.DURATION,
         "100ms",
         "Log a warning if applying a batch of writes, or serving a read, takes longer than this.",
+        guard=None,
     ),
     Flag(
         "warning-unary-request-duration",
@@ -89,11 +101,13 @@ MONITORING = (
         "Log a warning if a write request takes longer than this.",
         Support.USED,
         "covers only writes; --warning-apply-duration covers reads",
+        guard=None,
     ),
     Flag(
         "watch-progress-notify-interval",
         Kind.DURATION,
         "10m",
         "Interval between progress notifications to watches that request them.",
+        guard=None,
     ),
 )

@@ -5,6 +5,7 @@ The `flag_table` module includes these flags and explains the fields of each dec
 
 import re
 
+from petcd.base.guards import STRICT
 from petcd.base.memory_budget import DEFAULT_BYTES
 from petcd.server.config.flag import Flag, Kind
 
@@ -16,6 +17,7 @@ OVERLOAD = (
         "Maximum memory for buffered requests, responses and watch events. The budget shrinks "
         "automatically to a quarter of the free memory.",
         note="petcd only",
+        guard=None,
     ),
     Flag(
         "user-rate-limits",
@@ -24,6 +26,7 @@ OVERLOAD = (
         "Comma-separated USER=N pairs: the most requests per second that each user may send to "
         "this member. The user '*' stands for each user that is not listed.",
         note="petcd only",
+        guard=STRICT,
     ),
     Flag(
         "prefix-bytes-limits",
@@ -31,6 +34,7 @@ OVERLOAD = (
         "",
         "Comma-separated PREFIX=N pairs: the most bytes of keys and values under each prefix.",
         note="petcd only",
+        guard=STRICT,
     ),
     Flag(
         "prefix-keys-limits",
@@ -38,6 +42,7 @@ OVERLOAD = (
         "",
         "Comma-separated PREFIX=N pairs: the most keys under each prefix.",
         note="petcd only",
+        guard=STRICT,
     ),
 )
 

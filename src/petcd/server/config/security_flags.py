@@ -3,6 +3,7 @@
 The `flag_table` module includes these flags and explains the fields of each declaration.
 """
 
+from petcd.base.guards import LENIENT, STRICT
 from petcd.server.config.flag import Flag, Kind
 
 _PROXY_ONLY = "used only in v2 proxy mode"
@@ -16,6 +17,7 @@ SECURITY = (
         "",
         "Path to the TLS certificate that the server presents to clients.",
         yaml=(_CLIENT_TLS, "cert-file"),
+        guard=LENIENT,
     ),
     Flag(
         "key-file",
@@ -23,6 +25,7 @@ SECURITY = (
         "",
         "Path to the private key for --cert-file.",
         yaml=(_CLIENT_TLS, "key-file"),
+        guard=LENIENT,
     ),
     Flag(
         "client-cert-auth",
@@ -30,6 +33,7 @@ SECURITY = (
         "false",
         "Require clients to present a certificate signed by --trusted-ca-file (mutual TLS).",
         yaml=(_CLIENT_TLS, "client-cert-auth"),
+        guard=LENIENT,
     ),
     Flag(
         "client-cert-file",
@@ -38,6 +42,7 @@ SECURITY = (
         "Path to the TLS certificate that a v2 proxy presents to members.",
         note=_PROXY_ONLY,
         yaml=(_CLIENT_TLS, "client-cert-file"),
+        guard=LENIENT,
     ),
     Flag(
         "client-key-file",
@@ -46,12 +51,14 @@ SECURITY = (
         "Path to the private key for --client-cert-file.",
         note=_PROXY_ONLY,
         yaml=(_CLIENT_TLS, "client-key-file"),
+        guard=LENIENT,
     ),
     Flag(
         "client-crl-file",
         Kind.TEXT,
         "",
         "Path to the certificate revocation list (CRL) for client certificates.",
+        guard=LENIENT,
     ),
     Flag(
         "client-cert-allowed-hostname",
@@ -59,6 +66,7 @@ SECURITY = (
         "",
         "Comma-separated host names, one of which a client certificate must be valid for.",
         yaml=(_CLIENT_TLS, "allowed-hostname"),
+        guard=LENIENT,
     ),
     Flag(
         "trusted-ca-file",
@@ -66,6 +74,7 @@ SECURITY = (
         "",
         "Path to the CA certificates for verifying client certificates.",
         yaml=(_CLIENT_TLS, "trusted-ca-file"),
+        guard=LENIENT,
     ),
     Flag(
         "auto-tls",
@@ -73,6 +82,7 @@ SECURITY = (
         "false",
         "Generate a self-signed certificate for client connections.",
         yaml=(_CLIENT_TLS, "auto-tls"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-cert-file",
@@ -80,6 +90,7 @@ SECURITY = (
         "",
         "Path to the TLS certificate that this member presents to its peers.",
         yaml=(_PEER_TLS, "cert-file"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-key-file",
@@ -87,6 +98,7 @@ SECURITY = (
         "",
         "Path to the private key for --peer-cert-file.",
         yaml=(_PEER_TLS, "key-file"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-client-cert-auth",
@@ -94,6 +106,7 @@ SECURITY = (
         "false",
         "Require peers to present a certificate signed by --peer-trusted-ca-file (mutual TLS).",
         yaml=(_PEER_TLS, "client-cert-auth"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-client-cert-file",
@@ -101,6 +114,7 @@ SECURITY = (
         "",
         "Path to the TLS certificate for outgoing peer connections (default: --peer-cert-file).",
         yaml=(_PEER_TLS, "client-cert-file"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-client-key-file",
@@ -108,6 +122,7 @@ SECURITY = (
         "",
         "Path to the private key for --peer-client-cert-file.",
         yaml=(_PEER_TLS, "client-key-file"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-trusted-ca-file",
@@ -115,6 +130,7 @@ SECURITY = (
         "",
         "Path to the CA certificates for verifying peer certificates.",
         yaml=(_PEER_TLS, "trusted-ca-file"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-cert-allowed-cn",
@@ -122,6 +138,7 @@ SECURITY = (
         "",
         "Comma-separated common names (CN), one of which a peer certificate must have.",
         yaml=(_PEER_TLS, "allowed-cn"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-cert-allowed-hostname",
@@ -129,6 +146,7 @@ SECURITY = (
         "",
         "Comma-separated host names, one of which a peer certificate must be valid for.",
         yaml=(_PEER_TLS, "allowed-hostname"),
+        guard=LENIENT,
     ),
     Flag(
         "peer-auto-tls",
@@ -137,43 +155,56 @@ SECURITY = (
         "Generate a self-signed certificate for peer connections.",
         note="encrypts but does not authenticate peers; incompatible with flags that need a CA",
         yaml=(_PEER_TLS, "auto-tls"),
+        guard=LENIENT,
     ),
     Flag(
         "self-signed-cert-validity",
         Kind.UINT,
         "1",
         "Validity of the certificates that --auto-tls and --peer-auto-tls generate, in years.",
+        guard=None,
     ),
     Flag(
         "peer-crl-file",
         Kind.TEXT,
         "",
         "Path to the certificate revocation list (CRL) for peer certificates.",
+        guard=LENIENT,
     ),
     Flag(
         "cipher-suites",
         Kind.LIST,
         "",
         "Comma-separated cipher suites allowed for TLS 1.2, using Go's names.",
+        guard=LENIENT,
     ),
     Flag(
         "cors",
         Kind.LIST,
         "*",
         "Comma-separated origins that may send cross-origin (CORS) requests from a browser.",
+        guard=LENIENT,
     ),
     Flag(
         "host-whitelist",
         Kind.LIST,
         "*",
         "Comma-separated host names accepted in the Host header of HTTP requests without TLS.",
+        guard=LENIENT,
     ),
-    Flag("tls-min-version", Kind.TEXT, "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
+    Flag(
+        "tls-min-version",
+        Kind.TEXT,
+        "TLS1.2",
+        "Minimum TLS version: TLS1.2 or TLS1.3.",
+        guard=LENIENT,
+    ),
     Flag(
         "tls-max-version",
         Kind.TEXT,
         "",
         "Maximum TLS version: TLS1.2 or TLS1.3 (empty: no maximum).",
+        guard=None,
     ),
     Flag(
         "peer-skip-client-san-verification",
@@ -182,6 +213,7 @@ SECURITY = (
         "Accept a peer whose address is not among its certificate's subject alternative names "
         "(SAN).",
         yaml=(_PEER_TLS, "skip-client-san-verification"),
+        guard=LENIENT,
     ),
 )
 
@@ -194,6 +226,7 @@ AUTH = (
         "authentication enabled. Never changes an existing cluster. --join logs in with this "
         "password by default. Alternatives: ETCD_ROOT_PASSWORD and ETCD_ROOT_PASSWORD_FILE.",
         note="petcd only",
+        guard=STRICT,
     ),
     Flag(
         "auth-token",
@@ -202,17 +235,20 @@ AUTH = (
         "Type of authentication token: 'simple', or "
         "'jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m'. An empty value disables "
         "tokens.",
+        guard=LENIENT,
     ),
     Flag(
         "bcrypt-cost",
         Kind.UINT,
         "10",
         "bcrypt cost for hashing passwords, from 4 to 31. Any other value selects the default.",
+        guard=LENIENT,
     ),
     Flag(
         "auth-token-ttl",
         Kind.UINT,
         "300",
         "Time after its last use at which a simple token expires, in seconds.",
+        guard=LENIENT,
     ),
 )

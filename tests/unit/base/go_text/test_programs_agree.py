@@ -48,7 +48,7 @@ OF_ETCDCTL = {INT: "limit", BOOL: "hex", DURATION: "wait"}
 @pytest.mark.parametrize(("kind", "text", "meaning"), ROWS)
 def test_both_commands_read_a_text_alike(kind, text, meaning):
     name = OF_ETCD[kind]
-    flags = FlagSet([Flag(OF_ETCDCTL[kind], kind, 0, "")])
+    flags = FlagSet([Flag(OF_ETCDCTL[kind], kind, 0, "", guard=None)])
     word = f"--{OF_ETCDCTL[kind]}={text}"
     if not isinstance(meaning, tuple):
         assert parse_arguments([f"--{name}={text}"])[0].value(name) == meaning

@@ -24,10 +24,10 @@ TREE = Group(
             "lease",
             "",
             (Entry("grant", "", "x:GRANT"), Entry("revoke", "", "x:REVOKE")),
-            (Flag("all", BOOL, False, ""),),
+            (Flag("all", BOOL, False, "", guard=None),),
         ),
     ),
-    (Flag("out", STRING, "", "", "o"), Flag("hex", BOOL, False, "")),
+    (Flag("out", STRING, "", "", "o", guard=None), Flag("hex", BOOL, False, "", guard=None)),
 )
 
 

@@ -15,11 +15,11 @@ from petcd.cli.framework.flags import (
 )
 
 FLAGS = [
-    Flag("write-out", STRING, "simple", "", "w"),
-    Flag("hex", BOOL, False, "", "x"),
-    Flag("limit", INT, 0, ""),
-    Flag("wait", DURATION, 5_000_000_000, ""),
-    Flag("endpoints", STRINGS, ["a", "b"], ""),
+    Flag("write-out", STRING, "simple", "", "w", guard=None),
+    Flag("hex", BOOL, False, "", "x", guard=None),
+    Flag("limit", INT, 0, "", guard=None),
+    Flag("wait", DURATION, 5_000_000_000, "", guard=None),
+    Flag("endpoints", STRINGS, ["a", "b"], "", guard=None),
     HELP,
 ]
 
