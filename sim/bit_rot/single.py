@@ -28,6 +28,7 @@ from petcd.server.start.bootstrap import restart
 from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.storage.backend import BUCKETS
 from petcd.storage.datadir import DataDir
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import BackendCorrupt, CopyFailed, StorageFailed
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.salvage import CorruptFile
@@ -125,7 +126,8 @@ class History:
         self._intact, self._copy = scratch / f"intact-{number}", scratch / f"copy-{number}"
         records = MemberRecords((MemberInfo(1, ("http://127.0.0.1:2380",)),), (), "")
         identity, position = Metadata(NodeID=1, ClusterID=1), Position(1, 1, ConfState(voters=[1]))
-        write_member_dir(str(self._intact), "", (), identity, records, position)
+        with DirectoryLock(str(self._intact)) as lock:
+            write_member_dir(lock, (), identity, records, position)
         with closing(_Member(self._intact)) as member:
             for turn in range(3 + number):
                 member.write(Random(f"history {number} {turn}"))

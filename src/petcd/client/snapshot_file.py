@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import hashlib
 import os
-from contextlib import suppress
 from os import PathLike
-from typing import Self
+from typing import BinaryIO, Self
+
+from petcd.base.output_file import OutputFile
 
 DIGEST_BYTES = 32
 
@@ -26,10 +27,12 @@ class SnapshotFile:
     """
 
     def __init__(self, path: str | PathLike[str], *, direct: bool = False) -> None:
-        """Create the temporary file. Raises OSError."""
-        self._path = os.fspath(path)
-        self.part = self._path if direct else f"{self._path}.part"
-        self._file = open(self.part, "wb", opener=_private)  # noqa: SIM115
+        """Create the temporary file. Raises OSError, also if `path` already has a writer."""
+        self._output = None if direct else OutputFile(os.fspath(path))
+        self.part = self._output.part if self._output else os.fspath(path)
+        self._file: BinaryIO = (
+            self._output.file if self._output else open(path, "wb", opener=_private)  # noqa: SIM115
+        )
         self._digest = hashlib.sha256()
         self._last = b""
         self.size = 0
@@ -50,28 +53,16 @@ class SnapshotFile:
         if self.size <= DIGEST_BYTES or self._digest.digest() != self._last:
             raise SnapshotCorrupt(f"checksum mismatch after {self.size} bytes; try again")
         self._file.flush()
-        if self.part != self._path:
-            os.fsync(self._file.fileno())
-            os.replace(self.part, self._path)
-            _sync_folder(os.path.dirname(self._path) or ".")
+        if self._output:
+            self._output.publish()
         return self.size
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        with self._file, suppress(FileNotFoundError):  # closing fails if the disk is full
-            if self.part != self._path:
-                os.unlink(self.part)
+        (self._output or self._file).__exit__(None, None, None)
 
 
 def _private(path: str, flags: int) -> int:
     return os.open(path, flags, 0o600)
-
-
-def _sync_folder(path: str) -> None:
-    folder = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)

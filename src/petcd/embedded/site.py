@@ -15,8 +15,7 @@ from petcd.embedded.errors import ServerError
 from petcd.embedded.options import Options
 from petcd.server.config.settings import ServerConfig
 from petcd.server.process.self_signed import self_signed
-from petcd.storage.datadir import make_directory
-from petcd.storage.files import replace_file
+from petcd.storage.files import make_directory, replace_file
 from petcd.transport.tcp_listening import bind_tcp
 
 _PORTS = "ports"

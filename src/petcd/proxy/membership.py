@@ -16,12 +16,12 @@ import os
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from petcd.base.output_file import OutputFile
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
 
 RESPONSE_TIMEOUT_S = 10.0
 DIRECTORY_MODE = 0o700
-FILE_MODE = 0o600
 
 
 class Members(NamedTuple):
@@ -103,10 +103,6 @@ class ClusterFile:
     def save(self, peer_urls: Sequence[str]) -> None:
         """Replace the file atomically. Raises OSError."""
         text = json.dumps({"PeerURLs": list(peer_urls)}, separators=(",", ":"))
-        backup_path = self.path + ".bak"
-        fd = os.open(backup_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE)
-        with open(fd, "wb") as file:
-            file.write(text.encode())
-            file.flush()
-            os.fsync(fd)
-        os.rename(backup_path, self.path)
+        with OutputFile(self.path) as output:
+            output.file.write(text.encode())
+            output.publish()

@@ -1,16 +1,13 @@
-"""The data directory: its layout, its lock, and the checks that reject foreign data.
+"""The data directory: its layout, and the checks that reject foreign data.
 
 ::
 
     default.etcd/                       0700
       member/                           created first; its presence marks the directory as used
-        lock                            flock-ed by the process using the directory; holds its PID
+        lock                            see ``directory_lock``
         format                          the format number (``data_format``)
         snap/db                         the backend (LMDB)
         wal/                            the WAL, unless --wal-dir is set
-
-The lock is a kernel lock (flock), so it is released however the process exits. The lock file
-remains. The WAL directory has its own lock, because two members could be given the same --wal-dir.
 
 A directory without ``member`` is accepted only if it has no subdirectories other than those that
 file systems and operators commonly create: names with a leading dot, ``lost+found``, and etcd's
@@ -24,25 +21,26 @@ Source: etcd's layout.
 
 from __future__ import annotations
 
-import errno
-import fcntl
 import os
-from contextlib import suppress
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from typing import Final
 
 from petcd.storage.data_format import check_format, write_format
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import (
     DataDirError,
     DataDirForeign,
-    DataDirLocked,
     DataDirUnusable,
+    NoMemberData,
     Unfinished,
-    WalLocked,
 )
-from petcd.storage.files import DIRECTORY_MODE, FILE_MODE, sync_directory
+from petcd.storage.files import make_directory, sync_directory
 
 UNFINISHED: Final = ".member.part"
-"""The temporary name of the `member` directory during a restore, backup or `--take-over`."""
+"""The start of the name of a `member` directory that is still being written."""
 RECOVERING: Final = ".recover"
 """The directory in which `petcd recover` prepares the new `member` directory."""
 OLD_PREFIX: Final = "member.old-"
@@ -59,35 +57,37 @@ class DataDir:
     If `wal_dir` is "", the WAL is inside the data directory. `strays` lists unrelated files that
     were in the data directory before a member first used it. These files are left in place.
 
+    A caller that already holds the directory's lock passes it as `lock`, and releases it itself.
+
     Raises DataDirLocked, WalLocked, DataDirForeign, DataDirNewer, Unfinished, DataDirUnusable.
     """
 
-    __slots__ = ("_lock_fd", "_wal_fd", "path", "strays", "wal_path")
+    __slots__ = ("_owns_lock", "lock", "path", "strays", "wal_path")
 
-    def __init__(self, *, path: str, wal_dir: str = "") -> None:
+    def __init__(self, *, path: str, wal_dir: str = "", lock: DirectoryLock | None = None) -> None:
+        assert lock is None or lock.path == path, (lock.path, path)
         self.path = path
         self.strays: list[str] = []
         self.wal_path = wal_dir or os.path.join(path, "member", "wal")
-        self._lock_fd = self._wal_fd = -1
+        self._owns_lock = lock is None
+        self.lock = lock or DirectoryLock(path, wal_dir)
         try:
-            make_directory(path)
             check_data(path)
-            member = os.path.join(path, "member")
-            if os.path.isdir(member):
-                self._lock()
+            if os.path.isdir(self.member_path):
+                self.lock.lock_member()
             else:
                 self.strays = _check_unused(path)
-                make_directory(member)
-                self._lock()
-                write_format(member)
-            make_directory(os.path.join(path, "member", "snap"))
+                make_directory(self.member_path)
+                self.lock.lock_member()
+                write_format(self.member_path)
+            make_directory(self.snap_path)
             make_directory(os.path.dirname(self.wal_path) or ".")
             self._sync_names()
             if os.path.isdir(self.wal_path):
                 self.lock_wal()
         except OSError as error:
             self.close()
-            raise DataDirUnusable(path, _text(error)) from error
+            raise DataDirUnusable.from_os_error(path, error) from error
         except DataDirError:
             self.close()
             raise
@@ -108,28 +108,13 @@ class DataDir:
         return os.path.join(self.path, "member", "snap")
 
     def close(self) -> None:
-        """Release the locks. Idempotent."""
-        for fd in (self._wal_fd, self._lock_fd):
-            if fd >= 0:
-                os.close(fd)
-        self._wal_fd = self._lock_fd = -1
+        """Release the lock, unless the caller passed it. Idempotent."""
+        if self._owns_lock:
+            self.lock.close()
 
     def lock_wal(self) -> None:
-        """Lock the WAL directory. Raises WalLocked.
-
-        Call this again after creating the WAL, because the WAL directory may have been created or
-        replaced since the earlier call.
-        """
-        before = self._wal_fd
-        self._wal_fd = os.open(self.wal_path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        if before >= 0:
-            os.close(before)
-        try:
-            fcntl.flock(self._wal_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise WalLocked(self.wal_path) from None
-        except OSError:  # Some network file systems cannot lock directories.
-            return
+        """Lock the WAL directory, which may have just been created. Raises WalLocked."""
+        self.lock.lock_wal(self.wal_path)
 
     def _sync_names(self) -> None:
         """Sync the directories, in case the process that created them was killed before syncing."""
@@ -138,37 +123,48 @@ class DataDir:
         with suppress(PermissionError):  # The parent directory may belong to another user.
             sync_directory(os.path.dirname(self.path.rstrip("/")))
 
-    def _lock(self) -> None:
-        path = os.path.join(self.path, "member", "lock")
-        fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            holder = os.pread(fd, 20, 0).strip()
-            os.close(fd)
-            raise DataDirLocked(self.path, int(holder) if holder.isdigit() else 0) from None
-        except OSError:
-            os.close(fd)
-            raise
-        self._lock_fd = fd
-        os.ftruncate(fd, 0)
-        os.pwrite(fd, b"%d\n" % os.getpid(), 0)
+
+@contextmanager
+def stopped_member(path: str, wal_dir: str = "") -> Iterator[DataDir]:
+    """Lock and open a data directory that has a database, for an offline command.
+
+    Raises NoMemberData and the errors of `DataDir`.
+    """
+    if not os.path.isdir(path):
+        raise NoMemberData(path)
+    with DirectoryLock(path, wal_dir) as lock:
+        check_format(path)
+        if not os.path.exists(os.path.join(path, "member", "snap", "db")):
+            raise NoMemberData(path)
+        with closing(DataDir(path=path, wal_dir=wal_dir, lock=lock)) as directory:
+            yield directory
 
 
-def make_directory(path: str) -> None:
-    """Create a directory and its parents with mode 0700, and sync the new directory entries."""
-    if os.path.isdir(path):
-        return
-    if os.path.exists(path):
-        raise NotADirectoryError(errno.ENOTDIR, "it is a file, not a directory", path)
-    parent = os.path.dirname(path.rstrip("/")) or "."
-    make_directory(parent)
+@contextmanager
+def new_member(lock: DirectoryLock) -> Iterator[str]:
+    """Yield an empty directory, and rename it to `member` when the block succeeds. Raises OSError.
+
+    The directory has a unique name, and the rename fails if `member` has contents. A writer that
+    ignores the lock, such as a restore by petcd 0.3.0, can therefore only cause an error. Its work
+    directory has the name UNFINISHED, and is removed only when it can no longer be renamed.
+    """
+    remove_unfinished(lock, UNFINISHED + "-")
+    work = tempfile.mkdtemp(prefix=UNFINISHED + "-", dir=lock.path)
     try:
-        os.mkdir(path, DIRECTORY_MODE)
-    except FileExistsError:
-        if not os.path.isdir(path):
-            raise
-    sync_directory(parent)
+        sync_directory(lock.path)
+        yield work
+        os.rename(work, os.path.join(lock.path, "member"))
+        remove_unfinished(lock)
+        sync_directory(lock.path)
+    finally:
+        shutil.rmtree(work, ignore_errors=True)
+
+
+def remove_unfinished(lock: DirectoryLock, prefix: str = UNFINISHED) -> None:
+    """Remove the work directories of killed commands. A running command would hold `lock`."""
+    for name in os.listdir(lock.path):
+        if name.startswith(prefix):
+            shutil.rmtree(os.path.join(lock.path, name), ignore_errors=True)
 
 
 def _check_unused(path: str) -> list[str]:
@@ -179,7 +175,7 @@ def _check_unused(path: str) -> list[str]:
     """
     strays = []
     for name in sorted(os.listdir(path)):
-        if name == UNFINISHED:
+        if name.startswith(UNFINISHED):
             raise Unfinished(path)
         if name == RECOVERING:
             raise DataDirUnusable(path, "`petcd recover` was interrupted; run that command again")
@@ -217,8 +213,3 @@ def has_etcd_database(member: str) -> bool:
     except (FileNotFoundError, NotADirectoryError):
         return False
     return head[_BOLT_MAGIC_AT:] == _BOLT_MAGIC
-
-
-def _text(error: OSError) -> str:
-    where = f"{error.filename}: " if error.filename else ""
-    return where + (error.strerror or str(error))

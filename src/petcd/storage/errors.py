@@ -147,6 +147,19 @@ class DataDirUnusable(DataDirError):
         super().__init__(path, f"data directory {path} cannot be used: {why}")
         self.why = why
 
+    @classmethod
+    def from_os_error(cls, path: str, error: OSError) -> DataDirUnusable:
+        """Return the error for `error`, which occurred in the data directory `path`."""
+        where = f"{error.filename}: " if error.filename else ""
+        return cls(path, where + (error.strerror or str(error)))
+
+
+class NoMemberData(DataDirError):
+    """A command needs a member's database, but the directory has none."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path, f"no member data in {path}; check --data-dir")
+
 
 class WalLocked(DataDirError):
     """Another process has locked the WAL directory."""

@@ -9,19 +9,22 @@ Implementations must provide these guarantees:
   ``File.sync``, all earlier writes to the file and the file's length are durable.
 * A create, rename or remove is durable after ``sync_dir`` of its directory.
 
-There is no locking (the ``datadir`` module does that) and no streaming read, since segments are
+There is no locking (``directory_lock`` does that) and no streaming read, since segments are
 read whole.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import os
 import shutil
 import stat
 import sys
 from typing import Final, Protocol
+
+from petcd.base.output_file import OutputFile
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
@@ -218,22 +221,29 @@ def replace_file(path: str, data: bytes) -> None:
     A new file gets mode 0600. A replaced file keeps its owner and mode, because other users or
     their services may need to read it.
     """
-    part = f"{path}.part"
-    file = OsFiles().create(part)
-    try:
-        file.write(0, data)
+    with OutputFile(path) as output:
+        output.file.write(data)
         with contextlib.suppress(FileNotFoundError):
             before = os.stat(path)
-            os.chown(part, before.st_uid, before.st_gid)
-            os.chmod(part, stat.S_IMODE(before.st_mode))
-        file.sync()
-        os.rename(part, path)
-    except BaseException:
-        OsFiles().remove(part)
-        raise
-    finally:
-        file.close()
-    sync_directory(os.path.dirname(path))
+            os.chown(output.part, before.st_uid, before.st_gid)
+            os.chmod(output.part, stat.S_IMODE(before.st_mode))
+        output.publish()
+
+
+def make_directory(path: str) -> None:
+    """Create a directory and its parents with mode 0700, and sync the new directory entries."""
+    if os.path.isdir(path):
+        return
+    if os.path.exists(path):
+        raise NotADirectoryError(errno.ENOTDIR, "it is a file, not a directory", path)
+    parent = os.path.dirname(path.rstrip("/")) or "."
+    make_directory(parent)
+    try:
+        os.mkdir(path, DIRECTORY_MODE)
+    except FileExistsError:
+        if not os.path.isdir(path):
+            raise
+    sync_directory(parent)
 
 
 def sync_directory(path: str) -> None:

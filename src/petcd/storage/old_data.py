@@ -12,8 +12,8 @@ import os
 import shutil
 from glob import escape, glob
 
-from petcd.storage.datadir import OLD_PREFIX, DataDir, make_directory
-from petcd.storage.files import sync_directory
+from petcd.storage.datadir import OLD_PREFIX, DataDir
+from petcd.storage.files import make_directory, sync_directory
 
 _UNFINISHED = OLD_PREFIX + "unfinished"
 
@@ -24,16 +24,16 @@ def has_old_data(path: str) -> bool:
 
 
 def begin_setting_aside(data_dir: DataDir) -> None:
-    """Move the `member` directory, and close `data_dir`. Raises OSError.
+    """Move the `member` directory. Raises OSError.
 
-    The caller must then open the data directory again, and call `finish_setting_aside`.
+    The caller must then open the data directory again without releasing its lock, and
+    call `finish_setting_aside`.
     """
     unfinished = os.path.join(data_dir.path, _UNFINISHED)
     make_directory(unfinished)
     os.rename(data_dir.member_path, os.path.join(unfinished, "member"))
     sync_directory(unfinished)
     sync_directory(data_dir.path)
-    data_dir.close()
 
 
 def finish_setting_aside(data_dir: DataDir) -> str:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import DataDirError, WalNotFound
@@ -14,11 +16,12 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.internal import Metadata
 
 
-def plan_moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]:
-    """Return the (source, target) renames that move the old data out of the new member's way.
+@contextmanager
+def plan_moves(data_dir: str, wal_dir: str, member_id: int) -> Iterator[list[tuple[str, str]]]:
+    """Yield the (source, target) renames that move the old data out of the new member's way.
 
-    This function renames nothing. Raises ToolError if the data cannot be moved, is in use, or
-    belongs to another member.
+    The caller renames inside the block, which holds the directory's lock. Raises ToolError if the
+    data cannot be moved, is in use, or belongs to another member.
     """
     moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     member = os.path.join(data_dir, "member")
@@ -36,14 +39,15 @@ def plan_moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, s
             text = f"{moved} cannot be moved aside: {parent} is not writable"
             raise ToolError(f"{text}. Run this command as a user with write access")
     try:
-        DataDir(path=data_dir, wal_dir=wal_dir).close()
+        directory = DataDir(path=data_dir, wal_dir=wal_dir)
     except DataDirError as error:
         raise ToolError(f"{error}; is the member stopped?") from None
-    _check_owner(wal_dir or os.path.join(member, "wal"), member_id)
     moves = [(member, os.path.join(data_dir, f".member.replaced-{moment}"))]
     if wal_dir:
         moves.append((wal_dir, f"{wal_dir.rstrip('/')}.replaced-{moment}"))
-    return moves
+    with closing(directory):
+        _check_owner(directory.wal_path, member_id)
+        yield moves
 
 
 def _check_owner(wal_path: str, member_id: int) -> None:

@@ -69,7 +69,6 @@ def test_two_members_cannot_have_one_log(path: str, tmp_path: Path) -> None:
     """Both would write into its last segment, and neither could start again."""
     elsewhere = str(tmp_path / "wal")
     first = DataDir(path=path, wal_dir=elsewhere)
-    os.mkdir(elsewhere)  # as the log does when it is made
     first.lock_wal()
     first.lock_wal()
     with pytest.raises(WalLocked, match="give each member its own --wal-dir"):

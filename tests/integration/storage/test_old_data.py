@@ -19,7 +19,7 @@ def test_the_next_start_finishes_an_interrupted_move(tmp_path, monkeypatch, wal,
     with monkeypatch.context() as patch, suppress(StopIteration):
         patch.setattr(old_data, "sync_directory", lambda path: next(remaining))
         with opened() as data_dir:
-            (tmp_path / wal).mkdir()
+            (tmp_path / wal).mkdir(exist_ok=True)
             for name in ("0.wal", "1.wal"):
                 (tmp_path / wal / name).write_text(name)
             old_data.begin_setting_aside(data_dir)

@@ -10,13 +10,17 @@ from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.output.printers import Health
 from petcd.storage.datadir import DataDir
 from petcd.storage.wal.log import Wal
-from petcd.tools import ToolError
-from petcd.tools.replaced_data import plan_moves
+from petcd.tools import ToolError, replaced_data
 from petcd.wire.cluster import Member
 from petcd.wire.internal import Metadata
 
 OLD = Member(ID=1, name="m1", peerURLs=["http://m1:2380"])
 OTHERS = [Member(ID=number, clientURLs=[f"http://m{number}:2379"]) for number in (2, 3)]
+
+
+def plan_moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]:
+    with replaced_data.plan_moves(data_dir, wal_dir, member_id) as moves:
+        return moves
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from typing import Final
 
 from petcd.cli.backup import undo
@@ -28,7 +28,7 @@ from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.restore import (
     RestoreRejected,
-    check_target,
+    locked_target,
     requiring_auth,
     restore_buckets,
 )
@@ -36,6 +36,8 @@ from petcd.server.start.revision_bump import BUMPED_MAX
 from petcd.storage.backup.names import format_time
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import State, open_state
+from petcd.storage.directory_lock import DirectoryLock
+from petcd.storage.errors import StorageError
 from petcd.storage.snapshots.file import save_buckets
 from petcd.tools.special_files import is_stream
 
@@ -54,8 +56,8 @@ def run(session: Session) -> None:
         explained_choices(session),
         _rejections(),
         closing(ReadProgress(console)) as progress,
+        _destination(session) as lock,
     ):
-        _check_destination(session)
         keys, scratch = keys_of(session), scratch_of(session)
         with open_state(directory, target, keys, scratch, progress.show) as state:
             progress.close()
@@ -72,7 +74,7 @@ def run(session: Session) -> None:
             _check_users(flags, state)
             bumped = _bumped_revision(flags, state)
             state.record_origin()
-            _write(flags, state, bumped)
+            _write(flags, lock, state, bumped)
             _finish_reading(session, state, progress)
             _print_result(session, target, state, bumped)
 
@@ -112,18 +114,22 @@ def _check_flags(flags: FlagSet) -> None:
         )
 
 
-def _check_destination(session: Session) -> None:
-    """Fail before the backup is read, which can take a while."""
+@contextmanager
+def _destination(session: Session) -> Iterator[DirectoryLock | None]:
+    """Check the destination before the backup is read, and yield the lock of a --data-dir."""
     flags = session.flags
+    if flags.string("data-dir"):
+        with locked_target(restored_config(flags)) as lock:
+            yield lock
+        return
     if "prefix" in flags.given:
         session.log_in()
-    elif flags.string("data-dir"):
-        check_target(restored_config(flags))
     elif path := flags.string("snapshot"):
         if os.path.lexists(path) or is_stream(path):
             raise CommandError(ERROR, f"--snapshot {path} already exists; name a new file")
         if not os.path.isdir(os.path.dirname(path) or "."):
             raise CommandError(ERROR, f"the directory of --snapshot {path} does not exist")
+    yield None
 
 
 def _check_users(flags: FlagSet, state: State) -> None:
@@ -153,22 +159,14 @@ def _bumped_revision(flags: FlagSet, state: State) -> int:
     return bumped
 
 
-def _write(flags: FlagSet, state: State, bumped: int) -> None:
-    data_dir = flags.string("data-dir")
-    if not data_dir:
-        save_buckets(state.buckets(bumped=bumped), flags.string("snapshot"))
-        return
-    existed = os.path.exists(data_dir)
+def _write(flags: FlagSet, lock: DirectoryLock | None, state: State, bumped: int) -> None:
     buckets = state.buckets(bumped=bumped)
+    if lock is None:
+        save_buckets(buckets, flags.string("snapshot"), replace=False)
+        return
     if flags.boolean("require-auth"):
         buckets = requiring_auth(buckets)
-    try:
-        restore_buckets(buckets, restored_config(flags), binds_state=True)
-    except BaseException:
-        if not existed:
-            with suppress(OSError):
-                os.rmdir(data_dir)
-        raise
+    restore_buckets(lock, buckets, restored_config(flags), binds_state=True)
 
 
 def _finish_reading(session: Session, state: State, progress: ReadProgress) -> None:
@@ -202,7 +200,7 @@ def _print_result(session: Session, target: Target, state: State, bumped: int) -
 def _rejections() -> Iterator[None]:
     try:
         yield
-    except (ConfigError, RestoreRejected) as error:
+    except (ConfigError, RestoreRejected, StorageError) as error:
         raise CommandError(ERROR, str(error)) from None
 
 

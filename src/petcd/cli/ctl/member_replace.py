@@ -57,9 +57,14 @@ def run_replace(session: Session) -> None:
     old = next((member for member in members if member_id == member.ID), None)
     if old is None:
         raise CommandError(ERROR, f"there is no member {member_id:x} in the cluster")
-    moves = plan_moves(data_dir, session.flags.string("wal-dir"), member_id)
-    _check_others(session, [member for member in members if member is not old], old)
-    _check_stopped(session, old)
+    with plan_moves(data_dir, session.flags.string("wal-dir"), member_id) as moves:
+        _check_others(session, [member for member in members if member is not old], old)
+        _check_stopped(session, old)
+        _replace(session, old, moves)
+
+
+def _replace(session: Session, old: Member, moves: list[tuple[str, str]]) -> None:
+    member_id = old.ID
     write_line = session.console.line
     if session.flags.boolean("dry-run"):
         write_line(

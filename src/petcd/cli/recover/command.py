@@ -21,7 +21,7 @@ from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import DataDirLocked, StorageError
 from petcd.tools.recover.backup import check_backup
 from petcd.tools.recover.checks import RecoveryRejected, check, with_reports
-from petcd.tools.recover.directory import SurvivorDirectory
+from petcd.tools.recover.directory import SurvivorDirectory, locked_survivor
 from petcd.tools.recover.peers import Peer, State, name_of, query_peers
 from petcd.tools.recover.survivor import REVISION_BUMP, LogPosition, Survivor
 from petcd.transport.tls.contexts import ClientTls
@@ -86,9 +86,8 @@ def run(session: Session) -> None:
         raise UsageError(f"unexpected argument {session.args[0]!r}; pass the data as --data-dir")
     stopped = dict(map(_parse_survivor, session.flags.strings("survivor")))
     config = _member_config(session)
-    directory = SurvivorDirectory(config)
     try:
-        with directory.lock():
+        with locked_survivor(config) as directory:
             if directory.is_interrupted:
                 _resume(session, directory)
                 return

@@ -12,7 +12,7 @@ from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.cli.utl.verify import DIRECTORY_FLAGS, reported
 from petcd.server.integrity.salvage import salvage
-from petcd.storage.datadir import DataDir, check_data
+from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.conversion import remove_checksums
 from petcd.storage.snapshots.store import STAGED
@@ -21,14 +21,15 @@ from petcd.storage.snapshots.store import STAGED
 def run_remove(session: Session) -> None:
     data_dir = need_data_dir(session)
     with reported(data_dir):
-        check_data(data_dir)
-        if not os.path.exists(os.path.join(data_dir, "member", "snap", "db")):
-            raise CommandError(ERROR, f"no member data in {data_dir}; check --data-dir")
-        with closing(when_unlocked(session, lambda: DataDir(path=data_dir))) as directory:
-            _check_convertible(directory)
-            with closing(LmdbBackend(directory.db_path)) as backend:
-                remove_checksums(directory, backend)
+        when_unlocked(session, lambda: _remove_checksums(data_dir))
     session.console.line(f"{data_dir} now has format 1, which petcd 0.1.0 and later can open")
+
+
+def _remove_checksums(data_dir: str) -> None:
+    with stopped_member(data_dir) as directory:
+        _check_convertible(directory)
+        with closing(LmdbBackend(directory.db_path)) as backend:
+            remove_checksums(directory, backend)
 
 
 def _check_convertible(directory: DataDir) -> None:

@@ -12,9 +12,8 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
-from petcd.storage.data_format import check_format
-from petcd.storage.datadir import DataDir
-from petcd.storage.errors import StorageError
+from petcd.storage.datadir import stopped_member
+from petcd.storage.errors import NoMemberData, StorageError
 from petcd.storage.lmdb.backend import LmdbBackend
 
 CALLER = "utl/defrag.py"
@@ -23,15 +22,15 @@ FLAGS = (Flag("data-dir", STRING, "", "data directory of a stopped member (requi
 
 def run(session: Session) -> None:
     data_dir = need_data_dir(session)
-    try:
-        check_format(data_dir)
-        if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
-            raise CommandError(ERROR, f"no member data found in {data_dir}")
-        directory = when_unlocked(session, lambda: DataDir(path=data_dir))
-        try:
+
+    def defragment() -> None:
+        with stopped_member(data_dir) as directory:
             _defragment_and_log(session, directory.db_path)
-        finally:
-            directory.close()
+
+    try:
+        when_unlocked(session, defragment)
+    except NoMemberData:
+        raise CommandError(ERROR, f"no member data found in {data_dir}") from None
     except StorageError as error:
         text = f"Failed to defragment etcd data[{data_dir}] ({error})"
         raise CommandError(ERROR, text) from None

@@ -15,9 +15,8 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.core.cluster.versions import OLDEST, RELEASES, Minor, load_storage_version, major_minor
-from petcd.storage.data_format import check_format
-from petcd.storage.datadir import DataDir, has_etcd_database
-from petcd.storage.errors import StorageError
+from petcd.storage.datadir import has_etcd_database, stopped_member
+from petcd.storage.errors import NoMemberData, StorageError
 from petcd.storage.lmdb.backend import LmdbBackend
 
 CALLER = "utl/migrate.py"
@@ -35,18 +34,16 @@ def run(session: Session) -> None:
     if wanted < OLDEST:
         text = f'target version {quote(target)} not supported. Minimal "3.5"'
         raise CommandError(BAD_ARGUMENTS, text)
-    member = os.path.join(data_dir, "member")
-    if not os.path.isdir(member):
-        raise CommandError(ERROR, f"no member data found in {data_dir}")
-    if has_etcd_database(member):
+    if has_etcd_database(os.path.join(data_dir, "member")):
         raise CommandError(
             ERROR,
             f"{data_dir} is an etcd data directory. Migrate it with etcd's own etcdutl, or "
             "convert it for petcd with `etcdutl take-over`",
         )
     try:
-        check_format(data_dir)
         current = when_unlocked(session, lambda: _storage_version(data_dir))
+    except NoMemberData:
+        raise CommandError(ERROR, f"no member data found in {data_dir}") from None
     except StorageError as error:
         raise CommandError(ERROR, str(error)) from None
     if wanted != current:
@@ -61,11 +58,8 @@ def run(session: Session) -> None:
 
 
 def _storage_version(data_dir: str) -> Minor:
-    with closing(DataDir(path=data_dir)) as directory:
-        if not os.path.exists(directory.db_path):
-            raise CommandError(ERROR, f"no member data found in {data_dir}")
-        with closing(LmdbBackend(directory.db_path)) as backend:
-            return major_minor(load_storage_version(backend)) or OLDEST
+    with stopped_member(data_dir) as directory, closing(LmdbBackend(directory.db_path)) as backend:
+        return major_minor(load_storage_version(backend)) or OLDEST
 
 
 def _advice(current: Minor, wanted: Minor) -> str:

@@ -18,8 +18,10 @@ from petcd.server.start.take_over import (
     describe_plan,
     needs_take_over,
     plan,
+    settle_take_over,
     take_over,
 )
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import StorageError
 from petcd.transport.tls.cipher_suites import warnings_about
 from petcd.transport.tls.settings import TlsError, TlsSettings
@@ -51,19 +53,26 @@ def run(session: Session) -> None:
         )
     data_dir, wal_dir = session.args[0], session.flags.string("wal-dir")
     try:
-        if not needs_take_over(data_dir):
-            raise CommandError(ERROR, f"{data_dir} does not contain an etcd member's data")
-        tls_lines = _check_tls(session)
-        if session.flags.boolean("dry-run"):
-            _print_plan(session, plan(data_dir, wal_dir), data_dir, tls_lines)
-            session.console.line("nothing was changed")
-            return
-        _print_plan(session, take_over(data_dir, wal_dir, _progress(session)), data_dir, tls_lines)
+        with DirectoryLock(data_dir, wal_dir) as lock:
+            _take_over(session, lock)
     except (DataUnusable, StorageError, TlsError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         text = f"{error.filename}: {error.strerror}" if error.filename else str(error)
         raise CommandError(ERROR, text) from None
+
+
+def _take_over(session: Session, lock: DirectoryLock) -> None:
+    data_dir = lock.path
+    settle_take_over(lock)
+    if not needs_take_over(data_dir):
+        raise CommandError(ERROR, f"{data_dir} does not contain an etcd member's data")
+    tls_lines = _check_tls(session)
+    if session.flags.boolean("dry-run"):
+        _print_plan(session, plan(data_dir, lock.wal_dir), data_dir, tls_lines)
+        session.console.line("nothing was changed")
+    else:
+        _print_plan(session, take_over(lock, _progress(session)), data_dir, tls_lines)
 
 
 def _check_tls(session: Session) -> list[str]:

@@ -17,7 +17,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.core.member.meta import CONSISTENT_INDEX, META
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import BUCKETS, KEY
-from petcd.storage.datadir import DataDir
+from petcd.storage.datadir import stopped_member
 from petcd.storage.errors import BackendCorrupt, WalError
 from petcd.storage.lmdb.salvage import CorruptFile, Remains
 from petcd.storage.snapshots.file import LOCAL_KEYS, save_buckets
@@ -59,16 +59,16 @@ def salvage(data_dir: str, wal_dir: str, path: str) -> list[str]:
 
     Raises DataUnusable, StorageError, OSError.
     """
-    if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
-        raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
     if os.path.lexists(path):
         raise DataUnusable(f"{path} already exists and may be a better copy; choose another name")
     with (
-        closing(DataDir(path=data_dir, wal_dir=wal_dir)) as directory,
+        stopped_member(data_dir, wal_dir) as directory,
         closing(CorruptFile(directory.db_path)) as file,
     ):
         buckets = [file.remains(name) for name in sorted(BUCKETS)]
-        save_buckets(((each.bucket, _exported(file, each)) for each in buckets), path)
+        save_buckets(
+            ((each.bucket, _exported(file, each)) for each in buckets), path, replace=False
+        )
         losses = [text for each in buckets for text in _losses(each)]
         return losses + _unapplied(directory.wal_path, _applied_index(file))
 

@@ -15,7 +15,8 @@ import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from petcd.storage.datadir import make_directory
+from petcd.storage.directory_lock import DirectoryLock
+from petcd.storage.errors import DataDirError
 from petcd.storage.files import OsFiles, replace_file
 from petcd.transport.tls.contexts import TlsError
 
@@ -34,11 +35,13 @@ def self_signed(folder: str, hosts: Sequence[str], years: int) -> tuple[str, str
     now = datetime.datetime.now(datetime.UTC)
     try:
         if not (os.path.exists(cert) and os.path.exists(key)) or _has_expired(cert, now):
-            make_directory(folder)
             certificate, secret = _make(hosts, now, now + years * YEAR)
-            OsFiles().remove(cert)
-            replace_file(key, secret)
-            replace_file(cert, certificate)
+            with DirectoryLock(folder):  # Two writers could leave one's key and the other's cert.
+                OsFiles().remove(cert)
+                replace_file(key, secret)
+                replace_file(cert, certificate)
+    except DataDirError as error:
+        raise TlsError(f"cannot create a certificate in {folder}: {error}") from None
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         raise TlsError(f"cannot create a certificate in {folder}: {reason}") from None

@@ -34,6 +34,7 @@ from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
 from petcd.core.raft.types import ConfState, Entry, EntryType
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
 from petcd.storage.datadir import check_data
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.lmdb.reader import LmdbReader
 from petcd.storage.wal.reader import Replay, read_wal
 from petcd.wire.codec import DecodeError
@@ -82,19 +83,22 @@ def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report
             f"{places.data_dir} is not a petcd data directory: {database} does not exist; "
             "check --data-dir"
         )
-    if os.path.exists(os.path.join(places.backup_dir, "member")):
-        raise BackupFailed(
-            f"{places.backup_dir} already contains a member's data; "
-            "set --backup-dir to an empty directory"
-        )
-    with _block_member_start(places.data_dir), closing(LmdbReader(database)) as source:
+    with (
+        DirectoryLock(places.backup_dir, places.backup_wal_dir) as lock,
+        _block_member_start(places.data_dir),
+        closing(LmdbReader(database)) as source,
+    ):
+        if os.path.exists(os.path.join(places.backup_dir, "member")):
+            raise BackupFailed(
+                f"{places.backup_dir} already contains a member's data; "
+                "set --backup-dir to an empty directory"
+            )
         index, term = load_applied(source)
         replay = _read_wal(source, wal_dir)
         entries = [entry for entry in _filtered(replay.entries, report) if entry.index > index]
         last = entries[-1].index if entries else index
         write_member_dir(
-            places.backup_dir,
-            places.backup_wal_dir,
+            lock,
             source.buckets(),
             Metadata(NodeID=member_id, ClusterID=cluster_id),
             MemberRecords((MemberInfo(member_id, (PEER_URL,), MEMBER_NAME),), (), ""),

@@ -9,7 +9,6 @@ import os
 import secrets
 import shutil
 from collections.abc import Sequence
-from contextlib import closing
 from dataclasses import replace
 from urllib.parse import urlsplit
 
@@ -30,7 +29,8 @@ from petcd.server.start.bootstrap_expect import was_in_cluster
 from petcd.server.start.first_start import first_start
 from petcd.server.start.initial_cluster import bootstrap_members
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
-from petcd.storage.datadir import UNFINISHED, DataDir
+from petcd.storage.datadir import DataDir, remove_unfinished
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.transport.http1.client import HttpClient
 
 
@@ -44,25 +44,30 @@ async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines)
         # With a random token, a second bootstrap by mistake yields another cluster ID, so that the
         # members of the first cluster reject the new member.
         config = replace(config, initial_cluster_token=secrets.token_hex(16))
-    member_path = os.path.join(config.data_dir, "member")
-    if not os.path.isdir(member_path):
-        shutil.rmtree(os.path.join(config.data_dir, UNFINISHED), ignore_errors=True)
-    with closing(DataDir(path=config.data_dir, wal_dir=config.wal_dir)) as data_dir:
-        if has_run(data_dir):
-            log.info("not bootstrapping: the member already has data", data_dir=config.data_dir)
-            return
-        check_unused(data_dir)
-        await _check_no_cluster(config, peers)
-        start = await first_start(config, peers, log)
-        shutil.rmtree(member_path)
+    with DirectoryLock(config.data_dir, config.wal_dir) as lock:
+        await _bootstrap(lock, config, peers, log)
+
+
+async def _bootstrap(
+    lock: DirectoryLock, config: ServerConfig, peers: HttpClient, log: LogLines
+) -> None:
+    if not os.path.isdir(os.path.join(lock.path, "member")):
+        remove_unfinished(lock)
+    data_dir = DataDir(path=lock.path, wal_dir=lock.wal_dir, lock=lock)
+    if has_run(data_dir):
+        log.info("not bootstrapping: the member already has data", data_dir=config.data_dir)
+        return
+    check_unused(data_dir)
+    await _check_no_cluster(config, peers)
+    start = await first_start(config, peers, log)
+    shutil.rmtree(data_dir.member_path)
     identity, entries = start.identity, _first_entries(start.initial_members)
     password, root_hash = config.initial_root_password, LOCKED
     if password and len(start.initial_members) == 1:
         root_hash = hash_at(password, config.auth.bcrypt_cost)
     entries += auth_entries(identity.ClusterID, start.initial_members, root_hash)
     write_member_dir(
-        config.data_dir,
-        config.wal_dir,
+        lock,
         (),
         identity,
         MemberRecords((), (), ""),

@@ -33,8 +33,9 @@ from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.join_link import join_cluster, read_record
 from petcd.server.start.opening import Opened
 from petcd.server.start.repair import NamedByAlarm, RepairFailed, repair
-from petcd.server.start.take_over import describe_plan, needs_take_over, take_over
+from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.datadir import DataDir
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.old_data import begin_setting_aside, finish_setting_aside
 from petcd.transport.http1.client import HttpClient
@@ -46,6 +47,7 @@ class DataOnDisk:
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self._config = config
         self._log = log
+        self._lock: DirectoryLock | None = None
         self._data_dir: DataDir | None = None
         self._loaded: Opened | None = None  # until `open` has returned it
 
@@ -62,15 +64,16 @@ class DataOnDisk:
 
         Raises ConfigError, OSError and the errors of `petcd.storage`.
         """
+        lock = self._lock = DirectoryLock(self._config.data_dir, self._config.wal_dir)
         if self._config.take_over:
-            await _in_thread(self._maybe_take_over)
+            await _in_thread(lambda: self._maybe_take_over(lock))
         if self._config.discovery.is_enabled:
             from petcd.server.start.discovery.methods import discovered  # optional part
 
             state.enter(Phase.BOOTSTRAPPING, "discovering the initial members")
             self._config = await discovered(self._config, self._log)
         state.enter(Phase.LOADING)
-        data_dir = self._lock()
+        data_dir = self._open_directory(lock)
         peers = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
         hosts: Sequence[MemberInfo] = ()
         try:
@@ -78,7 +81,7 @@ class DataOnDisk:
                 self._log.warn("joining the cluster with a new member ID", reason=why)
                 self._unload(state)
                 begin_setting_aside(data_dir)
-                data_dir = self._lock()
+                data_dir = self._open_directory(lock)
             if self._loaded is None:
                 check_unused(data_dir)
                 first = await self._first_start(peers, state)
@@ -92,9 +95,9 @@ class DataOnDisk:
         opened, self._loaded = self._loaded, None
         return self._config, self._with_join_record(opened), hosts
 
-    def _lock(self) -> DataDir:
-        config, log = self._config, self._log
-        data_dir = self._data_dir = DataDir(path=config.data_dir, wal_dir=config.wal_dir)
+    def _open_directory(self, lock: DirectoryLock) -> DataDir:
+        log = self._log
+        data_dir = self._data_dir = DataDir(path=lock.path, wal_dir=lock.wal_dir, lock=lock)
         for name in data_dir.strays:
             log.warn("found invalid file under data directory", filename=name, dir=data_dir.path)
         if path := finish_setting_aside(data_dir):
@@ -194,11 +197,12 @@ class DataOnDisk:
             advice="check the disk; delete the corrupt database once it is no longer needed",
         )
 
-    def _maybe_take_over(self) -> None:
+    def _maybe_take_over(self, lock: DirectoryLock) -> None:
         config, log = self._config, self._log
+        settle_take_over(lock)
         if needs_take_over(config.data_dir):
             log.info("taking over the data of an etcd server", data_dir=config.data_dir)
-            done = take_over(config.data_dir, config.wal_dir)
+            done = take_over(lock)
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
     async def _first_start(self, peers: HttpClient, state: MemberState) -> FirstStart:
@@ -215,8 +219,8 @@ class DataOnDisk:
 
     def close(self) -> None:
         """Unlock the data directory."""
-        if self._data_dir is not None:
-            self._data_dir.close()
+        if self._lock is not None:
+            self._lock.close()
 
 
 async def _in_thread(work: Callable[[], None]) -> None:

@@ -15,7 +15,6 @@ Reading the source data is left to `restore` and `backup`.
 """
 
 import os
-import shutil
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -24,9 +23,10 @@ from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.meta import save_applied, save_conf_state, save_wal_start
 from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.storage.data_format import write_format
-from petcd.storage.datadir import UNFINISHED, make_directory
+from petcd.storage.datadir import new_member
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirUnusable
-from petcd.storage.files import sync_directory
+from petcd.storage.files import make_directory
 from petcd.storage.lmdb.backend import LmdbBackend, write_database
 from petcd.storage.wal.log import Wal
 from petcd.wire.internal import Metadata
@@ -53,18 +53,16 @@ NO_TAIL = Tail()
 
 
 def write_member_dir(
-    data_dir: str,
-    wal_dir: str,
+    lock: DirectoryLock,
     buckets: Iterable[tuple[bytes, Iterator[list[Row]]]],
     identity: Metadata,
     records: MemberRecords,
     position: Position,
     tail: Tail = NO_TAIL,
 ) -> None:
-    """Write a member's database and WAL into `data_dir`, which must be missing or empty.
+    """Write a member's database and WAL into the directories of `lock`, which have no member yet.
 
     Args:
-        wal_dir: The WAL directory, or "" for the default inside `data_dir`.
         buckets: Rows by bucket, as from `storage.snapshot_file.read_buckets`. The membership and
             the applied index stored in these rows are replaced by `records` and `position`.
         identity: The member ID and cluster ID.
@@ -72,19 +70,16 @@ def write_member_dir(
 
     Raises StorageFailed, WalExists, DataDirUnusable, and any error from iterating `buckets`.
     """
-    unfinished = os.path.join(data_dir, UNFINISHED)
-    shutil.rmtree(unfinished, ignore_errors=True)  # Left over from a killed process.
     try:
-        make_directory(os.path.join(unfinished, "snap"))
-        write_format(unfinished)
-        write_state(os.path.join(unfinished, "snap", "db"), buckets, records, position)
-        _write_wal(wal_dir or os.path.join(unfinished, "wal"), identity, position, tail)
-        os.rename(unfinished, os.path.join(data_dir, "member"))
-        sync_directory(data_dir)
+        with new_member(lock) as member:
+            write_format(member)
+            make_directory(os.path.join(member, "snap"))
+            write_state(os.path.join(member, "snap", "db"), buckets, records, position)
+            if lock.wal_dir:
+                make_directory(lock.wal_dir)
+            _write_wal(lock.wal_dir or os.path.join(member, "wal"), identity, position, tail)
     except OSError as error:
-        raise DataDirUnusable(data_dir, error.strerror or str(error)) from error
-    finally:
-        shutil.rmtree(unfinished, ignore_errors=True)
+        raise DataDirUnusable(lock.path, error.strerror or str(error)) from error
 
 
 def write_state(
@@ -112,7 +107,6 @@ def write_state(
 
 
 def _write_wal(wal_dir: str, identity: Metadata, position: Position, tail: Tail) -> None:
-    make_directory(os.path.dirname(wal_dir.rstrip("/")) or ".")
     wal = Wal.create(wal_dir, identity.encode(), background=False)
     try:
         if position.index:

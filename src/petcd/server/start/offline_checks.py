@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+from contextlib import closing
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
@@ -22,7 +23,7 @@ from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable, wal_start
 from petcd.storage.backend import verify_buckets
 from petcd.storage.bbolt.reader import BoltFile
-from petcd.storage.datadir import DataDir, check_data
+from petcd.storage.datadir import stopped_member
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb.backend import LmdbBackend, write_database
 from petcd.storage.snapshots.file import read_buckets
@@ -76,13 +77,11 @@ def _load(backend: LmdbBackend) -> Store:
 
 def verify(data_dir: str, wal_dir: str) -> Verified:
     """Read and check all files of a stopped member. Raises DataUnusable, StorageError, OSError."""
-    if not os.path.exists(os.path.join(data_dir, "member", "snap", "db")):
-        raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
-    check_data(data_dir)
-    directory = DataDir(path=data_dir, wal_dir=wal_dir)
     try:
-        backend = LmdbBackend(directory.db_path)
-        try:
+        with (
+            stopped_member(data_dir, wal_dir) as directory,
+            closing(LmdbBackend(directory.db_path)) as backend,
+        ):
             verify_buckets(backend)
             start = wal_start(backend, directory.wal_path)
             replay = read_wal(directory.wal_path, start)
@@ -97,12 +96,8 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
             store = _load(backend)
             member_id = format_id(Metadata.decode(replay.metadata).NodeID)
             return Verified(member_id, len(store), applied, last_index, store.hash_kv(0)[0])
-        finally:
-            backend.close()
     except BackendCorrupt as error:
         raise with_losses(error) from None
-    finally:
-        directory.close()
 
 
 def find_v2_content(data_dir: str, wal_dir: str) -> tuple[bool, bool]:

@@ -6,12 +6,11 @@ the database, which can happen when a member is killed. In that case, start the 
 cleanly first.
 """
 
-import os
 from contextlib import closing
 
 from petcd.core.member.meta import load_applied, load_conf_state
 from petcd.server.start.opening import DataUnusable, wal_start
-from petcd.storage.datadir import DataDir
+from petcd.storage.datadir import stopped_member
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.snapshots.file import save_view
 from petcd.storage.wal.reader import read_wal
@@ -22,19 +21,13 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
 
     Raises DataUnusable, StorageError, OSError.
     """
-    if not os.path.exists(os.path.join(data_dir, "member", "snap", "db")):
-        raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
-    directory = DataDir(path=data_dir, wal_dir=wal_dir)
-    try:
-        backend = LmdbBackend(directory.db_path)
-        try:
-            _check_wal(backend, directory.wal_path)
-            with closing(backend.snapshot_view()) as view:
-                return save_view(view, path)
-        finally:
-            backend.close()
-    finally:
-        directory.close()
+    with (
+        stopped_member(data_dir, wal_dir) as directory,
+        closing(LmdbBackend(directory.db_path)) as backend,
+    ):
+        _check_wal(backend, directory.wal_path)
+        with closing(backend.snapshot_view()) as view:
+            return save_view(view, path)
 
 
 def _check_wal(backend: LmdbBackend, wal_dir: str) -> None:

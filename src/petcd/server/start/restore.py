@@ -33,6 +33,8 @@ from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import UNFINISHED
+from petcd.storage.directory_lock import DirectoryLock
+from petcd.storage.errors import DataDirError
 from petcd.storage.journal import STATE_BUCKETS
 from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.snapshots.database_copy import read_database_copy
@@ -61,34 +63,55 @@ def restore(
 
     Raises ConfigError, RestoreRejected, BoltCorrupt, OSError and the errors of `write_member_dir`.
     """
-    check_target(config)
-    if not skip_digest:
-        check_digest(snapshot)
-    with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as read:
-        buckets = requiring_auth(read) if needs_auth else read
-        try:
-            return restore_buckets(bump_revision(buckets, bump) if bump else buckets, config)
-        except BumpTooLarge as error:
-            raise RestoreRejected(str(error)) from None
+    with locked_target(config) as lock:
+        if not skip_digest:
+            check_digest(snapshot)
+        with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as read:
+            buckets = requiring_auth(read) if needs_auth else read
+            try:
+                bumped = bump_revision(buckets, bump) if bump else buckets
+                return restore_buckets(lock, bumped, config)
+            except BumpTooLarge as error:
+                raise RestoreRejected(str(error)) from None
 
 
-def check_target(config: ServerConfig) -> list[MemberInfo]:
-    """Check the cluster flags and the directories of a restore, and return the new members.
+@contextmanager
+def locked_target(config: ServerConfig) -> Iterator[DirectoryLock]:
+    """Check the cluster flags of a restore, lock its directories, and check that they are empty.
 
-    Raises ConfigError, RestoreRejected.
+    Raises ConfigError, RestoreRejected, DataDirError.
     """
+    _new_members(config)
+    try:
+        lock = DirectoryLock(config.data_dir, config.wal_dir)
+    except DataDirError:
+        _check_empty(config)  # Where etcd has an error for the case, report etcd's error.
+        raise
+    with lock:
+        _check_empty(config)
+        yield lock
+
+
+def _new_members(config: ServerConfig) -> list[MemberInfo]:
     members = sorted(bootstrap_members(config), key=lambda member: member.id)
     local = next(member for member in members if member.name == config.name)
     check_advertised(config, local.peer_urls)
+    return members
+
+
+def _check_empty(config: ServerConfig) -> None:
     if os.path.exists(config.data_dir) and not _is_empty(config.data_dir):
         raise RestoreRejected(f'data-dir "{config.data_dir}" not empty or could not be read')
     if config.wal_dir and not _is_new(config.wal_dir):
         raise RestoreRejected(f'wal-dir "{config.wal_dir}" exists')
-    return members
 
 
 def restore_buckets(
-    buckets: Iterator[Bucket], config: ServerConfig, *, binds_state: bool = False
+    lock: DirectoryLock,
+    buckets: Iterator[Bucket],
+    config: ServerConfig,
+    *,
+    binds_state: bool = False,
 ) -> tuple[Metadata, list[MemberInfo]]:
     """Create a member's data directory from `buckets`, and return its identity and all members.
 
@@ -96,15 +119,14 @@ def restore_buckets(
     other. With `binds_state`, the cluster ID also depends on that checksum. `snapshot restore` must
     derive etcd's cluster ID instead.
 
-    Raises the errors of `check_target` and `write_member_dir`.
+    `lock` is the result of `locked_target`. Raises the errors of `write_member_dir`.
     """
-    members = check_target(config)
+    members = _new_members(config)
     ids, identity = [member.id for member in members], identity_of(config, members)
     if len(members) > 1:
         buckets = _binding(buckets, identity, binds_state)
     write_member_dir(
-        config.data_dir,
-        config.wal_dir,
+        lock,
         buckets,
         identity,
         MemberRecords(tuple(members), (), ""),
@@ -175,6 +197,6 @@ def _is_new(wal_dir: str) -> bool:
 def _is_empty(path: str) -> bool:
     """Return whether the directory is empty, ignoring leftovers from a killed restore."""
     try:
-        return set(os.listdir(path)) <= {UNFINISHED}
+        return all(name.startswith(UNFINISHED) for name in os.listdir(path))
     except OSError:
         return False

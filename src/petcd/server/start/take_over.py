@@ -40,9 +40,10 @@ from petcd.server.start.etcd_directory import (
 from petcd.server.start.member_directory import write_state
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.data_format import write_format
-from petcd.storage.datadir import UNFINISHED, has_etcd_database, make_directory
+from petcd.storage.datadir import UNFINISHED, has_etcd_database
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirLocked, DataDirUnusable
-from petcd.storage.files import OsFiles, sync_directory
+from petcd.storage.files import OsFiles, make_directory, sync_directory
 from petcd.storage.name_swap import exchange
 from petcd.storage.snapshots.file import read_buckets
 from petcd.storage.wal.segment import list_segments, select_segments
@@ -70,20 +71,21 @@ class Plan:
 
 
 def needs_take_over(data_dir: str) -> bool:
-    """Return whether the directory holds etcd's data.
-
-    If a take-over was interrupted during its final renames, first undoes or completes those
-    renames.
-    """
+    """Return whether the directory holds etcd's data, possibly under an interrupted take-over."""
     member, kept = os.path.join(data_dir, "member"), os.path.join(data_dir, ETCD_ORIGINAL)
-    if not os.path.exists(member) and has_etcd_database(kept):
-        os.rename(kept, member)
+    return has_etcd_database(member if os.path.exists(member) else kept)
+
+
+def settle_take_over(lock: DirectoryLock) -> None:
+    """Undo or complete the final renames of an interrupted take-over. Raises OSError."""
+    data_dir = lock.path
+    member = os.path.join(data_dir, "member")
+    if not needs_take_over(data_dir):
+        if os.path.exists(os.path.join(data_dir, _WAL_COPY)):
+            _keep_wal_copy(data_dir)
+    elif not os.path.exists(member):
+        os.rename(os.path.join(data_dir, ETCD_ORIGINAL), member)
         sync_directory(data_dir)
-    if has_etcd_database(member):
-        return True
-    if os.path.exists(os.path.join(data_dir, _WAL_COPY)):
-        _keep_wal_copy(data_dir)
-    return False
 
 
 def plan(data_dir: str, wal_dir: str) -> Plan:
@@ -104,12 +106,13 @@ def plan(data_dir: str, wal_dir: str) -> Plan:
     return Plan(found, paths, needed, shutil.disk_usage(data_dir).free)
 
 
-def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: None) -> Plan:
-    """Convert the data directory. `wal_dir` is "" if the WAL is inside the data directory.
+def take_over(lock: DirectoryLock, progress: Progress = lambda rows: None) -> Plan:
+    """Convert the data directory of `lock`. Call `settle_take_over` first.
 
     `progress` receives the number of rows converted so far. Raises TakeOverError, StorageError or
     OSError, leaving etcd's directory unchanged.
     """
+    data_dir, wal_dir = lock.path, lock.wal_dir
     member, part = os.path.join(data_dir, "member"), os.path.join(data_dir, UNFINISHED)
     with _block_member_start(data_dir):
         done = plan(data_dir, wal_dir)
@@ -232,7 +235,7 @@ def _swap_into_place(data_dir: str, part: str, member: str) -> None:
     sync_directory(data_dir)
     if not exchange(member, kept):
         os.rename(kept, part)
-        os.rename(member, kept)  # After a crash here, `needs_take_over` undoes this rename.
+        os.rename(member, kept)  # After a crash here, `settle_take_over` undoes it.
         try:
             os.rename(part, member)
         except OSError:

@@ -24,11 +24,11 @@ from typing import BinaryIO, Final, NamedTuple
 import google_crc32c
 
 from petcd.base.buckets import Row
+from petcd.base.output_file import OutputFile
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED, View
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.bbolt.reader import BoltFile, merge_leaves
 from petcd.storage.bbolt.writer import BoltChunks, write_bolt
-from petcd.storage.files import FILE_MODE, sync_directory
 
 META: Final = b"meta"
 # Keys of the meta bucket that are excluded from snapshots, because they are meaningless to other
@@ -83,24 +83,17 @@ def write_snapshot(
     return write_bolt(file, _exported(view), expect)
 
 
-def save_buckets(buckets: Iterator[Bucket], path: str) -> int:
+def save_buckets(buckets: Iterator[Bucket], path: str, *, replace: bool = True) -> int:
     """Write a snapshot file with its SHA-256 atomically and durably, and return its size in bytes.
 
-    `buckets` must be sorted by name, and include all of etcd's buckets. Raises OSError.
+    `buckets` must be sorted by name, and include all of etcd's buckets. Raises OSError, without
+    `replace` also if `path` exists.
     """
-    part = path + ".part"
-    try:
-        with open(os.open(part, os.O_RDWR | os.O_CREAT | os.O_TRUNC, FILE_MODE), "w+b") as file:
-            size = write_bolt(file, buckets)
-            file.seek(0)
-            file.write(hashlib.file_digest(file, "sha256").digest())
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(part, path)
-        sync_directory(os.path.dirname(path))
-    finally:
-        if os.path.exists(part):
-            os.unlink(part)
+    with OutputFile(path) as output:
+        size = write_bolt(output.file, buckets)
+        output.file.seek(0)
+        output.file.write(hashlib.file_digest(output.file, "sha256").digest())
+        output.publish(replace=replace)
     return size + DIGEST_BYTES
 
 

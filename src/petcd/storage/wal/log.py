@@ -24,7 +24,7 @@ Invariants:
   is unknown.
 * A `Wal` is not thread-safe: no two method calls may run concurrently, including ``sync``.
 
-Raft's Ready decides what to save and when, and the ``datadir`` module locks the directory. The WAL
+Raft's Ready decides what to save and when, and ``directory_lock`` locks the directory. The WAL
 does not store snapshot data and never retries a failed write or sync.
 
 Source: etcd's file format, so that etcd and petcd can read each other's WALs.

@@ -28,8 +28,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from petcd.storage.datadir import make_directory
-from petcd.storage.files import OsFiles, replace_file, sync_directory
+from petcd.storage.files import OsFiles, make_directory, replace_file, sync_directory
 from petcd.tools.cluster_files.authority import (
     CLIENT,
     PEER,

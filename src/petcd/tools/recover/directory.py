@@ -13,7 +13,6 @@ attempt only completes steps 3 and 4. The segments of a separate WAL directory a
 `member.before-recover-DATE-ID.wal` before step 2.
 """
 
-import fcntl
 import os
 import shutil
 import time
@@ -30,9 +29,10 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.start.bootstrap import UNREADABLE
 from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.server.start.opening import wal_start
-from petcd.storage.datadir import RECOVERING, DataDir, check_data, make_directory
-from petcd.storage.errors import BackendCorrupt, DataDirLocked
-from petcd.storage.files import sync_directory
+from petcd.storage.datadir import RECOVERING, DataDir, check_data
+from petcd.storage.directory_lock import DirectoryLock
+from petcd.storage.errors import BackendCorrupt
+from petcd.storage.files import make_directory, sync_directory
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.snapshots.store import STAGED
 from petcd.storage.wal.preallocation import FIRST_SEGMENT_BYTES
@@ -45,35 +45,16 @@ ORIGINAL_PREFIX = "member.before-recover-"
 
 
 class SurvivorDirectory:
-    """The files of the stopped member that `config` describes."""
+    """The files of the stopped member that `config` describes. Create it with `locked_survivor`."""
 
-    def __init__(self, config: ServerConfig) -> None:
+    def __init__(self, config: ServerConfig, lock: DirectoryLock) -> None:
         self._config = config
+        self._lock = lock
         self._root = Path(config.data_dir)
         self._member = self._root / "member"
         self._staging = self._root / RECOVERING
         self._wal = Path(config.wal_dir or self._member / "wal").resolve()
         self._is_wal_separate = self._wal != self._member.resolve() / "wal"
-
-    @contextmanager
-    def lock(self) -> Iterator[None]:
-        """Exclude other recoveries. The member's own lock cannot, because it is renamed."""
-        if not self._root.is_dir():
-            raise self._no_data()
-        fd = os.open(self._root, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            try:
-                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise DataDirLocked(str(self._root), 0) from None
-            except OSError:
-                pass  # Some network file systems cannot lock directories.
-            yield
-        finally:
-            os.close(fd)
-
-    def _no_data(self) -> RecoveryRejected:
-        return RecoveryRejected(f"no member data in {self._root}; check --data-dir")
 
     @property
     def is_interrupted(self) -> bool:
@@ -92,9 +73,11 @@ class SurvivorDirectory:
         """
         check_data(str(self._root))
         if not (self._member / "snap" / "db").exists():
-            raise self._no_data()
+            raise _no_data(self._config)
         self._check_layout()
-        with closing(DataDir(path=str(self._root), wal_dir=str(self._wal))) as directory:
+        with closing(
+            DataDir(path=self._lock.path, wal_dir=str(self._wal), lock=self._lock)
+        ) as directory:
             if (self._member / "snap" / STAGED).exists():
                 raise RecoveryRejected(
                     "this member stopped while it was installing a snapshot; start the member, "
@@ -164,14 +147,14 @@ class SurvivorDirectory:
         local = replace(survivor.local, client_urls=(), is_learner=False)
         # The index is beyond the old WAL, so the new database never starts with the old WAL.
         member = survivor.member
-        write_member_dir(
-            str(self._staging),
-            "",
-            new_cluster_buckets(survivor),
-            Metadata(NodeID=local.id, ClusterID=cluster_id),
-            MemberRecords((local,), (), ""),
-            Position(member.applied_index + 1, member.term, ConfState(voters=[local.id])),
-        )
+        with DirectoryLock(str(self._staging)) as staging:
+            write_member_dir(
+                staging,
+                new_cluster_buckets(survivor),
+                Metadata(NodeID=local.id, ClusterID=cluster_id),
+                MemberRecords((local,), (), ""),
+                Position(member.applied_index + 1, member.term, ConfState(voters=[local.id])),
+            )
 
     def _stage_separate_wal(self) -> None:
         """Copy the old segments, and record for `finish` where the new WAL belongs."""
@@ -197,12 +180,26 @@ class SurvivorDirectory:
         sync_directory(str(self._root))
         link = self._staging / "wal-dir"
         if link.is_symlink():
+            self._lock.lock_wal(str(link))
             for old in (*link.glob("*.wal"), *link.glob("*.tmp")):
                 old.unlink()
             _copy_segments(self._staging / "new-wal", link)
         os.rename(self._staging / "member", self._member)
         sync_directory(str(self._root))
         shutil.rmtree(self._staging, ignore_errors=True)
+
+
+@contextmanager
+def locked_survivor(config: ServerConfig) -> Iterator[SurvivorDirectory]:
+    """Lock the survivor's directories. Raises RecoveryRejected, DataDirError."""
+    if not os.path.isdir(config.data_dir):
+        raise _no_data(config)
+    with DirectoryLock(config.data_dir, config.wal_dir) as lock:
+        yield SurvivorDirectory(config, lock)
+
+
+def _no_data(config: ServerConfig) -> RecoveryRejected:
+    return RecoveryRejected(f"no member data in {config.data_dir}; check --data-dir")
 
 
 def _copy_segments(source: Path, target: Path) -> None:

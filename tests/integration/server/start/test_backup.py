@@ -181,7 +181,7 @@ def test_a_backup_that_fails_leaves_nothing_that_starts(source: MakeSource, tmp_
     places = source()._replace(backup_wal_dir=str(taken))
     with pytest.raises(WalExists):
         made_backup(places)
-    assert list(Path(places.backup_dir).iterdir()) == []
+    assert not Path(places.backup_dir).exists()
     made_backup(places._replace(backup_wal_dir=""))
 
 

@@ -19,16 +19,28 @@ from petcd.core.member.meta import load_applied
 from petcd.server.start import take_over as module
 from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.server.start.etcd_v2_keys import read_v2_keys
-from petcd.server.start.take_over import ETCD_ORIGINAL, needs_take_over, plan, take_over
+from petcd.server.start.take_over import ETCD_ORIGINAL, plan
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.datadir import DataDir
+from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError, DataDirForeign
 from petcd.storage.lmdb.reader import LmdbReader
 from tests.support.member_content import describe
 
 ETCDS = ("etcd-3.4.13", "etcd-3.5.1")
 API_2 = {"ETCDCTL_API": "2"}
+
+
+def take_over(data_dir: str, wal_dir: str) -> module.Plan:
+    with DirectoryLock(data_dir, wal_dir) as lock:
+        return module.take_over(lock)
+
+
+def needs_take_over(data_dir: str) -> bool:
+    with DirectoryLock(data_dir) as lock:
+        module.settle_take_over(lock)
+    return module.needs_take_over(data_dir)
 
 
 def etcdutl(*words: object) -> tuple[int, str, str]:
