@@ -73,12 +73,13 @@ def _old_leader_revokes() -> list[Patch]:
 
     def lead(self: Timers) -> None:
         runtime = self._runtime
+        self._expire_v2_nodes(self._wall_ns())
         if not runtime.member.is_leader:
             return
         for lease_id in runtime.member.lessor.expired(self._loop.time(), 100):
             self._propose(LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id).encode())
 
-    return [Patch(Timers, "_lead", lead)]
+    return [Patch(Timers, "_begin_expiry", lead)]
 
 
 def _new_leader_gives_no_time() -> list[Patch]:

@@ -9,7 +9,6 @@ from petcd.core.raft.core import Raft
 from petcd.core.raft.read_only import ReadRequest
 from petcd.core.raft.roles import reads
 from petcd.server.cycle.linear_reads import LinearReads, _Round
-from petcd.server.lease_renewal import CONFIRMED_FOR
 from sim import workload
 from sim.bugs.exhibit import Exhibit
 from sim.bugs.switch import Patch
@@ -45,7 +44,7 @@ def _read_round_reuses_its_id() -> list[Patch]:
 
     def ask(self: LinearReads, now_s: float) -> None:
         request = bytes(8)
-        self._asking[-1].requests[request] = now_s
+        self._asking[-1].requests.append(request)
         self._asked_s = now_s
         self._leader_id = self._member.leader_id
         self._member.node.read_index(request)
@@ -66,18 +65,25 @@ def _trusts_the_election_timeout(method: str) -> list[Patch]:
 
     This is safe without fast failover. `method` is `read` or `confirm` of `LinearReads`.
     """
-    original = getattr(LinearReads, method)
+    original, confirm = getattr(LinearReads, method), LinearReads.confirmed
+    confirmed_s: dict[LinearReads, float] = {}
+
+    def confirmed(self: LinearReads, context: bytes, index: int) -> None:
+        for asking in self._asking:
+            if context in asking.requests:
+                confirmed_s[self] = asking.started_s
+        confirm(self, context, index)
 
     def skipping(self: LinearReads, serve: Any, context: Any, caller: object = None) -> None:
         member = self._member
-        is_recent = self._trigger._loop.time() - self.led_s < CONFIRMED_FOR  # the timeout is 1 s
+        is_recent = self._loop.time() - confirmed_s.get(self, 0.0) < 0.8  # the timeout is 1 s
         is_current = member.is_primary and member.applied_index == member.committed_index
         if is_recent and is_current and (caller is not None or method == "confirm"):
             serve(context, None)
         else:
             original(self, serve, context, caller)
 
-    return [Patch(LinearReads, method, skipping)]
+    return [Patch(LinearReads, method, skipping), Patch(LinearReads, "confirmed", confirmed)]
 
 
 def _shared_leases() -> list[Patch]:

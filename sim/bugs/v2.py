@@ -81,10 +81,10 @@ def _times_forgotten_at_a_restart() -> list[Patch]:
 def _nobody_looks_at_the_time() -> list[Patch]:
     """The leader ends leases, and forgets the nodes of API 2."""
 
-    def end_v2_nodes(self: Timers) -> None:
+    def expire_v2_nodes(self: Timers, cutoff_ns: int) -> None:
         """Their leases end later."""
 
-    return [Patch(Timers, "_end_v2_nodes", end_v2_nodes)]
+    return [Patch(Timers, "_expire_v2_nodes", expire_v2_nodes)]
 
 
 def _orphans_end_where_they_are_known() -> list[Patch]:

@@ -148,6 +148,7 @@ class Net:
         self._cut = set()
         self._sent = {}
         self.delay_s = DELAY_S
+        self.extra_delay_s = lambda sender, receiver: 0.0  # of one direction of one link
         self.doubles = False
         self.dropped_kinds = set()
 
@@ -165,7 +166,9 @@ class Net:
         if message.type in self.dropped_kinds:
             return
         for _ in range(2 if self.doubles else 1):
-            self._clockwork.call_later(self.delay_s, self._deliver, sender, message)
+            node = self.nodes.get(message.to)
+            delay_s = self.delay_s + self.extra_delay_s(sender, node and node.name)
+            self._clockwork.call_later(delay_s, self._deliver, sender, message)
 
     def ask(self, sender, member_id, target, body, done):
         node = self.nodes.get(member_id)
@@ -174,10 +177,12 @@ class Net:
             return
 
         def respond(status, body):
-            self._clockwork.call_later(self.delay_s, done, status, body)
+            delay_s = self.delay_s + self.extra_delay_s(node.name, sender)
+            self._clockwork.call_later(delay_s, done, status, body)
 
         handle = node.engine.peer_requests.handle
-        self._clockwork.call_later(self.delay_s, handle, target, body, respond)
+        delay_s = self.delay_s + self.extra_delay_s(sender, node.name)
+        self._clockwork.call_later(delay_s, handle, target, body, respond)
 
     def post_snapshot(self, sender, message, body):
         """A second for the body; both sides hear how it went."""

@@ -361,7 +361,6 @@ class Engine:
             loop=loop,
             calls=self._calls,
             request_timeout_s=config.request_timeout_s,
-            election_timeout_s=config.election_ms / 1000,
         )
         self.old_members = OldMembers(
             member=self.member,

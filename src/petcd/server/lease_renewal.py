@@ -2,18 +2,29 @@
 
     client -> any member -> leader (peer port: /leases, /leases/internal) -> response
 
-Only the leader knows when a lease expires, and it must confirm its leadership before it extends a
-lease. A member that is not the leader, or cannot confirm its leadership, forwards the request to
-the leader it knows of, and retries until the request times out.
+Only the leader knows when a lease expires. Any other member forwards the request to the leader it
+knows of, and retries until the request times out.
 
-A successor can be elected at any moment after a confirmation (see `fast_failover`), and the old
-leader may not notice. Two rules keep a renewal by the old leader safe:
+A lease never expires while its renewals reach the leader. The leader suspends the lease's expiry
+when a renewal arrives, and restarts the TTL when the renewal ends, with or without success. A
+longer life breaks no promise, so this needs no quorum, and no peer, disk or apply queue delays it.
 
-* Each renewal has its own confirmation: a ReadIndex request that was sent after the renewal
-  arrived. No confirmation is reused, so the renewal precedes everything that a successor does.
-* The leader responds less than an election timeout after it sent that ReadIndex request. A
-  successor restarts every TTL and adds an election timeout (`Lessor.promote`), so the lease lives
-  for its TTL even if the client counts from the response.
+A renewal that is acknowledged with a TTL keeps the lease for that TTL from the time of its arrival,
+under every leader. The acknowledgement is a promise, so it waits for a ReadIndex request that was
+sent after the arrival. No confirmation is reused, because `fast_failover` can replace a running
+leader at any moment.
+
+* No earlier leader revokes the lease. This leader has applied an entry of its own term, so each
+  revocation of an earlier term is either applied or can never be committed.
+* This leader has proposed no revocation, because the lease had not expired at the arrival.
+* A quorum followed this leader after the arrival, so every successor is elected after the arrival.
+  A successor restarts the TTL (`Lessor.promote`), and any checkpoint has been cleared by then.
+
+The argument does not depend on the age of the confirmation. A limit on that age would serve only
+clients that count the TTL from the response, and would reject every renewal on a slow network. A
+successor adds an election timeout to each TTL, so those clients are still right if the response
+reaches them within an election timeout of the request. No server can promise them more, because
+the response can also be delayed after it was sent.
 
 A renewal waits for committed entries to be applied only if those entries may grant or revoke the
 renewed lease (see `Member.is_lease_current`).
@@ -34,7 +45,6 @@ from petcd.core.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
 from petcd.core.member import Member
 from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, Outcome
 from petcd.core.member.errors import NoLeader, Stopped, TimedOut, TimedOutByLeaderFailure
-from petcd.core.raft.kinds import NONE
 from petcd.server.cycle.linear_reads import LinearReads
 from petcd.server.cycle.proposals import Proposals
 from petcd.server.peers.network import PeerCalls
@@ -58,9 +68,6 @@ RENEW_PATH = "/leases"
 TIME_TO_LIVE_PATH = "/leases/internal"
 # Delay between retries while the leader does not respond. etcd's value.
 RETRY_S = 0.05
-# How long after a leadership confirmation the leader may respond, as a fraction of the election
-# timeout that a successor adds to every TTL. The rest is a margin for clock drift.
-CONFIRMED_FOR = 0.8
 NOT_FOUND = b"lease not found\n"
 """The body of the leader's 404 response for a lease that does not exist."""
 
@@ -89,15 +96,11 @@ class _LeaderRequest(NamedTuple, Generic[ResultT]):
 
 
 class _Renewal(NamedTuple):
-    """A renewal in progress on the leader.
-
-    `led_s` is the latest time at which this member is known to have been the leader.
-    """
+    """A renewal in progress on the leader."""
 
     lease_id: int
     finish: Done[Any, int]
     context: Any
-    led_s: float
 
 
 class Leases:
@@ -113,7 +116,6 @@ class Leases:
         loop: Loop,
         calls: PeerCalls,
         request_timeout_s: float,
-        election_timeout_s: float,
     ) -> None:
         self._member = member
         self._lessor = member.lessor
@@ -123,7 +125,6 @@ class Leases:
         self._loop = loop
         self._calls = calls
         self._timeout_s = request_timeout_s
-        self._confirmed_for_s = CONFIRMED_FOR * election_timeout_s
         self._unanswered: list[_LeaderRequest[Any]] = []  # waiting for a retry
 
     # -- renewal ------------------------------------------------------------------------------
@@ -147,70 +148,53 @@ class Leases:
         self, lease_id: int, finish: Done[ContextT, int], context: ContextT, caller: object = None
     ) -> None:
         """Renew a lease without forwarding. The outcome is NotPrimary on a follower."""
-        self._reads.confirm(self._confirmed, (lease_id, finish, context), caller)
+        self._lessor.begin_renewal(lease_id, self._loop.time())
+        self._reads.confirm(self._confirmed, _Renewal(lease_id, finish, context), caller)
 
-    def _confirmed(self, asked: tuple[int, Done[Any, int], Any], error: Exception | None) -> None:
+    def _confirmed(self, renewal: _Renewal, error: Exception | None) -> None:
         """Continue a renewal once leadership is confirmed. Waits for entries only if necessary."""
-        if error is None and not self._member.is_lease_current(asked[0]):
-            self._reads.read(self._caught_up, asked)
+        if error is None and not self._member.is_lease_current(renewal.lease_id):
+            self._reads.read(self._caught_up, renewal)
         else:
-            self._caught_up(asked, error)
+            self._caught_up(renewal, error)
+
+    def _caught_up(self, renewal: _Renewal, error: Exception | None) -> None:
+        """Renew the lease, now that its state is up to date, or revoke it if it has expired."""
+        lessor, lease_id = self._lessor, renewal.lease_id
+        if error is not None or not self._is_primary:
+            self._end(renewal, error or NotPrimary())
+        elif lessor.expiring(lease_id, self._loop.time()):
+            self._revoke(renewal)
+        elif lessor.is_checkpointed(lease_id):
+            # The next leader would use the checkpoint, and expire the renewed lease too early.
+            # The lease gets no new checkpoint until the renewal ends.
+            checkpoints = [LeaseCheckpoint(ID=lease_id, remaining_TTL=0)]
+            body = LeaseCheckpointRequest(checkpoints=checkpoints).encode()
+            self._propose(LEASE_CHECKPOINT, body, self._checkpoint_cleared, renewal)
+        else:
+            self._end(renewal, lessor.renew(lease_id, self._loop.time()))
 
     @property
-    def _led_s(self) -> float:
-        """The latest loop time at which the leader is known to have still been the leader.
+    def _is_primary(self) -> bool:
+        # The lessor learns of lost leadership only at the end of a Raft cycle's WAL write.
+        return self._member.is_primary and self._lessor.primary
 
-        This is the send time of the last confirmed ReadIndex request, or the current time on a sole
-        voter. A linearizable read is correct however old this time is. A lease renewal needs a
-        recent time, because the leader may have been deposed since then without knowing it.
+    def _end(self, renewal: _Renewal, outcome: int | Exception) -> None:
+        """Let the lease expire again, and respond. Every renewal ends here, exactly once."""
+        self._lessor.end_renewal(renewal.lease_id, self._loop.time())
+        renewal.finish(renewal.context, outcome)
+
+    def _revoke(self, renewal: _Renewal) -> None:
+        """Revoke an expired lease before responding, so that the client no longer finds its keys.
+
+        If the log already revokes the lease, the renewal is retried instead: a second revocation
+        could follow a new grant of the same ID.
         """
-        member = self._member
-        return self._loop.time() if member.is_leader and member.is_sole_voter else self._reads.led_s
-
-    def _caught_up(self, asked: tuple[int, Done[Any, int], Any], refusal: Exception | None) -> None:
-        """Continue a renewal once leadership is confirmed and the lease state is up to date."""
-        lease_id, finish, context = asked
-        if isinstance(refusal, Exception):
-            finish(context, refusal)
+        if self._member.unapplied_leases.may_be_revoked(renewal.lease_id):
+            self._end(renewal, NotPrimary())
         else:
-            self._renew(_Renewal(lease_id, finish, context, self._led_s))
-
-    def _renew(self, renewal: _Renewal) -> None:
-        """Renew the lease, or revoke it if it has already expired.
-
-        If the lease has a checkpoint (a replicated remaining TTL), the checkpoint is cleared first.
-        """
-        lessor, lease_id = self._lessor, renewal.lease_id
-        try:
-            if lessor.expiring(lease_id, self._loop.time()):
-                # Revoke the lease before responding. Otherwise the client could be told that the
-                # lease has expired and still read its keys.
-                body = LeaseRevokeRequest(ID=lease_id).encode()
-                self._propose(LEASE_REVOKE, body, self._expired, renewal)
-            elif lessor.is_checkpointed(lease_id):
-                self._clear_checkpoint(self._checkpoint_cleared, renewal)
-            else:
-                self._extend(renewal)
-        except LeaseError as error:
-            renewal.finish(renewal.context, error)
-
-    def _extend(self, renewal: _Renewal) -> None:
-        """Restart the lease's TTL and respond."""
-        now_s = self._now_s_of_leader(renewal.led_s)
-        renewal.finish(renewal.context, self._lessor.renew(renewal.lease_id, now_s))
-
-    def _now_s_of_leader(self, led_s: float) -> float:
-        """Return the current time on the clock that measures lease TTLs.
-
-        `led_s` is the last time at which this member is known to have been the leader. Raises
-        NotPrimary if that time is too long ago, or if this member is giving up its leadership.
-        """
-        now_s = self._loop.time()
-        member = self._member
-        is_leading = member.is_primary and member.node.raft.lead_transferee == NONE
-        if not is_leading or now_s - led_s > self._confirmed_for_s:
-            raise NotPrimary
-        return now_s
+            body = LeaseRevokeRequest(ID=renewal.lease_id).encode()
+            self._propose(LEASE_REVOKE, body, self._revoked, renewal)
 
     def _propose(
         self, field_number: int, body: bytes, applied: Applied[_Renewal], renewal: _Renewal
@@ -224,44 +208,19 @@ class Leases:
         data = internal_request(request_id, field_number, body, *who)
         self._proposals.decide_as_leader(request_id, data, applied, renewal)
 
-    def _clear_checkpoint(self, applied: Applied[_Renewal], renewal: _Renewal) -> None:
-        """Propose clearing the lease's checkpoint.
-
-        Otherwise the next leader would use the checkpoint and expire the renewed lease too early.
-        """
-        checkpoints = [LeaseCheckpoint(ID=renewal.lease_id, remaining_TTL=0)]
-        body = LeaseCheckpointRequest(checkpoints=checkpoints).encode()
-        # If this member is still the leader when the checkpoint entry is applied, it must also have
-        # been the leader when it proposed the entry. Record the proposal time as `led_s`.
-        self._propose(LEASE_CHECKPOINT, body, applied, renewal._replace(led_s=self._loop.time()))
-
-    def _expired(self, renewal: _Renewal, outcome: Outcome) -> None:
+    def _revoked(self, renewal: _Renewal, outcome: Outcome) -> None:
         if isinstance(outcome, Exception) and not isinstance(outcome, LeaseNotFound):
-            renewal.finish(renewal.context, _not_primary_if_deposed(outcome))
+            self._end(renewal, _not_primary_if_deposed(outcome))
         else:
-            renewal.finish(renewal.context, 0)
+            self._end(renewal, 0)
 
     def _checkpoint_cleared(self, renewal: _Renewal, outcome: Outcome) -> None:
-        """Clear the checkpoint a second time if necessary, then renew.
-
-        The leader may have proposed a new checkpoint, with the old remaining TTL, while the first
-        proposal to clear it was in flight. A third attempt is not needed, because a checkpoint that
-        is computed from now on treats the lease as renewed.
-        """
-        is_refused = isinstance(outcome, Exception)
-        if not is_refused and self._lessor.is_checkpointed(renewal.lease_id):
-            self._clear_checkpoint(self._extend_unless_failed, renewal)
-        else:
-            self._extend_unless_failed(renewal, outcome)
-
-    def _extend_unless_failed(self, renewal: _Renewal, outcome: Outcome) -> None:
         if isinstance(outcome, Exception):
-            renewal.finish(renewal.context, _not_primary_if_deposed(outcome))
-            return
-        try:
-            self._extend(renewal)
-        except LeaseError as error:
-            renewal.finish(renewal.context, error)
+            self._end(renewal, _not_primary_if_deposed(outcome))
+        elif not self._is_primary or self._lessor.remainder(renewal.lease_id):
+            self._end(renewal, NotPrimary())  # another leader has led meanwhile
+        else:
+            self._end(renewal, self._lessor.renew(renewal.lease_id, self._loop.time()))
 
     # -- time to live ------------------------------------------------------------------------------
 
@@ -288,14 +247,14 @@ class Leases:
         self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT
     ) -> None:
         """Query a lease without forwarding. The outcome is NotPrimary on a follower."""
+        asked_s = self._loop.time()
 
         def confirmed(context: ContextT, refusal: Exception | None) -> None:
             if isinstance(refusal, Exception):
                 finish(context, refusal)
                 return
             try:
-                now_s = self._now_s_of_leader(self._led_s)
-                left = self._lessor.time_to_live(lease_id, now_s)
+                left = self._left(lease_id, asked_s)
             except LeaseError as error:
                 finish(context, error)
             else:
@@ -306,6 +265,18 @@ class Leases:
                     finish(context, (left, []))
 
         self._reads.read(confirmed, context)
+
+    def _left(self, lease_id: int, asked_s: float) -> TimeToLive:
+        """Return a lease's TTL, counted from the arrival of the query at `asked_s`.
+
+        The confirmation covers that time and no later time. Counted from now, a leader that was
+        paused would report 0 for a lease that is being renewed at its successor.
+        """
+        if not self._is_primary:
+            raise NotPrimary
+        then_s = self._lessor.time_to_live(lease_id, asked_s).remaining_s
+        now_s, granted_s = self._lessor.time_to_live(lease_id, self._loop.time())
+        return TimeToLive(min(then_s, max(now_s, granted_s)), granted_s)  # it may have been renewed
 
     def answer_time_to_live(
         self, lease_id: int, keys: bool, respond: Callable[[int, bytes], None]

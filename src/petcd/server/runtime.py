@@ -93,6 +93,10 @@ class Runtime:
         """Update `headroom_bytes`. Called at the end of each Raft cycle."""
         self.headroom_bytes = self.member.applier.quota.headroom_bytes(self._backend.size_in_use())
 
+    def longest_proposal_wait_s(self) -> float:
+        """Return the age of the oldest request that has not reached Raft yet, or 0 for none."""
+        return self._proposals.pending.queue.longest_wait_s()
+
     @property
     def expects_leader(self) -> bool:
         """Whether a leadership transfer or a fast failover is about to produce a new leader."""

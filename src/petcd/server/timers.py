@@ -8,13 +8,25 @@ every 500 ms        clear this member's NOSPACE alarm once its database has stay
                     has expired, propose the current time so that all members delete the key
 every 10 s          retry the watches that wait for memory
 every interval      leader: automatic compaction
+
+Expiry cannot be undone, so each expiry pass has three steps:
+
+1. Note the time. Only what has expired by that time is removed.
+2. Wait for a linearizable read that starts afterwards. The read shows that this member was still
+   the leader at that time, however long the member is paused before or after the read. It also
+   gives the v2 refreshes that the confirming followers had forwarded by then the time to arrive.
+3. Append the entries to this leader's own log, without forwarding. If a successor has been elected
+   meanwhile, the successor either never commits them, or applies them before its first renewal.
+
+`lease_renewal` explains why a lease that is being renewed does not count as expired.
 """
 
 from collections.abc import Callable
 from itertools import islice
+from typing import NamedTuple
 
 from petcd.base.steps import STEP_ROWS
-from petcd.core.cluster import format_id
+from petcd.core.cluster import format_id, kinds
 from petcd.core.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.core.member.quota import Quota
 from petcd.core.mvcc.watch.hub import WatchHub
@@ -51,6 +63,13 @@ def progress_interval_s(wanted_s: float, randrange: Callable[[int], int]) -> flo
     """Return the interval of watch progress notifications, with random jitter added."""
     jitter = randrange(1_000) / 1_000 * PROGRESS_JITTER
     return max(wanted_s, PROGRESS_INTERVAL_S_MIN) * (1 + jitter)
+
+
+class _Cutoff(NamedTuple):
+    """The start of an expiry pass, on the clock of leases and on the clock of v2 keys."""
+
+    loop_s: float
+    wall_ns: int
 
 
 class Timers:
@@ -136,9 +155,8 @@ class Timers:
     def is_behind(self) -> bool:
         """Whether this member is the leader and has yet to delete an expired lease or v2 key."""
         member = self._runtime.member
-        next_ns = member.applier.v2.expiries.next_ns()
         return member.lessor.is_overdue(self._loop.time()) or (
-            member.is_leader and next_ns is not None and next_ns <= self._wall_ns()
+            member.is_leader and self._has_expired_v2_node(self._wall_ns())
         )
 
     def _every(self, name: str, interval_s: float, work: Callable[[], None]) -> None:
@@ -169,67 +187,87 @@ class Timers:
     def _run_periodic_checks(self) -> None:
         self._revokes_left = REVOKES_MAX
         self._clear_alarms()
-        self._lead()
-        self._end_v2_nodes()
+        self._cluster_version.maybe_decide()
+        self._begin_expiry()
 
-    def _end_v2_nodes(self) -> None:
-        """Propose deleting expired v2 keys.
-
-        Normally only the leader does this. An etcd leader does not know the TTLs of petcd's v2
-        keys, so under an etcd leader every petcd member proposes the deletions.
-        """
+    def _begin_expiry(self) -> None:
+        """Start an expiry pass on the leader, or for v2 keys under an etcd leader."""
         member, wall_ns = self._runtime.member, self._wall_ns()
-        next_ns = member.applier.v2.expiries.next_ns()
-        if next_ns is None or next_ns > wall_ns:
-            return
-        membership = member.membership
-        if not membership.has_etcd:
-            if member.is_leader:
-                self._propose(V2, Request(Method="SYNC", Time=wall_ns).encode())
-        elif member.is_leader or membership.kind_of(member.leader_id) == "":
-            for request in islice(member.applier.v2.expiry_requests_for_etcd(wall_ns), REVOKES_MAX):
+        if not self._confirming and (member.is_leader or self._expires_v2_for_etcd(wall_ns)):
+            self._confirming = True
+            self._runtime.read(self._expire, _Cutoff(self._loop.time(), wall_ns))
+
+    def _expire(self, cutoff: _Cutoff, error: Exception | None) -> None:
+        """Continue an expiry pass after its linearizable read, unless the read has failed."""
+        self._confirming = False
+        if error is None:
+            self._expire_v2_nodes(cutoff.wall_ns)
+            self._expire_leases(cutoff.loop_s)
+
+    def _has_expired_v2_node(self, cutoff_ns: int) -> bool:
+        next_ns = self._runtime.member.applier.v2.expiries.next_ns()
+        return next_ns is not None and next_ns <= cutoff_ns
+
+    def _expires_v2_for_etcd(self, cutoff_ns: int) -> bool:
+        """Whether this member must delete v2 keys with v3 requests, which etcd members can apply.
+
+        An etcd leader does not know the TTLs of petcd's v2 keys, so under an etcd leader every
+        petcd member proposes the deletions.
+        """
+        member = self._runtime.member
+        return (
+            self._has_expired_v2_node(cutoff_ns)
+            and member.membership.has_etcd
+            and (member.is_leader or member.membership.kind_of(member.leader_id) == "")
+        )
+
+    def _expire_v2_nodes(self, cutoff_ns: int) -> None:
+        """Propose deleting the v2 keys that had expired at `cutoff_ns`."""
+        member = self._runtime.member
+        if self._expires_v2_for_etcd(cutoff_ns):
+            # Any leader may commit these requests. Each names the lease of one version of a key,
+            # and a cluster with an etcd member accepts no v2 refresh.
+            requests = member.applier.v2.expiry_requests_for_etcd(cutoff_ns)
+            for request in islice(requests, REVOKES_MAX):
                 kind = TXN if isinstance(request, TxnRequest) else LEASE_REVOKE
                 self._propose(kind, request.encode())
+        elif self._has_expired_v2_node(cutoff_ns) and member.membership.v2_writes == kinds.OPEN:
+            # The entry overtakes the queued requests, which may include a refresh that was in time.
+            queued_ns = self._wall_ns() - int(self._runtime.longest_proposal_wait_s() * 1e9)
+            sync = Request(Method="SYNC", Time=min(cutoff_ns, queued_ns))
+            self._propose_as_leader([self._request(V2, sync)])
 
-    def _lead(self) -> None:
-        """Maintain the cluster version and, on the leader, start a lease expiry pass."""
-        runtime = self._runtime
-        self._cluster_version.maybe_decide()
-        if not runtime.member.is_leader:
-            return
-        if not self._confirming:
-            # Confirm leadership first: a suspended leader may have been replaced without knowing.
-            self._confirming = True
-            runtime.read(self._expire_leases, None)
+    def _expire_leases(self, cutoff_s: float) -> None:
+        """Revoke one batch of the leases that had expired at `cutoff_s`, and checkpoint others.
 
-    def _expire_leases(self, context: None, refusal: object) -> None:
-        """Revoke expired leases and checkpoint the others, now that leadership is confirmed.
-
-        Does nothing if `refusal` is an exception, which means that the confirmation failed. One
-        call handles one batch of limited size. If work remains, another call is scheduled, and
-        leadership is confirmed again before it.
+        If work remains, another pass starts immediately.
         """
-        self._confirming = False
-        if isinstance(refusal, Exception):
+        member = self._runtime.member
+        lessor, unapplied = member.lessor, member.unapplied_leases
+        if not member.is_primary or not len(lessor):
             return
-        lessor = self._runtime.member.lessor
-        now_s = self._loop.time()
-        expired = lessor.expired(now_s, min(STEP_ROWS, self._revokes_left))
+        if not unapplied.examine_log():
+            self._handles["examine log"] = self._loop.call_later(0, self._expire_leases, cutoff_s)
+            return
+        expired = lessor.expired(cutoff_s, min(STEP_ROWS, self._revokes_left))
+        revoked = [lease_id for lease_id in expired if not unapplied.may_be_revoked(lease_id)]
         self._revokes_left -= len(expired)
-        self.leases_expired += len(expired)
-        payloads = [
-            self._request(LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id)) for lease_id in expired
-        ]
+        self.leases_expired += len(revoked)
+        payloads = [self._request(LEASE_REVOKE, LeaseRevokeRequest(ID=i)) for i in revoked]
         if self._checkpoint_leases:
-            due = lessor.checkpoints_due(now_s, CHECKPOINTS_MAX)
-            checkpoints = [LeaseCheckpoint(ID=i, remaining_TTL=left) for i, left in due]
+            due = lessor.checkpoints_due(self._loop.time(), CHECKPOINTS_MAX)
+            checkpoints = [
+                LeaseCheckpoint(ID=lease_id, remaining_TTL=left_s)
+                for lease_id, left_s in due
+                if not unapplied.may_be_revoked(lease_id)
+            ]
             if checkpoints:
                 request = LeaseCheckpointRequest(checkpoints=checkpoints)
                 payloads.append(self._request(LEASE_CHECKPOINT, request))
         if payloads:
             self._propose_as_leader(payloads)
         if lessor.unfinished or len(expired) == STEP_ROWS:
-            self._handles["leases again"] = self._loop.call_later(0, self._lead)
+            self._handles["leases again"] = self._loop.call_later(0, self._begin_expiry)
 
     def _request(self, field_number: int, request: Message) -> bytes:
         runtime = self._runtime

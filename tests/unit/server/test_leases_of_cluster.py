@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.core.lease import LeaseNotFound, NotPrimary
+from petcd.core.lease import LeaseNotFound
 from petcd.core.member.errors import NoLeader
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
@@ -114,31 +114,8 @@ def test_a_leader_that_slept_promises_nothing(trio):
     assert answer == [0]
 
 
-def renew_without_asking(cluster, name, answers):
-    """As at the end of a read that was confirmed a while ago."""
-    leases = cluster[name].engine.leases
-    leases._confirmed((7, lambda context, what: answers.append(what), None), None)
-
-
-def test_a_confirmation_from_before_a_pause_promises_nothing(trio):
-    """Another member may lead by now, and end the lease by its own clock."""
-    grant(trio, "a", 7, 60)
-    ask(trio, trio.leader(), "renew", 7)
-    answers = []
-    renew_without_asking(trio, trio.leader(), answers)
-    trio.loop.now_s += 0.9  # an election time-out is a second
-    renew_without_asking(trio, trio.leader(), answers)
-    assert answers[0] == 60 and isinstance(answers[1], NotPrimary)
-
-
-def test_who_hands_the_lead_over_promises_nothing(trio):
-    grant(trio, "a", 7, 60)
-    old = trio.leader()
-    ask(trio, old, "renew", 7)
-    answers = []
-    trio[old].member.node.transfer_leader(trio[trio.followers()[0]].id)
-    renew_without_asking(trio, old, answers)
-    assert isinstance(answers[0], NotPrimary)
+def renew(cluster, name, answers):
+    cluster[name].engine.leases.renew(7, list.append, answers)
 
 
 def kept_in_the_socket(trio, name, monkeypatch):
@@ -169,7 +146,7 @@ def test_a_lease_that_ran_out_during_a_pause_is_not_ended_by_way_of_the_next_lea
         assert ask(trio, new, "renew", 7) == 3
         trio.run(1.0)
     trio[old].resume()
-    renew_without_asking(trio, old, [])
+    trio[old].engine.timers._expire_leases(trio.loop.now_s)
     for message in in_its_socket:
         trio[old].engine.mailbox.received(message)
     monkeypatch.undo()
@@ -276,20 +253,16 @@ def remainders(cluster):
 def test_a_checkpoint_on_its_way_does_not_shorten_what_a_renewal_promises(checkpointed):
     answers = []
     at_the_first_checkpoint(
-        checkpointed, lambda: renew_without_asking(checkpointed, checkpointed.leader(), answers)
+        checkpointed, lambda: renew(checkpointed, checkpointed.leader(), answers)
     )
     checkpointed.run(0.3)
     assert answers == [10] and remainders(checkpointed) == [0, 0, 0]
 
 
-def test_a_checkpoint_that_overtakes_its_withdrawal_is_withdrawn_too(checkpointed):
-    answers = []
+def test_no_checkpoint_is_proposed_while_a_renewal_clears_the_last_one(checkpointed):
+    answers, leader = [], checkpointed.leader()
     checkpointed.run_until(lambda: all(remainders(checkpointed)))
-    leader = checkpointed[checkpointed.leader()]
-    renew_without_asking(checkpointed, checkpointed.leader(), answers)
-    leader.engine.trigger.run_now()
-    checkpointed.loop.now_s += 0.7  # nothing of this is applied yet
-    leader.engine.timers._expire_leases(None, None)
-    assert not answers and leader.member.lessor._leases[7].checkpoint_due
-    checkpointed.run(0.3)
-    assert answers == [10] and remainders(checkpointed) == [0, 0, 0]
+    checkpointed.net.delay_s = 0.4  # each round trip outlasts the interval between checkpoints
+    renew(checkpointed, leader, answers)
+    checkpointed.run_until(lambda: answers)
+    assert answers == [10] and not checkpointed[leader].member.lessor.is_checkpointed(7)

@@ -91,6 +91,8 @@ class LeaseService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
+        # Drop unknown fields. A padded entry would delay the expiry of all leases until applied.
+        body = request.encode()
         callers = self._host.callers
         if callers.are_checked:
             callers.admit(

@@ -18,6 +18,7 @@ Invariants:
 * A lease never expires before its TTL has elapsed, on the primary's clock, since the grant or the
   last renewal. A new primary gives every lease its full TTL (or its checkpointed remaining TTL)
   plus one election timeout.
+* A lease does not expire, and gets no checkpoint, between `begin_renewal` and `end_renewal`.
 * An expired lease cannot be renewed. Either the lease is revoked, or the leader changes first and
   the new primary restarts its TTL.
 * A renewal does not update the queue that orders the leases by expiry. A lease's deadline in the
@@ -95,7 +96,8 @@ class _Lease:
     """
 
     __slots__ = (
-        "checkpoint_due", "epoch", "expiry_s", "keys", "remaining_s", "stored_ttl_s", "ttl_s",
+        "checkpoint_due", "epoch", "expiry_s", "is_renewal_late", "keys", "remaining_s",
+        "stored_ttl_s", "ttl_s",
     )  # fmt: skip
 
     def __init__(self, ttl_s: int, remaining_s: int, ttl_s_min: int) -> None:
@@ -107,6 +109,7 @@ class _Lease:
         # and that checkpoint's Raft entry has not been applied yet.
         self.checkpoint_due = False
         self.expiry_s = _NEVER
+        self.is_renewal_late = False  # whether a renewal began when the lease had already expired
         self.epoch = 0
         self.keys: AttachedKeys | None = None
 
@@ -158,6 +161,7 @@ class Lessor:
         self._checkpoint_interval_s = checkpoint_interval_s
         self._persist_checkpoints = persist_checkpoints
         self._leases: dict[int, _Lease] = {}
+        self._renewals: dict[int, int] = {}  # lease ID -> the number of renewals in progress
         self._primary = False
         # Counts the calls of `promote`, which runs when this member becomes the leader. If a
         # lease's `epoch` is lower than this count, the lease's expiry time has not been recomputed
@@ -331,6 +335,25 @@ class Lessor:
         self._clear_expiries()
         self._primary = False
 
+    def begin_renewal(self, lease_id: int, now_s: float) -> None:
+        """Keep a lease that has not expired yet from expiring until `end_renewal`.
+
+        This also covers a lease whose grant is applied later, and a later promotion.
+        """
+        lease = self._with_expiry(lease_id) if self._primary else None
+        if lease is not None and self._has_expired(lease_id, lease, now_s):
+            lease.is_renewal_late = True
+        self._renewals[lease_id] = self._renewals.get(lease_id, 0) + 1
+
+    def end_renewal(self, lease_id: int, now_s: float) -> None:
+        """End one `begin_renewal`, and restart the lease's TTL even if the renewal failed."""
+        lease = self._with_expiry(lease_id) if self._primary else None
+        if lease is not None and self._is_being_renewed(lease_id, lease):
+            lease.expiry_s = max(lease.expiry_s, now_s + lease.ttl_s)
+        count = self._renewals.pop(lease_id)
+        if count > 1:
+            self._renewals[lease_id] = count - 1
+
     def renew(self, lease_id: int, now_s: float) -> int:
         """Renew a lease and return its TTL, or 0 if it is unknown or has expired.
 
@@ -340,7 +363,7 @@ class Lessor:
         NotPrimary.
         """
         lease = self._with_expiry(lease_id)
-        if lease is None or now_s >= lease.expiry_s:
+        if lease is None or self._has_expired(lease_id, lease, now_s):
             return 0
         lease.expiry_s = max(lease.expiry_s, now_s + lease.ttl_s)
         self.renewed_total += 1
@@ -363,14 +386,15 @@ class Lessor:
         expiry earlier, it could still see the lease's keys or find the lease ID in use.
         """
         lease = self._with_expiry(lease_id)
-        return lease is not None and now_s >= lease.expiry_s
+        return lease is not None and self._has_expired(lease_id, lease, now_s)
 
     def time_to_live(self, lease_id: int, now_s: float) -> TimeToLive:
         """Return a lease's remaining and granted TTL. Raises LeaseNotFound or NotPrimary."""
         self._known(lease_id)
         lease = self._with_expiry(lease_id)
         assert lease is not None, lease_id
-        return TimeToLive(max(0, int(lease.expiry_s - now_s)), lease.ttl_s)
+        least_s = lease.ttl_s if self._is_being_renewed(lease_id, lease) else 0
+        return TimeToLive(max(least_s, int(lease.expiry_s - now_s)), lease.ttl_s)
 
     def leases(self) -> list[int]:
         """Return all lease IDs, sorted by expiry on the primary and by ID on other members."""
@@ -412,7 +436,9 @@ class Lessor:
             lease_id = self._expiries.first_due(now_s)
             if lease_id is None:
                 break
-            expiry_s = self._leases[lease_id].expiry_s
+            lease = self._leases[lease_id]
+            is_being_renewed = self._is_being_renewed(lease_id, lease)
+            expiry_s = now_s + lease.ttl_s if is_being_renewed else lease.expiry_s
             if expiry_s <= now_s:
                 found.append(lease_id)
                 expiry_s = now_s + self._retry_interval_s
@@ -445,7 +471,7 @@ class Lessor:
                 break
             lease = self._leases[lease_id]
             remaining_s = -int((now_s - lease.expiry_s) // 1)
-            if 0 < remaining_s < lease.ttl_s:
+            if 0 < remaining_s < lease.ttl_s and lease_id not in self._renewals:
                 found.append((lease_id, remaining_s))
                 lease.checkpoint_due = True
             self._checkpoints.move_first(lease_id, now_s + self._checkpoint_interval_s)
@@ -474,6 +500,12 @@ class Lessor:
         if lease is None:
             raise LeaseNotFound(lease_id)
         return lease
+
+    def _is_being_renewed(self, lease_id: int, lease: _Lease) -> bool:
+        return lease_id in self._renewals and not lease.is_renewal_late
+
+    def _has_expired(self, lease_id: int, lease: _Lease, now_s: float) -> bool:
+        return now_s >= lease.expiry_s and not self._is_being_renewed(lease_id, lease)
 
     def _persist(self, lease_id: int, lease: _Lease) -> None:
         row = StoredLease(ID=lease_id, TTL=lease.stored_ttl_s, RemainingTTL=lease.remaining_s)
@@ -512,6 +544,7 @@ class Lessor:
 
     def _assign_expiry(self, lease_id: int, lease: _Lease) -> None:
         lease.epoch = self._epoch
+        lease.is_renewal_late = False
         # Any checkpoint proposed before this member became the leader has been applied or lost by
         # now.
         lease.checkpoint_due = False

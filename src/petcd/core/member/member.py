@@ -99,7 +99,7 @@ class Member:
         self._position = 0
         # The request ID and the remaining steps of the first queued entry, if it is half applied.
         self._unfinished: tuple[int, Unfinished[Outcome]] | None = None
-        self._unapplied_leases = UnappliedLeases(node.raft.log)
+        self.unapplied_leases = UnappliedLeases(node.raft)
         self._backend = backend
         self._election_timeout_s = election_timeout_s
         self._first_commit_term = 0
@@ -179,7 +179,7 @@ class Member:
             self.is_primary
             and (self.lessor.exists(lease_id) or lease_id >> 48 != LEASE_BASE >> 48)
             and lease_id not in self.applier.v2.expiries
-            and not self._unapplied_leases.may_include(lease_id)
+            and not self.unapplied_leases.may_be_committed(lease_id)
         )
 
     # -- events -------------------------------------------------------------------------------

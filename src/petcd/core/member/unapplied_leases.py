@@ -1,16 +1,19 @@
-"""Finds the leases that committed but unapplied entries grant or revoke.
+"""Finds the leases that the leader's unapplied entries grant or revoke.
 
-Another member may already have applied such an entry and reported the result to a client. A
+If such an entry is committed, another member may already have reported its result to a client. A
 renewal of that lease must therefore wait, but the leader may answer all other renewals immediately.
 
-Each entry is examined at most once, and only if a renewal arrives while the entry is unapplied.
+The leader also proposes no expiry while its log has an unapplied revocation of the lease. An entry
+names only an ID, which clients may reuse, so a second revocation could remove a new lease.
+
+Each entry is examined at most once per term, and only if a renewal or an expiry needs it.
 """
 
 from typing import Final
 
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE
+from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import EntryType
-from petcd.core.raft.log import RaftLog
 from petcd.core.raft.types import Entry
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
@@ -26,29 +29,49 @@ _ANY_LEASE: Final = 0
 
 
 class UnappliedLeases:
-    """An index of the grants and revocations between the applied index and the commit index."""
+    """An index of the grants and revocations after the applied index."""
 
-    def __init__(self, log: RaftLog) -> None:
-        self._log = log
+    def __init__(self, raft: Raft) -> None:
+        self._raft = raft
+        self._term = 0
         self._examined_index = 0
-        self._indexes: dict[int, int] = {}  # lease ID -> its last entry, in log order
+        # (kind of entry, lease ID) -> the index of the last such entry, in log order
+        self._indexes: dict[tuple[int, int], int] = {}
 
-    def may_include(self, lease_id: int) -> bool:
+    def may_be_committed(self, lease_id: int) -> bool:
         """Return False only if no committed, unapplied entry grants or revokes this lease."""
-        log, indexes = self._log, self._indexes
+        if not self._examine_through(self._raft.log.committed):
+            return True
+        return self._has(LEASE_GRANT, lease_id) or self._has(LEASE_REVOKE, lease_id)
+
+    def may_be_revoked(self, lease_id: int) -> bool:
+        """Return False only if no unapplied entry, committed or not, revokes this lease."""
+        return not self.examine_log() or self._has(LEASE_REVOKE, lease_id)
+
+    def examine_log(self) -> bool:
+        """Examine a bounded number of entries, and return whether the whole log is examined."""
+        return self._examine_through(self._raft.log.last_index())
+
+    def _has(self, kind: int, lease_id: int) -> bool:
+        indexes = self._indexes
+        return bool(indexes) and ((kind, lease_id) in indexes or (kind, _ANY_LEASE) in indexes)
+
+    def _examine_through(self, last_index: int) -> bool:
+        log, indexes = self._raft.log, self._indexes
+        if self._term != self._raft.term:  # another leader may have replaced uncommitted entries
+            self._term, self._examined_index = self._raft.term, 0
+            indexes.clear()
         while indexes:
             oldest = next(iter(indexes))
             if indexes[oldest] > log.applied:
                 break
             del indexes[oldest]
         start = max(self._examined_index, log.applied) + 1
-        if start <= log.committed:
-            end = min(log.committed + 1, start + ENTRIES_MAX)
-            for entry in log.slice(start, end, BYTES_MAX):
-                self._examine(entry)
-            if self._examined_index < log.committed:
-                return True
-        return lease_id in indexes or _ANY_LEASE in indexes
+        if start > last_index:
+            return True
+        for entry in log.slice(start, min(last_index + 1, start + ENTRIES_MAX), BYTES_MAX):
+            self._examine(entry)
+        return self._examined_index == last_index
 
     def _examine(self, entry: Entry) -> None:
         self._examined_index = entry.index
@@ -62,5 +85,5 @@ class UnappliedLeases:
             lease_id = kind.decode(body).ID if len(body) <= REQUEST_BYTES_MAX else _ANY_LEASE
         except DecodeError:  # a bare v2 request, or an entry that stops the member when applied
             return
-        self._indexes.pop(lease_id, None)
-        self._indexes[lease_id] = entry.index
+        self._indexes.pop((field_number, lease_id), None)
+        self._indexes[field_number, lease_id] = entry.index

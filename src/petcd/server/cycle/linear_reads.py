@@ -39,9 +39,6 @@ SPACING_S: Final = 0.004
 TIMER_S_MIN: Final = 0.001
 # The most rounds that overlap. Enough for a round trip of half a second.
 ASKING_MAX: Final = 128
-# While reads wait for entries to be applied, the leader reconfirms its leadership at this interval,
-# so that the time of the last confirmation (`LinearReads.led_s`) stays recent.
-CONFIRM_AGAIN_S: Final = 0.1
 # The most reads of one round that are examined for the warning about a slow round.
 REPORTED_MAX: Final = 1_000
 
@@ -54,7 +51,7 @@ class _Round:
         of_clients: Reads with a caller.
         of_member: Reads without a caller.
         index: The read index, or -1 until the round is confirmed.
-        requests: The ID and send time of each ReadIndex request of the round.
+        requests: The ID of each ReadIndex request of the round.
     """
 
     __slots__ = ("confirmations", "index", "of_clients", "of_member", "requests", "started_s")
@@ -64,7 +61,7 @@ class _Round:
         self.of_clients: ByConnection = {}
         self.of_member: list[Read] = []
         self.index = -1
-        self.requests: dict[bytes, float] = {}
+        self.requests: list[bytes] = []
         self.started_s = 0.0
 
 
@@ -86,9 +83,6 @@ class LinearReads:
         # The number of read rounds that timed out, plus the number of ReadIndex responses that
         # arrived after their round had ended.
         self.slow_total = 0
-        # Send time of the latest confirmed ReadIndex request. The member that confirmed the request
-        # was the leader at this time or later.
-        self.led_s = 0.0
         self._loop = loop
         self._member = member
         self._trigger = trigger
@@ -152,7 +146,6 @@ class LinearReads:
         """Record a read index that Raft confirmed. Responses to finished rounds are ignored."""
         for position, asking in enumerate(self._asking):
             if context in asking.requests:
-                self.led_s = max(self.led_s, asking.requests[context])
                 for earlier in islice(self._asking, position + 1):
                     if earlier.index < 0:  # keep the first read index that a round receives
                         earlier.index = index
@@ -167,8 +160,6 @@ class LinearReads:
         confirmed = self._confirmed
         while confirmed and self._release(confirmed[0], now_s):
             confirmed.popleft()
-        if confirmed and self._member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
-            self._join()
         self._serving.serve_between_entries()
         if self._next is not None and len(self._asking) < ASKING_MAX:
             wait_s = self._asked_s + SPACING_S - now_s
@@ -204,7 +195,8 @@ class LinearReads:
     def _ask(self, now_s: float) -> None:
         self._asked_id = self._ids.take()
         request = self._asked_id.to_bytes(8, "big")
-        self._asking[-1].requests[request] = self._asked_s = now_s
+        self._asking[-1].requests.append(request)
+        self._asked_s = now_s
         self._leader_id = self._member.leader_id
         self._member.node.read_index(request)
 

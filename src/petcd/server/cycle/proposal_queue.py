@@ -182,6 +182,12 @@ class ProposalQueue:
         self.ready = []
         return ready
 
+    def longest_wait_s(self) -> float:
+        """Return the age of the oldest proposal that Raft does not have yet, or 0 for none."""
+        first_waiting = [lane.waiting[0] for lane in self._blocked if lane.waiting]
+        now_s = self._now_s()
+        return max((now_s - each.arrived_s for each in self.ready + first_waiting), default=0.0)
+
     def put_back(self, batch: list[Proposal]) -> None:
         """Return proposals that could not be proposed to the front of `ready`."""
         self.ready = batch + self.ready

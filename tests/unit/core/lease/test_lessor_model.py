@@ -130,9 +130,9 @@ class Compared:
                 left_s = max(0, int(lease.expiry_s - self.now_s))
                 assert lessor.time_to_live(lease_id, self.now_s) == (left_s, lease.ttl_s)
         deadline_s = lessor.next_deadline_s()
-        if not self.primary or not self.known:
+        if not self.primary:
             assert deadline_s is None
-        else:
+        elif self.known:
             assert deadline_s is not None
             assert deadline_s <= min(self.order(lease) for lease in self.known.values())
 

@@ -8,7 +8,6 @@ import itertools
 import pytest
 
 from petcd.core.cluster import MemberInfo
-from petcd.core.lease import NotPrimary
 from petcd.core.member.errors import TimedOutByLeaderFailure
 from petcd.core.raft.kinds import MessageType
 from petcd.server.autopilot import fast_failover
@@ -297,20 +296,21 @@ def test_a_deposed_leader_does_not_reuse_its_last_confirmation_for_a_renewal(tri
     assert outcomes == [60, 0]
 
 
-def test_a_lease_outlives_the_latest_renewal_that_a_deposed_leader_can_grant(trio):
+@pytest.mark.parametrize("late_s", [0.0, 0.9, 2.5])
+def test_a_lease_outlives_a_renewal_that_a_deposed_leader_acknowledges_late(trio, late_s):
     """The renewal was confirmed just before the election, and its response is delayed."""
     ttl_s = 3
     propose(trio, "a", LEASE_GRANT, LeaseGrantRequest(ID=7, TTL=ttl_s))
-    engine, confirmed = trio[trio.leader()].engine, []
-    engine.reads.confirm(lambda context, error: confirmed.append(error), None)
+    trio.run(2.5)
+    leases, confirmed, outcomes = trio[trio.leader()].engine.leases, [], []
+    respond, leases._confirmed = leases._confirmed, lambda *of: confirmed.append(of)
+    sent_s = trio.loop.now_s
+    leases.renew(7, list.append, outcomes)
     trio.run_until(lambda: confirmed)
-    _, new = depose_running_leader(trio)
-    outcomes, renewed_s = [], 0.0
-    while not outcomes or not isinstance(outcomes[-1], NotPrimary):
-        renewed_s = trio.loop.now_s
-        trio.run(0.01)
-        engine.leases._confirmed((7, lambda context, what: outcomes.append(what), None), None)
-    assert outcomes[-2] == ttl_s
-    trio.run(renewed_s + ttl_s - trio.loop.now_s)
-    assert not trio[new].member.lessor.expiring(7, trio.loop.now_s)
-    assert trio[new].member.lessor.exists(7)
+    old, new = depose_running_leader(trio)
+    trio[old].pause()
+    trio.run(late_s)
+    respond(*confirmed[0])
+    assert outcomes == [ttl_s]
+    trio.run(sent_s + ttl_s + 1.0 - trio.loop.now_s)  # the successor adds an election timeout
+    assert trio[new].member.lessor.exists(7) and not trio[new].member.lessor.expiring(7, sent_s + 4)

@@ -221,22 +221,6 @@ def test_an_answer_that_comes_too_late_for_its_round_counts_as_slow(rig):
     assert rig.queue.slow_total == 1
 
 
-def test_a_leader_that_waits_for_entries_is_confirmed_anew(rig):
-    """So that what it promises by the read is not older than its last confirmation."""
-    rig.member.is_leader = True
-    rig.add("a")
-    rig.queue.advance(0)
-    rig.queue.confirmed(rig.asked[0], 11)
-    rig.queue.advance(0.05)
-    assert len(rig.asked) == 1
-    rig.queue.advance(2.0)
-    rig.queue.confirmed(rig.asked[1], 12)
-    assert rig.queue.led_s == 2.0
-    rig.member.applied_index = 11  # all that the read needs
-    rig.queue.advance(2.1)
-    assert rig.served == [("a", None)]
-
-
 def test_a_flood_of_reads_is_served_in_steps_and_does_not_delay_another_connection(rig):
     flooder, other = rig.new_caller(), rig.new_caller()
     for number in range(20 * STEP_REQUESTS):
@@ -283,7 +267,7 @@ def test_a_response_confirms_earlier_rounds_but_no_later_round(rig):
         rig.queue.advance(2 * number * SPACING_S)
     rig.queue.confirmed(rig.asked[1], 10)
     rig.queue.advance(0.1)
-    assert rig.served == [(0, None), (1, None)] and rig.queue.led_s == 2 * SPACING_S
+    assert rig.served == [(0, None), (1, None)]
 
 
 def test_without_responses_the_overlapping_rounds_are_limited_and_all_reads_end(rig):
