@@ -168,7 +168,7 @@ class Run:
             (self.password_worker,),
             process.time,
             self._wall_ns,
-            slot.random.randrange,
+            self._randrange,
         )
         self.port = Port(self._wires, opened.member.id, process)
         self._examine(opened, self.port)
@@ -279,6 +279,11 @@ class Run:
         assert self.wal is not None
         self.wal.prepare()
         self.process.call_later(0.5, self._prepare_segment)
+
+    def _randrange(self, count: int) -> int:
+        """With `has_same_ids`, all short draws are equal, such as the prefix of the request IDs."""
+        number = self.slot.random.randrange(count)
+        return 0 if self.slot.has_same_ids and count <= 1 << 16 else number
 
     def _wall_ns(self) -> int:
         slot = self.slot
@@ -393,6 +398,7 @@ class Slot:
         self.users: UsersRecord | None = None
         # Whether the member requests the other members' versions, or assumes that all run 3.5.
         self.asks_versions = False
+        self.has_same_ids = False
         # What the members' continuous backups contain; None if the members make no backups.
         self.backups: BackupRecord | None = None
         self.drift = 0.0

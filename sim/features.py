@@ -5,6 +5,7 @@
     priorities      members with random leader priorities, and disks that stay slow for seconds
     quota           a backend that reaches its quota, and an operator who frees space
     refused-ports   exited processes and firewalls that refuse connections, and so fast failovers
+    same-ids        members that use the same request IDs at the same time, also after a restart
     slow-watchers   watch clients that temporarily stop reading
     small-steps     members that apply entries in tiny steps, and requests for many keys
     v2              v2 API clients that use conditional writes, TTLs and watches
@@ -34,6 +35,8 @@ SMALL_STEPS = "small-steps"
 SMALL_STEPS_CHANCE = 0.5
 REFUSED_PORTS = "refused-ports"
 REFUSED_PORTS_CHANCE = 0.6
+SAME_IDS = "same-ids"
+SAME_IDS_CHANCE = 0.5
 PRIORITIES = "priorities"
 PRIORITIES_CHANCE = 0.25
 LEADER_PRIORITIES = (0, 1, 1, 2, 5)
@@ -64,6 +67,7 @@ class Features(NamedTuple):
     backup: bool = False
     priorities: bool = False
     conditions: Conditions | None = None
+    same_ids: bool = False
 
     def text(self) -> str:
         """For the story of a world."""
@@ -86,6 +90,8 @@ class Features(NamedTuple):
             parts.append("continuous backup")
         if self.priorities:
             parts.append("leader priorities")
+        if self.same_ids:
+            parts.append("colliding request IDs")
         if self.conditions is not None:
             parts.append(self.conditions.text())
         return ", ".join(parts)
@@ -105,10 +111,12 @@ def features_of(options: Options) -> Features:
         drawn.add(REFUSED_PORTS)
     if Random(f"priorities {options.seed}").random() < PRIORITIES_CHANCE:
         drawn.add(PRIORITIES)
+    if Random(f"same IDs {options.seed}").random() < SAME_IDS_CHANCE:
+        drawn.add(SAME_IDS)
     if options.features:
         drawn = set() if options.features == NONE else set(options.features.split(","))
-    known = {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, PRIORITIES, VERSIONS, BACKUP, CONDITIONS}
-    unknown = sorted(drawn - known)
+    by_chance = {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, PRIORITIES, SAME_IDS}
+    unknown = sorted(drawn - by_chance - {VERSIONS, BACKUP, CONDITIONS})
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if drawn >= {"v2", USERS}:
@@ -125,6 +133,7 @@ def features_of(options: Options) -> Features:
         BACKUP in drawn,
         PRIORITIES in drawn,
         draw_conditions(options.seed)._replace(memory_cap_bytes=0) if CONDITIONS in drawn else None,
+        SAME_IDS in drawn,
     )
 
 

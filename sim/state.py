@@ -124,6 +124,7 @@ class WorldState:
         slot.users = None if self.users is None else self.users.record
         slot.backups = self.backups
         slot.asks_versions = self.features.versions
+        slot.has_same_ids = self.features.same_ids
         slot.fragment_bytes = FRAGMENT_BYTES if self.features.slow_watchers else 0
         return slot
 

@@ -7,7 +7,7 @@ from itertools import accumulate
 from petcd.core.lease import LeaseNotFound, Lessor
 from petcd.core.member.apply import LEASE_REVOKE, Applier, Outcome
 from petcd.core.member.errors import TooManyRequests
-from petcd.core.member.member import Member
+from petcd.core.member.member import AppliedRequest, Member
 from petcd.core.raft.types import Entry, EntryType, Message
 from petcd.server.cycle.mailbox import Mailbox
 from petcd.server.cycle.pending_requests import PendingRequests
@@ -55,6 +55,15 @@ def _forwarded_twice_applied_twice() -> list[Patch]:
         return False
 
     return [Patch(Mailbox, "_is_copy", is_copy)]
+
+
+def _result_matched_by_id_alone() -> list[Patch]:
+    def deliver(self: PendingRequests, outcomes: list[AppliedRequest]) -> None:
+        for request_id, _, outcome in outcomes:
+            if request_id in self.by_id:
+                self.end(self.by_id[request_id], outcome)
+
+    return [Patch(PendingRequests, "deliver", deliver)]
 
 
 def _late_means_not_done() -> list[Patch]:
@@ -139,6 +148,14 @@ EXHIBITS = (
         DIVERGED,
         _forwarded_twice_applied_twice,
         options={"kinds": "bad-weather", "interval_s": 1.0},
+    ),
+    Exhibit(
+        "result matched by request ID alone",
+        "petcd 0.2.0 and 0.3.0",
+        "A client gets the result of another member's entry that has the same request ID.",
+        (*DIVERGED, "AssertionError"),
+        _result_matched_by_id_alone,
+        options={"features": "same-ids", "members": 3},
     ),
     Exhibit(
         "late means not done",

@@ -7,6 +7,7 @@ expect, and ignore others.
 
 import asyncio
 import io
+import itertools
 import json
 import shutil
 import threading
@@ -29,6 +30,7 @@ from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from petcd.client import methods
 from petcd.client.endpoint import parse_endpoint
+from petcd.core.cluster.ids import member_id
 from petcd.server.observability.log import Logger
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
@@ -501,7 +503,7 @@ def test_a_member_that_does_not_scrub_is_reported() -> None:
 
 
 class Released(Server):
-    """A member that runs petcd 0.1.0 from `source`."""
+    """A member that runs an earlier petcd release from `source`."""
 
     source: Path
 
@@ -526,6 +528,30 @@ def test_a_mixed_cluster_has_version_skew_and_checks_that_cannot_run(tmp_path: P
         until(
             command(old), lambda report: not {"disk", "network", "quota"} & reasons(report).keys()
         )
+
+
+def test_colliding_ids_are_reported_and_a_new_member_swaps_no_results(tmp_path: Path) -> None:
+    members = new, _, old = [*fresh_members(["petcd", etcd_kind("3.7")]), Released("petcd")]
+    old.source = extract_release(tmp_path, "src", version="0.3.0") / "src"
+    token = next(
+        token
+        for token in map(str, itertools.count())
+        if len({member_id([each.peer_url], token) & 0xFFFF for each in (new, old)}) == 1
+    )
+    for each in members:
+        each.flags = (f"--initial-cluster-token={token}",)
+
+    async def write_together() -> None:
+        for _ in range(60):
+            puts = (call(each, PUT, PutRequest(key=b"k").encode(), WAIT_S) for each in members)
+            responses = map(PutResponse.decode, await asyncio.gather(*puts))
+            assert len({each.header.revision for each in responses}) == len(members)
+            await asyncio.sleep(0.05)  # petcd 0.3.0 then takes its next ID from the clock.
+
+    with running(members):
+        for ask in (command(old), own_route(new)):
+            finding(ask, "member_ids_collide", "critical", old="bench")
+        asyncio.run(write_together())
 
 
 @pytest.mark.parametrize("series", ["3.5", "3.6", "3.7"])

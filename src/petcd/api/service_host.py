@@ -345,7 +345,11 @@ class Host(Protocol):
         ...
 
     def next_request_id(self) -> int:
-        """Return a request ID that is unique across the cluster and across restarts."""
+        """Return a request ID that this process has not used."""
+        ...
+
+    def next_lease_id(self) -> int:
+        """Return a lease ID that this process has not used. A grant fails if a lease has the ID."""
         ...
 
     def propose(

@@ -270,7 +270,11 @@ class Engine:
     def _assemble_requests(self, network: Network) -> None:
         config, loop = self._config, self._environment.loop
         ids = RequestIds(
-            member_id=self.member.id, wall_ns=self._environment.wall_ns, now_s=loop.time
+            member_id=self.member.id,
+            member_ids=lambda: [info.id for info in self.member.membership.members()],
+            wall_ns=self._environment.wall_ns,
+            now_s=loop.time,
+            randrange=self._environment.randrange,
         )
         self._connections = Connections(self.member, network, config.election_ms / 1000)
         pending = PendingRequests(

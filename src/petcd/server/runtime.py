@@ -103,8 +103,12 @@ class Runtime:
         return self._mailbox.expects_leader
 
     def next_request_id(self) -> int:
-        """Return a request ID that is unique across members and restarts."""
+        """Return a request ID that this process has not used."""
         return self._proposals.ids.take()
+
+    def next_lease_id(self) -> int:
+        """Return a lease ID that this process has not used."""
+        return self._proposals.ids.take_lease_id()
 
     def propose(
         self,

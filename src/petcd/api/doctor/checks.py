@@ -38,6 +38,8 @@ ROUND_TRIPS_PER_ELECTION_MIN = 10
 """etcd's tuning guide asks for an election timeout of at least ten round trips."""
 
 _ALARM = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)")
+# These releases match results to requests by an ID that has only 16 bits of the member ID.
+_SWAPPING_RELEASES = ("petcd 0.2.0", "petcd 0.3.0")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 Results = Iterator[Finding | Unchecked]
@@ -303,6 +305,12 @@ def _check_versions(survey: Survey, _: Options) -> Results:
     if len(by_version) > 1:
         versions = "; ".join(f"{name} ({_names(some)})" for name, some in by_version.items())
         yield _finding("version_skew", WARNING, versions=versions)
+    affected = [each for name in _SWAPPING_RELEASES for each in by_version.get(name, ())]
+    for ending in sorted({each.member.ID & 0xFFFF for each in affected if each.member.ID}):
+        similar = [each for each in survey.members if ending == each.member.ID & 0xFFFF]
+        if len(similar) > 1:
+            names = {"members": _names(similar), "old": _names(m for m in similar if m in affected)}
+            yield _finding("member_ids_collide", CRITICAL, None, ending=f"{ending:04x}", **names)
     yield from _gaps(survey.members, lambda each, facts: facts.etcd_version)
 
 

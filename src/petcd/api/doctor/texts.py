@@ -127,6 +127,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "The members run different versions: {versions}.",
         "Finish the upgrade or migration, one member at a time.",
     ),
+    "member_ids_collide": (
+        "The IDs of the members {members} all end in {ending}. With such IDs, petcd 0.2.0 and "
+        "0.3.0 can give a client the result of another client's write.",
+        "Upgrade {old} to petcd 0.4.0 or later now.",
+    ),
     "scrub_overdue": (
         "Member {member} has not verified its whole database for {age}.",
         "Check that --scrub-interval is not 0, and search the member's log for failed scrubs.",

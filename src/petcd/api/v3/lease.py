@@ -11,7 +11,7 @@ from petcd.api.v3.keep_alive import Renewals
 from petcd.api.v3.long_responses import Building, reply_in_steps
 from petcd.api.v3.proposing import propose_body
 from petcd.base.steps import StepBudget
-from petcd.core.lease import LeaseNotFound
+from petcd.core.lease import LeaseExists, LeaseNotFound
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE
 from petcd.core.member.errors import NoSpace
 from petcd.core.member.quota import LEASE_OVERHEAD_BYTES
@@ -31,7 +31,6 @@ from petcd.wire.lease import (
     LeaseTimeToLiveResponse,
 )
 
-_POSITIVE_IDS = (1 << 63) - 1
 # The cost of checking the permissions for one key or lease, in `StepBudget` items.
 _CHECK_ITEMS = 6
 
@@ -68,10 +67,21 @@ class LeaseService:
             host.raise_nospace()
             call.fail(*status_of(NoSpace()))
             return
-        while request.ID == 0:
-            request.ID = host.next_request_id() & _POSITIVE_IDS
         request.TTL = max(request.TTL, self._lessor.ttl_s_min)  # the leader's minimum may be lower
-        propose_body(host, call, LEASE_GRANT, request.encode(), self._respond_grant, call)
+        if request.ID:
+            propose_body(host, call, LEASE_GRANT, request.encode(), self._respond_grant, call)
+        else:
+            self._grant_new_id(call, request)
+
+    def _grant_new_id(self, call: Call, request: LeaseGrantRequest) -> None:
+        request.ID, context = self._host.next_lease_id(), (call, request)
+        propose_body(self._host, call, LEASE_GRANT, request.encode(), self._new_id_applied, context)
+
+    def _new_id_applied(self, context: tuple[Call, LeaseGrantRequest], outcome: object) -> None:
+        if isinstance(outcome, LeaseExists):  # Another client or member has chosen the same ID.
+            self._grant_new_id(*context)
+        else:
+            self._respond_grant(context[0], outcome)
 
     def _respond_grant(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, Exception):

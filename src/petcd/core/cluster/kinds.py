@@ -41,8 +41,8 @@ from petcd.core.cluster.ids import format_id
 #   `petcd.server.autopilot`). It applies log entries exactly as level 3 does.
 # * Level 5: in addition, the member probes its links for the leader, takes the learner limit from
 #   the entry that adds a learner, and records whether a removal was automatic.
-# * Level 6: in addition, the member takes the time of a proposal from the origin in the entry
-#   (see `petcd.server.cycle.request_ids`).
+# * Level 6: in addition, the member stamps its entries, and accepts only the results of its own
+#   entries (see `petcd.server.cycle.request_ids`).
 LEVEL = 6
 AUTOPILOT_LEVEL = 4
 RECONCILER_LEVEL = 5

@@ -163,8 +163,8 @@ class Applier:
         self.v2_access = V2Access(users, self.v2)
         self.now_s = 0.0
         self.is_unfinished = False  # Whether an entry is partly applied.
-        # Called with an entry's index and request ID before the entry changes anything.
-        self.before_entry: Callable[[int, int], None] | None = None
+        # Called with an entry's index and payload before the entry changes anything.
+        self.before_entry: Callable[[int, bytes], None] | None = None
         self._backend = backend
         self._who: Identity | None = None  # The current entry's user. None if auth is disabled.
         self._headroom_bytes = 0
@@ -222,7 +222,7 @@ class Applier:
         except DecodeError:
             return self._bare(Request.decode(data))
         if self.before_entry is not None:
-            self.before_entry(index, request_id)
+            self.before_entry(index, data)
         if field_number == TXN:
             return request_id, self._start(self._txn(request_id, body))
         if len(body) > LIGHT_BYTES:

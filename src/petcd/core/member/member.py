@@ -63,6 +63,8 @@ from petcd.wire.raftpb import ConfChange as WireConfChange
 NORMAL: Final = EntryType.NORMAL
 PROP: Final = MessageType.PROP
 VOTE: Final = MessageType.VOTE
+# An applied entry's request ID, its payload and its outcome.
+AppliedRequest = tuple[int, bytes, Outcome]
 
 
 class Member:
@@ -193,8 +195,8 @@ class Member:
         except ProposalDropped:
             raise NoLeader from None
 
-    def propose_conf_change(self, change: ConfChange) -> None:
-        """Propose a Raft configuration change. Raises NoLeader.
+    def propose_conf_change(self, change: ConfChange, stamp: bytes = b"") -> None:
+        """Propose a Raft configuration change, whose entry ends with `stamp`. Raises NoLeader.
 
         As in etcd's Raft, a change is dropped without an error if another change is still pending.
         The leader also drops a change if the voters have changed since the change was checked for
@@ -203,7 +205,7 @@ class Member:
         if self._is_outdated(change.context):
             return
         try:
-            self.node.propose_conf_change(change)
+            self.node.propose_conf_change(change, stamp)
         except ProposalDropped:
             raise NoLeader from None
 
@@ -319,14 +321,14 @@ class Member:
 
     def apply_some(
         self, now_s: float, stopwatch_s: Callable[[], float], until_s: float
-    ) -> list[tuple[int, Outcome]]:
+    ) -> list[AppliedRequest]:
         """Apply queued entries until `stopwatch_s` passes `until_s`, or advance one large entry.
 
-        A call always makes progress. Returns (request ID, outcome) for each request that it
-        completed, in Raft log order. A lease that these entries grant starts at `now_s`.
+        A call always makes progress. Returns the requests that it completed, in Raft log order. A
+        lease that these entries grant starts at `now_s`.
         """
         assert self.has_unapplied
-        outcomes: list[tuple[int, Outcome]] = []
+        outcomes: list[AppliedRequest] = []
         start = self._position
         if self._unfinished is not None:
             self._resume(outcomes)
@@ -343,7 +345,7 @@ class Member:
 
     def _apply(
         self,
-        outcomes: list[tuple[int, Outcome]],
+        outcomes: list[AppliedRequest],
         now_s: float,
         stopwatch_s: Callable[[], float],
         until_s: float,
@@ -361,7 +363,7 @@ class Member:
                 if isinstance(outcome, Unfinished):
                     self._unfinished = (request_id, outcome)
                     return
-                outcomes.append((request_id, outcome))
+                outcomes.append((request_id, entry.data, outcome))
             else:
                 self._first_commit_term = entry.term
                 self._follow_leadership(now_s)
@@ -369,18 +371,18 @@ class Member:
             if self._position == end or stopwatch_s() > until_s:
                 return
 
-    def _resume(self, outcomes: list[tuple[int, Outcome]]) -> None:
+    def _resume(self, outcomes: list[AppliedRequest]) -> None:
         """Run one step of the half-applied entry."""
         assert self._unfinished is not None
         request_id, unfinished = self._unfinished
         try:
             next(unfinished.steps)
         except StopIteration as end:
-            outcomes.append((request_id, end.value))
+            outcomes.append((request_id, self._committed[self._position].data, end.value))
             self._unfinished = None
             self._position += 1
 
-    def _apply_conf_change(self, entry: Entry) -> tuple[int, Outcome]:
+    def _apply_conf_change(self, entry: Entry) -> AppliedRequest:
         assert entry.type == EntryType.CONF_CHANGE, entry.type
         wire = WireConfChange.decode(entry.data)
         change = ConfChange(wire.type, wire.node_id, wire.context or b"", wire.id)
@@ -389,12 +391,12 @@ class Member:
             change_membership(self.membership, change)
         except ChangeRejected as rejection:
             self.node.apply_conf_change(ConfChange(change.type, 0, b"", change.id))
-            return change.id, without_frames(rejection)
+            return change.id, entry.data, without_frames(rejection)
         self.applier.timeline.follow(change)
         state = self.node.apply_conf_change(change)
         self._update_sole_voter()
         save_conf_state(self._backend, state)
-        return change.id, self.membership.members()
+        return change.id, entry.data, self.membership.members()
 
     def _update_sole_voter(self) -> None:
         """Update `is_sole_voter`, which is true if this member is the only voter.

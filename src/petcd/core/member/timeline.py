@@ -9,9 +9,9 @@ A new timeline is *pending* while no member of the cluster has ever started, whi
 bootstrapping and after every kind of restore or recovery. A timeline is also pending after
 --force-new-cluster has removed a member. The next entry in which a member publishes its attributes
 starts the pending timeline. A member publishes before it serves clients. The ID is derived from
-that entry's request ID, which contains the time at which the member started. The ID therefore comes
-from the Raft log: members that were restored separately agree on it, and two restores of one
-snapshot get different IDs.
+that entry's request ID, which consists of the time in milliseconds and 24 random bits. The ID
+therefore comes from the Raft log: members that were restored separately agree on it, and two
+restores of one snapshot get different IDs unless both the clock and the random bits repeat.
 
 A cluster without the row uses its cluster ID. The row is absent if the first member to publish was
 etcd or a petcd release without timelines. A member that applied the first publication with such a

@@ -153,14 +153,14 @@ class RawNode:
         entries = [Entry(EntryType.NORMAL, 0, 0, data) for data in payloads]
         step(r, Message(MessageType.PROP, from_=r.id, entries=entries))
 
-    def propose_conf_change(self, change: ConfChange | ConfChangeV2) -> None:
-        """Propose a configuration change. May raise `ProposalDropped`.
+    def propose_conf_change(self, change: ConfChange | ConfChangeV2, suffix: bytes = b"") -> None:
+        """Propose a configuration change, with the protobuf fields `suffix` appended to the entry.
 
         If the change is not allowed yet, for example because an earlier change is unapplied, the
-        leader appends an empty entry instead and reports no error.
+        leader appends an empty entry instead and reports no error. May raise `ProposalDropped`.
         """
         kind, data = encode_conf_change(change)
-        step(self.raft, Message(MessageType.PROP, entries=[Entry(kind, data=data)]))
+        step(self.raft, Message(MessageType.PROP, entries=[Entry(kind, data=data + suffix)]))
 
     def apply_conf_change(self, change: ConfChange | ConfChangeV2) -> ConfState:
         """Apply a committed configuration change and return the resulting configuration.

@@ -20,8 +20,9 @@ class Moment:
         applied_ms: When the member noted this moment.
         current_ms: All entries that were committed before this time had been applied at the
             previous moment. 0 if the member has not confirmed that it is up to date.
-        proposed_ms: The latest proposal time of the entries since the previous moment. 0 if some
-            member runs a release whose request IDs lack that time.
+        proposed_ms: The latest proposal time of the entries since the previous moment. 0 if one of
+            them has no stamp.
+        spread_ms: By how much the earliest of those proposal times precedes the latest.
     """
 
     index: int
@@ -29,6 +30,7 @@ class Moment:
     applied_ms: int
     current_ms: int
     proposed_ms: int
+    spread_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +70,7 @@ class Base:
 
     Attributes:
         view: The database at that moment. The receiver must close the view.
-        entries: The most recent applied Raft entries, if their request IDs contain proposal times.
+        entries: The most recent applied Raft entries.
         size_bytes: The size of the database.
     """
 

@@ -13,14 +13,12 @@ from collections.abc import Callable
 from typing import Protocol
 
 from petcd.base.scheduler import BACKGROUND
-from petcd.core.cluster.kinds import level_of
 from petcd.core.member.timeline import PENDING
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.raft.types import Entry
 from petcd.server.backup.batches import Base, Batch, Moment
-from petcd.server.backup.recorder import Recorder
+from petcd.server.backup.recorder import Recorder, Span
 from petcd.server.backup.shared_view import SharedView
-from petcd.server.cycle.request_ids import PROPOSAL_TIME_LEVEL, proposal_ms
 from petcd.server.engine import Engine
 from petcd.server.process.loop_and_clocks import Environment, Handle
 from petcd.storage.journal import Journal
@@ -82,7 +80,6 @@ class Capture:
         self._awaits_commit = False
         self._views: dict[SharedView, tuple[int, float]] = {}  # its reads, and since when
         self._current_ms = 0
-        self._had_proposal_times = False
         self._read_due_s: float | None = 0.0  # None while a read is running
         self._hash_due_s: float | None = 0.0  # None while a hash is running
         self._hashed_revision = 0
@@ -163,7 +160,6 @@ class Capture:
 
     def _begin(self, view: SharedView) -> None:
         self._timeline_id = self._member.timeline_id
-        self._had_proposal_times = self._has_proposal_times()
         recorder = self._recorder = Recorder(self._member, self._emit)
         self._backend.journal = recorder.journal
         self._member.applier.before_entry = recorder.before_entry
@@ -187,7 +183,7 @@ class Capture:
             ),
             compact_revision=store.compact_revision,
             view=view,
-            entries=self._recent_entries() if self._has_proposal_times() else [],
+            entries=self._recent_entries(),
             size_bytes=self._backend.size_in_use(),
         )
 
@@ -196,28 +192,21 @@ class Capture:
         first = max(log.first_index(), end - BASE_ENTRIES_MAX)
         return log.entries(first, end) if first < end <= log.last_index() + 1 else []
 
-    def _has_proposal_times(self) -> bool:
-        """Return whether all members keep the time in their request IDs current."""
-        own_kind = self._member.membership.kind_of(self._member.id) or ""
-        return self._engine.gate.is_open and level_of(own_kind) >= PROPOSAL_TIME_LEVEL
-
     def _cut(self) -> None:
         if self._recorder is not None:
             self._recorder.cut()
 
     def _emit(
-        self, writes: Journal, revisions: list[int], index: int, revision: int, request_id: int
+        self, writes: Journal, revisions: list[int], index: int, revision: int, span: Span
     ) -> None:
         assert self._recorder is not None
         is_complete = not self._recorder.journal.is_broken and self._sink.is_open()
         if not is_complete or self._member.timeline_id != self._timeline_id:
             self._end()
             return
-        now_ms, has_times = self._now_ms(), self._has_proposal_times()
-        is_timed = request_id and has_times and self._had_proposal_times
-        self._had_proposal_times = has_times
-        proposed_ms = proposal_ms(request_id, now_ms) if is_timed else 0
-        moment = Moment(index, revision, now_ms, self._current_ms, proposed_ms)
+        first_ms, last_ms = span if span[0] else (0, 0)
+        now_ms = self._now_ms()
+        moment = Moment(index, revision, now_ms, self._current_ms, last_ms, last_ms - first_ms)
         self._sink.add(Batch(writes, revisions, moment))
 
     def _end(self) -> None:

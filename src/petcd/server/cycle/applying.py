@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from petcd.core.member import Member
-from petcd.core.member.apply import Outcome
+from petcd.core.member.member import AppliedRequest
 from petcd.core.mvcc.revision import Change
 from petcd.core.raft.types import Entry
 from petcd.server.cycle.pending_requests import PendingRequests
@@ -101,7 +101,7 @@ class Applying:
                 return True
         return False
 
-    def _deliver(self, outcomes: list[tuple[int, Outcome]]) -> None:
+    def _deliver(self, outcomes: list[AppliedRequest]) -> None:
         pending = self._pending
         took_s = self._stopwatch_s() - self._started_s
         if took_s > self._slow_apply_s:

@@ -194,8 +194,7 @@ class LinearReads:
 
     def _ask(self, now_s: float) -> None:
         self._asked_id = self._ids.take()
-        request = self._asked_id.to_bytes(8, "big")
-        self._asking[-1].requests.append(request)
+        self._asking[-1].requests.append(self._ids.read_context(self._asked_id))
         self._asked_s = now_s
         self._leader_id = self._member.leader_id
         self._member.node.read_index(request)

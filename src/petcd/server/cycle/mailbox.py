@@ -8,7 +8,7 @@ Incoming messages wait for the next Raft cycle (one batch of messages, proposals
 
 The network may deliver a late duplicate of a message. Raft tolerates duplicates, except that a
 forwarded proposal would be applied twice. Forwarded proposals are therefore deduplicated by the
-sender and the ID of the first request in the message.
+sender, and the request ID and the stamp of the first entry in the message.
 
 This module does not schedule cycles and has no sockets. Source: Raft dissertation, sections 3.8
 (what must be durable) and 10.2.1 (a leader may replicate in parallel with its own write).
@@ -39,6 +39,7 @@ from petcd.server.peers.network import Network
 from petcd.server.snapshots.receiver import SnapshotReceiver
 from petcd.server.snapshots.sender import SnapshotSender
 from petcd.wire.codec import DecodeError
+from petcd.wire.stamp import STAMP_BYTES
 
 # The maximum number of incoming Raft messages that wait in the inbox. The inbox fills only if this
 # member stalls. Further messages are then dropped, and the sender's Raft resends them.
@@ -92,7 +93,7 @@ class Mailbox:
         self._acknowledged = (0, 0)  # the term and index of the last acknowledgement
         self._held: list[Message] = []
         self._reports: list[tuple[int, int | None]] = []
-        self._forwarded: OrderedDict[tuple[int, int], None] = OrderedDict()
+        self._forwarded: OrderedDict[tuple[int, int, bytes], None] = OrderedDict()
 
     # -- network events ---------------------------------------------------------------------------
 
@@ -234,7 +235,7 @@ class Mailbox:
     def _is_copy(self, message: Message) -> bool:
         """Whether this batch of forwarded proposals is a duplicate."""
         request_id = _request_id(message)
-        name = (message.from_, request_id)
+        name = (message.from_, request_id, message.entries[0].data[-STAMP_BYTES:])
         if not request_id:
             return False
         if name in self._forwarded:

@@ -22,6 +22,7 @@ from petcd.base.scheduler import RAFT, Scheduler
 from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.core.member.apply import LEASE_GRANT, PUT, TXN, V2, Outcome, is_removal
 from petcd.core.member.errors import Stopped, TimedOutByLeaderFailure, TooManyRequests
+from petcd.core.member.member import AppliedRequest
 from petcd.core.member.quota import txn_cost
 from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Lane, Proposal, ProposalQueue
 from petcd.wire.codec import DecodeError
@@ -108,6 +109,7 @@ class PendingRequests:
 
     def track(self, proposal: Proposal) -> None:
         """Wait for the outcome of a proposal, without queueing the proposal."""
+        assert proposal.id not in self.by_id, proposal.id
         self.by_id[proposal.id] = proposal
 
     def forget(self, proposal: Proposal) -> None:
@@ -122,12 +124,16 @@ class PendingRequests:
         self.forget(proposal)
         proposal.finish(proposal.context, outcome)
 
-    def deliver(self, outcomes: list[tuple[int, Outcome]]) -> None:
-        """Pass on the outcomes of applied entries that this member is waiting for."""
+    def deliver(self, outcomes: list[AppliedRequest]) -> None:
+        """Pass on the outcomes of the applied entries that this process proposed.
+
+        Another member or an earlier process can have used the same request ID, even for the same
+        request. Only a proposal that has reached Raft has a stamp, which tells such entries apart.
+        """
         by_id = self.by_id
-        for request_id, outcome in outcomes:
+        for request_id, data, outcome in outcomes:
             proposal = by_id.get(request_id)
-            if proposal is not None:
+            if proposal is not None and proposal.stage == PROPOSED and proposal.data == data:
                 self.end(proposal, outcome)
 
     # -- failures ----------------------------------------------------------------------------------

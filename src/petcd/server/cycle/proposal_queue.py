@@ -60,7 +60,7 @@ class Proposal:
     """A request on its way through the Raft log.
 
     Attributes:
-        data: The entry's payload.
+        data: The entry's payload. Once the stage is PROPOSED, the payload ends with a stamp.
         finish: Called once, as `finish(context, outcome)`.
         caller: The call or HTTP responder that waits for the outcome, or None.
         lane: None for a proposal that bypasses the queue.

@@ -6,7 +6,8 @@ expired lease, goes directly into the leader's own log and is never forwarded.
 
 As in etcd, requests stay queued while there is no leader, because a leader may be elected before
 they time out. A request whose caller has gone is dropped instead of being proposed.
-`pending_requests` tracks all three kinds until their outcome is known.
+`pending_requests` tracks all three kinds until their outcome is known. Every entry gets a stamp as
+it is passed to Raft (see `request_ids`).
 """
 
 from contextlib import suppress
@@ -17,6 +18,7 @@ from petcd.base.scheduler import CallerGone
 from petcd.core.cluster import kinds
 from petcd.core.member import Member
 from petcd.core.member.errors import NoLeader, Stopped, V2NotWritable
+from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange
 from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.pending_requests import PendingRequests
@@ -123,14 +125,14 @@ class Proposals:
         The outcome is NoLeader if this member is not the leader.
         """
         try:
-            self._append([data])
+            (stamped,) = self._append([data])
         except (NoLeader, Stopped) as rejection:
             finish(context, rejection)
             return
         proposal = self._new(request_id, data, finish, context, None)
         self.pending.track(proposal)
         self._follow_leader()
-        self._mark_proposed(proposal)
+        self._mark_proposed(proposal, stamped)
 
     def _new(
         self,
@@ -144,13 +146,21 @@ class Proposals:
             request_id, data, finish=finish, context=context, caller=caller, arrived_s=self._now_s()
         )
 
-    def _append(self, payloads: list[bytes]) -> None:
+    def _append(self, payloads: list[bytes]) -> list[bytes]:
         if self._trigger.is_stopped:
             raise Stopped
         if not self._member.is_leader:
             raise NoLeader
-        self._member.propose(payloads)  # raises NoLeader during a leadership transfer
+        stamped = self._propose_stamped(payloads)  # raises NoLeader during a leadership transfer
         self._trigger.request()
+        return stamped
+
+    def _propose_stamped(self, payloads: list[bytes]) -> list[bytes]:
+        """Pass payloads to Raft, and return them with their stamps. Raises NoLeader."""
+        stamp = self.ids.stamp()
+        stamped = [data + stamp for data in payloads]
+        self._member.propose(stamped)
+        return stamped
 
     # -- in a Raft cycle ---------------------------------------------------------------------------
 
@@ -179,9 +189,9 @@ class Proposals:
         batch = self._take_batch()
         try:
             if batch:
-                member.propose([proposal.data for proposal in batch])
-                for proposal in batch:
-                    self._mark_proposed(proposal)
+                stamped = self._propose_stamped([proposal.data for proposal in batch])
+                for position, proposal in enumerate(batch):
+                    self._mark_proposed(proposal, stamped[position])
                 batch = []
             self._flush_changes()
         except NoLeader:
@@ -214,12 +224,14 @@ class Proposals:
         while self._changes:
             change, proposal = self._changes[0]
             if proposal.stage != DONE:
-                self._member.propose_conf_change(change)
-                self._mark_proposed(proposal)
+                stamp = self.ids.stamp()
+                self._member.propose_conf_change(change, stamp)
+                self._mark_proposed(proposal, encode_conf_change(change)[1] + stamp)
             del self._changes[0]
 
-    def _mark_proposed(self, proposal: Proposal) -> None:
+    def _mark_proposed(self, proposal: Proposal, stamped: bytes) -> None:
         assert proposal.stage < PROPOSED, (proposal.id, proposal.stage)
+        proposal.data = stamped
         proposal.stage, proposal.leader_number = PROPOSED, self._leader_number
 
     # -- timeouts and leader changes ---------------------------------------------------------------

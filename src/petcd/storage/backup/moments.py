@@ -22,6 +22,9 @@ from petcd.storage.backup.records import Mark, Run
 
 PRECISION_MS: Final = 1000
 """A resolved state was current at most this long before the requested time."""
+LOOKAHEAD_MS: Final = 600_000
+"""How far past the next change the marks are read. A writer that dates changes by another member's
+clock learns only from later changes that this clock was ahead."""
 
 
 class _Reading(NamedTuple):
@@ -29,7 +32,7 @@ class _Reading(NamedTuple):
 
     Attributes:
         state: The last state that was recorded by then.
-        rival: The next state, if that state may have been reached by then too.
+        rival: The first later state that may have been reached by then too.
         limit: The last state that can have existed shortly after the time, if the run knows.
         is_direct: Whether the run had begun by then.
     """
@@ -98,7 +101,8 @@ def _read(
         marks.append(_last_mark(branch, before, keys))
     if not marks and time_ms < run.began_ms and before is not None:
         return None
-    # Read on until a change is known to be later. Only marks without a gap between them count.
+    # Read on until the changes are known to be later. Only marks without a gap between them count.
+    later_ms = None
     for file in sorted(files[position:], key=lambda file: (file.start.index, file.end)):
         if marks and file.start.index > marks[-1].index:
             found = [] if file.is_snapshot else _marks(branch, file, keys)
@@ -111,7 +115,9 @@ def _read(
             marks += [one for one in found if not marks or one.index >= marks[-1].index]
         if not marks or marks[0].time_ms > time_ms:
             return None
-        if _earliest_ms(marks[-1]) > time_ms + PRECISION_MS:
+        if later_ms is None and _earliest_ms(marks[-1]) > time_ms + PRECISION_MS:
+            later_ms = _earliest_ms(marks[-1])
+        if later_ms is not None and marks[-1].time_ms > later_ms + LOOKAHEAD_MS:
             break
     if time_ms > known_ms + PRECISION_MS:
         return None
@@ -121,15 +127,16 @@ def _read(
 def _reading(marks: list[Mark], time_ms: int, known_ms: int, run: Run) -> _Reading:
     """Interpret consecutive marks, the last of which was still current at `known_ms`."""
     state = max(mark for mark in marks if mark.time_ms <= time_ms)
-    after = next((mark for mark in marks if _is_after(mark, state)), None)
-    rival = after if after and 0 < after.earliest_ms < time_ms - PRECISION_MS else None
+    later = [mark for mark in marks if _is_after(mark, state)]
+    after = next(iter(later), None)
+    rival = next((mark for mark in later if 0 < mark.earliest_ms < time_ms - PRECISION_MS), None)
     if time_ms < run.began_ms:
         # A pause before a run may really be a clock that was set ahead. Only a time between two
         # changes that the run has dated by their proposals is certain.
         parent = parse_name(run.parent)
         is_own = parent is None or state.index > parent.end.index
         if not (is_own and after and 0 < after.earliest_ms < run.began_ms):
-            rival = after or state
+            rival = rival or after or state
     limit = max(mark for mark in marks if _earliest_ms(mark) <= time_ms + PRECISION_MS)
     has_limit = known_ms > time_ms + PRECISION_MS
     return _Reading(state, rival, limit if has_limit else None, run.began_ms <= time_ms)

@@ -15,7 +15,7 @@ from importlib.util import find_spec
 HOT: dict[str, tuple[str, ...]] = {
     "base": ("memory_budget", "scheduler", "steps", "task_start"),
     "base/go_text": ("json_strings",),
-    "wire": ("varint", "walking", "stepwise"),
+    "wire": ("varint", "walking", "stepwise", "stamp"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
     "core/auth": ("access", "key_ranges", "permissions", "simple_tokens"),
     "core/member": ("apply", "member", "meta", "quota"),

@@ -42,6 +42,7 @@ from petcd.wire.codec import skip_field
 from petcd.wire.internal import InternalRaftRequest, RequestHeader
 from petcd.wire.kv import KeyValue, PutRequest
 from petcd.wire.raftpb import Entry
+from petcd.wire.stamp import is_stamp_at
 from petcd.wire.varint import SIGN_64, DecodeError, read_varint, svarint, uvarint
 from petcd.wire.walking import bytes_text, text_bytes
 from petcd.wire.walpb import Record
@@ -423,7 +424,7 @@ def parse_internal(data: bytes) -> tuple[int, int, bytes]:
     """
     size = len(data)
     # Fast path: the message consists of one request field (numbered 2 to 11, and shorter than 16
-    # KiB), followed by a header that contains only the request ID.
+    # KiB), a header that contains only the request ID, and possibly a stamp.
     if size > 2 and 0x10 < data[0] < 0x60 and data[0] & 7 == _LENGTH_TYPE:
         length = data[1]
         pos = 2
@@ -436,28 +437,30 @@ def parse_internal(data: bytes) -> tuple[int, int, bytes]:
             and size - end > 4
             and data[end] == 0xA2
             and data[end + 1] == 0x06
-            and data[end + 2] == size - end - 3
+            and 1 < data[end + 2] < 128
             and data[end + 3] == _ID_TAG
         ):
-            request_id = _last_id(data, end + 4)
-            if request_id:
-                return request_id, data[0] >> 3, data[pos:end]
+            stop = end + 3 + data[end + 2]
+            if stop == size or is_stamp_at(data, stop):
+                request_id = _last_id(data, end + 4, stop)
+                if request_id:
+                    return request_id, data[0] >> 3, data[pos:end]
     old_id, header, number, body = _split_internal(data)
     if not old_id and header:
         old_id = RequestHeader.decode(header).ID
     return old_id, number, body
 
 
-def _last_id(data: bytes, pos: int) -> int:
-    """Decode the varint at ``pos`` if it ends exactly at the end of ``data``, or else return 0."""
-    rest = data[pos + 2 :]
+def _last_id(data: bytes, pos: int, stop: int) -> int:
+    """Decode the varint at ``pos`` if it ends exactly at ``stop``, or else return 0."""
+    rest = data[pos + 2 : stop]
     high_bits = _id_high_bits.get(rest)
     if high_bits is not None and data[pos] & data[pos + 1] > 127:
         return high_bits + (data[pos] & 127 | (data[pos + 1] & 127) << 7)
-    if data[-1] > 127:
+    if data[stop - 1] > 127:
         return 0
     request_id, after = read_varint(data, pos)
-    if after != len(data):
+    if after != stop:
         return 0
     if rest:
         if len(_id_high_bits) >= _ID_HIGH_BITS_MAX:
@@ -480,8 +483,8 @@ def parse_signed(data: bytes) -> tuple[int, int, bytes, str, int]:
     results of ``parse_internal`` and ``parse_internal_header``.
     """
     size = len(data)
-    # Fast path: the message consists of one short request field (numbered 2 to 11), followed by a
-    # header that contains the request ID, the username and the auth revision.
+    # Fast path: the message consists of one short request field (numbered 2 to 11), a header that
+    # contains the request ID, the username and the auth revision, and possibly a stamp.
     if size > 2 and 0x10 < data[0] < 0x60 and data[0] & 7 == _LENGTH_TYPE:
         length = data[1]
         start = 2
@@ -493,7 +496,7 @@ def parse_signed(data: bytes) -> tuple[int, int, bytes, str, int]:
             length < 16384
             and size - end > 4
             and data[end : end + 2] == b"\xa2\x06"
-            and data[end + 2] == size - end - 3
+            and data[end + 2] < 128
             and data[end + 3] == _ID_TAG
         ):
             try:
@@ -501,7 +504,8 @@ def parse_signed(data: bytes) -> tuple[int, int, bytes, str, int]:
                 name_end = pos + 2 + data[pos + 1]
                 if data[pos] == 0x12 and data[pos + 1] < 128 and data[name_end] == 0x18:
                     revision, after = read_varint(data, name_end + 1)
-                    if after == size:
+                    is_last = after == size or is_stamp_at(data, after)
+                    if is_last and after == end + 3 + data[end + 2]:
                         username = bytes_text(data[pos + 2 : name_end])
                         return request_id, data[0] >> 3, data[start:end], username, revision
             except IndexError:

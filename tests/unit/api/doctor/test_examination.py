@@ -89,6 +89,27 @@ def test_members_that_only_the_command_cannot_reach_are_not_a_lost_quorum() -> N
     assert report_of(source).status == "warning"
 
 
+@pytest.mark.parametrize(
+    ("versions", "advice"),
+    [
+        (("0.3.0", "0.2.0", "0.3.0"), "Upgrade m1, m2 to"),
+        (("0.4.0", "0.3.0", "0.4.0"), "Upgrade m2 to"),
+        (("0.4.0", "0.4.0", "0.3.0"), None),
+    ],
+)
+def test_colliding_member_ids_are_critical_while_an_affected_release_runs(versions, advice) -> None:
+    source = Scripted([5] * 3, [5] * 3, equal)
+    for each, member_id, version in zip(
+        source.members, (0x10AB, 0x7710AB, 3), versions, strict=True
+    ):
+        each.member.ID, each.facts.petcd_version = member_id, version
+    found = list(CHECKS["versions"](Survey(source.members), Options()))
+    collisions = [each for each in found if getattr(each, "code", "") == "member_ids_collide"]
+    assert [(each.severity, advice in each.advice) for each in collisions] == (
+        [("critical", True)] if advice else []
+    )
+
+
 def test_hashes_with_different_compaction_points_are_never_compared() -> None:
     report = report_of(Scripted([5] * 3, [5] * 3, lambda n, revision: KeyHash(5, n, n)))
     assert codes(report) == [] and "hashes" not in report.passed

@@ -98,7 +98,8 @@ class Rig:
                 self.hard_state = ready.hard_state
             self.member.complete(ready, self.now_s)
             while self.member.has_unapplied:
-                self.outcomes.update(self.member.apply_some(self.now_s, lambda: 0.0, 0.0))
+                applied = self.member.apply_some(self.now_s, lambda: 0.0, 0.0)
+                self.outcomes.update((number, outcome) for number, _, outcome in applied)
 
     def request(self, field_number: int, message: Message, user: str = "") -> object:
         """Take one request through the log; its outcome. `user` is identified as of now."""

@@ -58,7 +58,7 @@ class Rig:
             loop=self.loop,
             member=self.member,
             trigger=SimpleNamespace(is_stopped=False, request=lambda: None),
-            ids=SimpleNamespace(take=itertools.count(1).__next__),
+            ids=SimpleNamespace(take=itertools.count(1).__next__, read_context=b"%d".__mod__),
             serving=ReadServing(self.member, self.scheduler, pytest.fail),
             request_timeout_s=7.0,
             slow_requests=self.slow_requests,

@@ -61,7 +61,9 @@ class Rig:
         self.queue.widen()
         batch = self.queue.take_batch()
         self.queue.applied(is_lagging)
-        self.pending.deliver([(proposal.id, None) for proposal in batch])
+        for proposal in batch:
+            proposal.stage = PROPOSED
+        self.pending.deliver([(proposal.id, proposal.data, None) for proposal in batch])
         return batch
 
 

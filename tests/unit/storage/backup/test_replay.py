@@ -130,6 +130,19 @@ def test_a_time_among_changes_of_unknown_time_is_rejected(tmp_path: Path) -> Non
     assert raised.value.candidates == [("t", 0), ("t", 50)]
 
 
+def test_a_time_before_a_change_that_a_later_file_contradicts_is_rejected(tmp_path: Path) -> None:
+    backup = Backup(tmp_path, HISTORY)
+    backup.snapshot(0)
+    ahead = Mark(50, 2, START_MS + 25_000, earliest_ms=START_MS + 25_000)
+    contradiction = Mark(60, 3, START_MS + 40_000, earliest_ms=START_MS + 500)
+    for start, mark in ((HISTORY[0].mark, ahead), (ahead, contradiction)):
+        segment = backup.writer.segment(start.position)
+        segment.mark(mark)
+        segment.finish()
+    with pytest.raises(Ambiguous, match="at unknown times"):
+        assert_restores(tmp_path, at_time(120), HISTORY[0])
+
+
 def test_everything_before_a_corrupt_file_is_restorable(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     backup.snapshot(0)

@@ -17,6 +17,7 @@ from petcd.wire.fast.hot_responses import HeaderFields, key_response
 from petcd.wire.header import ResponseHeader
 from petcd.wire.internal import InternalRaftRequest, RequestHeader
 from petcd.wire.kv import Event, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse
+from petcd.wire.stamp import STAMP_BYTES, encode_stamp, is_stamp_at, proposal_ms
 from petcd.wire.v2request import Request
 from petcd.wire.walpb import Record
 from petcd.wire.watch import WatchResponse
@@ -291,6 +292,16 @@ def test_every_request_is_wrapped_for_the_log(
     assert hot.parse_internal_header(data) == (request_id, username, auth_revision)
     signed = (request_id, f.number, body.encode(), username, auth_revision)
     assert hot.parse_signed(data) == signed
+    stamped = data + encode_stamp(bytes(range(16)), 1234)
+    assert hot.parse_internal(stamped) == signed[:3] and hot.parse_signed(stamped) == signed
+    assert (proposal_ms(stamped), proposal_ms(data)) == (1234, 0)
+
+
+def test_a_value_that_resembles_a_stamp_gives_no_proposal_time() -> None:
+    header_bytes = len(hot.internal_put(7, b"")) - 2
+    value = encode_stamp(bytes(16), 1234)[:-header_bytes]
+    data = hot.internal_put(7, hot.PutRequest(key=b"k", value=value).encode())
+    assert is_stamp_at(data, len(data) - STAMP_BYTES) and proposal_ms(data) == 0
 
 
 def test_an_entry_without_a_known_request_has_number_0() -> None:

@@ -1,0 +1,48 @@
+"""The stamp at the end of a Raft entry, which records who proposed the entry, and when.
+
+    field 2047, 22 bytes: member ID (8), process ID (8), time in Unix milliseconds (6); big endian
+
+The stamp is the last protobuf field of an InternalRaftRequest, a bare v2 request or a ConfChange.
+etcd and petcd before 0.4.0 skip it as an unknown field, and write no stamps. Applying an entry
+never depends on the stamp. `petcd.server.cycle.request_ids` explains what the stamp guarantees.
+"""
+
+from typing import Final
+
+from petcd.wire.codec import skip_field
+from petcd.wire.varint import DecodeError, read_varint
+
+STAMP_BYTES: Final = 25
+_START: Final = b"\xfa\x7f\x16"  # the field's tag and length
+_TIME_BYTES: Final = 6
+_TIME_MS_MAX: Final = (1 << 48) - 1
+
+
+def encode_stamp(origin: bytes, time_ms: int) -> bytes:
+    """Return the stamp to append to an entry. `origin` is the member ID and the process ID."""
+    return _START + origin + min(max(time_ms, 0), _TIME_MS_MAX).to_bytes(_TIME_BYTES, "big")
+
+
+def is_stamp_at(data: bytes, position: int) -> bool:
+    """Whether the rest of `data`, from the field boundary `position` on, is a stamp."""
+    return (
+        len(data) - position == STAMP_BYTES
+        and data[position] == 0xFA
+        and data[position + 1] == 0x7F
+        and data[position + 2] == 0x16
+    )
+
+
+def proposal_ms(data: bytes) -> int:
+    """Return the time in the stamp of an entry's payload, or 0 if the payload has no stamp."""
+    start = len(data) - STAMP_BYTES
+    if start < 0 or not is_stamp_at(data, start):
+        return 0
+    position = 0
+    try:
+        while position < start:  # A client's value could resemble a stamp.
+            tag, position = read_varint(data, position)
+            position = skip_field(data, position, len(data), tag)
+    except (DecodeError, IndexError):
+        return 0
+    return int.from_bytes(data[-_TIME_BYTES:], "big") if position == start else 0
