@@ -194,7 +194,8 @@ class LinearReads:
 
     def _ask(self, now_s: float) -> None:
         self._asked_id = self._ids.take()
-        self._asking[-1].requests.append(self._ids.read_context(self._asked_id))
+        request = self._ids.read_context(self._asked_id)
+        self._asking[-1].requests.append(request)
         self._asked_s = now_s
         self._leader_id = self._member.leader_id
         self._member.node.read_index(request)
