@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from petcd.server.backup.continuity import AuthChecksum
-from petcd.storage.backup import ancestry, moments
+from petcd.storage.backup import ancestry, moments, writing
 from petcd.storage.backup.catalog import Timeline, read_catalog
 from petcd.storage.backup.clock import WallClock
 from petcd.storage.backup.housekeeping import Housekeeper
@@ -40,6 +40,7 @@ BUGS = {
     "times before a clock step are trusted": Patch(moments, "_shifts_ms", lambda branch: {}),
     "a broken chain goes unnoticed": Patch(Housekeeper, "is_broken", lambda self, index: False),
     "retention covers other clusters": Patch(Housekeeper, "_expire", _expire_all),
+    "any key may write": Patch(writing, "check_writer_keys", lambda directory, name, keys: None),
 }
 # The search for these bugs uses only the disturbance that reveals them, which takes fewer seeds.
 REVEALED_BY = {
@@ -48,4 +49,5 @@ REVEALED_BY = {
     "the agent continues any cluster": "wipe",
     "a broken chain goes unnoticed": "damage",
     "retention covers other clusters": "other_cluster",
+    "any key may write": "wrong_key",
 }

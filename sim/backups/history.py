@@ -6,12 +6,14 @@ import os
 import shutil
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from random import Random
+from unittest.mock import patch
 
 from petcd.core.member.timeline import TIMELINE_KEY
+from petcd.storage.backup import writing
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import BackupError
 from petcd.storage.backup.names import WATCH_WRITER
@@ -34,7 +36,7 @@ class History:
 
     def __init__(self, root: str, random: Random, clock: Clock) -> None:
         self.root, self.random, self.clock = root, random, clock
-        self.keys = Keys("key", (bytes(32),)) if random.random() < 0.2 else None
+        self.keys: Keys | None = None
         self.is_agent = random.random() < 0.35
         self.clusters: list[Cluster] = []
         self.writers: list[Writer] = []
@@ -52,7 +54,7 @@ class History:
         """
         random = self.random
         events: list[Callable[[], None]] = random.choices(
-            [self._restart, self._idle, self._idle, self._compact], k=4
+            [self._restart, self._replace, self._idle, self._idle, self._compact], k=4
         )
         faults = [
             self._wipe,
@@ -65,11 +67,14 @@ class History:
             self._step_clock,
             self._skew,
             self._damage,
+            self._wrong_key,
         ]
         chosen = random.choices(faults, k=random.randrange(4))
         if only:
             chosen = [getattr(self, f"_{only}")] * 3
         self.disturbances = [fault.__name__[1:] for fault in chosen]
+        if "wrong_key" in self.disturbances or random.random() < 0.2:
+            self.keys = Keys("key", (bytes(32),))
         self._add(self._new_cluster(1, State(self.clock.now_ms)))
         for event in random.sample(events + chosen, len(events + chosen)):
             self._work(random.randint(1, 8))
@@ -163,6 +168,15 @@ class History:
         old = self._stop(self._any())
         self._start(old.cluster, old.name, old.directory, old.error_ms, self.random.randrange(4))
 
+    def _replace(self) -> None:
+        """Add a member with a new ID, and then remove an old member."""
+        old = self._any()
+        name = old.name if self.is_agent else f"c{len(self.writers)}"
+        self._start(old.cluster, name, old.directory, old.error_ms)
+        self._work(self.random.randrange(4))
+        if old in self.running:
+            self._stop(old)
+
     def _idle(self) -> None:
         self._work(3, chance=0)
         self.clock.now_ms += self.random.choice((70_000, 130_000, 310_000))
@@ -249,6 +263,21 @@ class History:
     def _skew(self) -> None:
         old = self._stop(self._any())
         self._start(old.cluster, old.name, old.directory, self.random.choice(_CLOCK_ERRORS_MS))
+
+    def _wrong_key(self) -> None:
+        """Restart a member with another key for a moment. petcd 0.3.0 did not check the key."""
+        if self.is_agent:
+            return
+        old, keys, is_checked = self._stop(self._any()), self.keys, self.random.random() < 0.5
+        is_checked &= bool(old.runs) and "damage" not in self.disturbances
+        self.keys = Keys("wrong", (self.random.randbytes(32),))
+        with nullcontext() if is_checked else patch.object(writing, "check_writer_keys"):
+            self._start(old.cluster, old.name, old.directory, old.error_ms)
+            self._work(self.random.randint(1, 12))
+            if self._stop(self.running[-1]).runs and is_checked:
+                raise Violation("a writer has added files with the wrong key")
+        self.keys = keys
+        self._start(old.cluster, old.name, old.directory, old.error_ms)
 
     def _damage(self) -> None:
         path = self.random.choice(sorted(Path(self._any().directory).glob("*/*.backup")))

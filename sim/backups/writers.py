@@ -25,6 +25,7 @@ from petcd.storage.backup import writing
 from petcd.storage.backup.clock import WallClock, now_ms
 from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.errors import KeyRejected
 from petcd.storage.backup.housekeeping import Housekeeper
 from petcd.storage.backup.names import parse_name
 from petcd.storage.journal import Journal
@@ -167,7 +168,7 @@ class MemberWriter(Writer):
         list(self._steps)
 
     def _failed(self, what: str, error: Exception) -> None:
-        if not isinstance(error, OSError):
+        if not isinstance(error, OSError | KeyRejected):
             raise error
         self.failures.append(f"{what}: {error}")
 

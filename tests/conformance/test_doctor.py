@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from backup_histories import Backup, random_history
 from certificates import Authority
 from external_tools import etcd_kind
 from released import extract_release
@@ -32,6 +33,7 @@ from petcd.client import methods
 from petcd.client.endpoint import parse_endpoint
 from petcd.core.cluster.ids import member_id
 from petcd.server.observability.log import Logger
+from petcd.storage.backup.encryption import Keys
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import CompactionRequest, PutRequest, PutResponse
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
@@ -476,6 +478,12 @@ class TestPlainCluster:
         finding(command(leader, "--skip=hashes"), "quota_nearly_full", quota="4.0 MB")
         finding(while_writing(own_route(leader), leader, 1, value), "alarm_nospace", "critical")
         finding(command(leader, "--skip=hashes"), "alarm_nospace", "critical")
+
+
+def test_a_member_without_the_key_of_its_backup_is_reported(tmp_path: Path) -> None:
+    Backup(tmp_path, random_history(1, 0), keys=Keys("a.key", (b"a" * 32,))).snapshot(0)
+    with running([Server("petcd", f"--backup-dir={tmp_path}")]) as (member,):
+        finding(command(member), "backup_key_mismatch", "warning", member=member.name)
 
 
 def test_a_backup_that_is_corrupt_or_has_stopped_is_reported(tmp_path: Path) -> None:

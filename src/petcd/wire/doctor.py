@@ -44,6 +44,7 @@ class BackupFacts(Message):
     snapshot_unix_s: int = field(2, INT64)
     failures: int = field(3, INT64)
     is_verification_failing: bool = field(4, BOOL)
+    has_key_mismatch: bool = field(5, BOOL)
 
 
 class ScrubFacts(Message):

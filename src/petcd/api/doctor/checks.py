@@ -319,6 +319,8 @@ def _check_backups(survey: Survey, options: Options) -> Results:
     for each, backup in backups:
         if backup.age_ms / 1000 > options.backup_age_max_s:
             yield _finding("backup_stale", WARNING, each, age=_duration(backup.age_ms / 1000))
+        if backup.has_key_mismatch:
+            yield _finding("backup_key_mismatch", WARNING, each)
         if backup.is_verification_failing:
             yield _finding("backup_verification_failed", CRITICAL, each)
     gaps = list(_gaps(survey.members, lambda each, facts: facts.is_complete or backups))

@@ -196,6 +196,7 @@ def backup_of(metrics: Metrics) -> BackupFacts | None:
         snapshot_unix_s=metrics.integer("petcd_backup_last_snapshot_timestamp_seconds"),
         failures=metrics.integer("petcd_backup_failures_total"),
         is_verification_failing=bool(metrics.value("petcd_backup_verification_failed")),
+        has_key_mismatch=bool(metrics.value("petcd_backup_key_mismatch")),
     )
 
 

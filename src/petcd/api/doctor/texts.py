@@ -146,6 +146,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Check that the member's backup directory is mounted, writable and not full. The member's "
         "log names the cause.",
     ),
+    "backup_key_mismatch": (
+        "Member {member} lacks a key with which its backup directory is encrypted.",
+        "Give all members the same --backup-key-file, with the old key on the second line after a "
+        "rotation, and restart them. The member's log tells whether the member still writes files.",
+    ),
     "backup_verification_failed": (
         "The backup of member {member} failed its last verification, and may not be restorable.",
         "Save a snapshot with `etcdctl snapshot save` now. Then run `petcd backup verify` on the "

@@ -11,10 +11,10 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework import text_table
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.listings import WRITE_OUT, wants_json
-from petcd.storage.backup.ancestry import origin_of, read_branches
+from petcd.storage.backup.ancestry import check_readable, origin_of, read_branches
 from petcd.storage.backup.catalog import Timeline, require_catalog
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.errors import KeyRejected
+from petcd.storage.backup.key_checks import name_unreadable, unreadable_files
 from petcd.storage.backup.names import format_time
 from petcd.storage.backup.records import Mark
 
@@ -24,7 +24,7 @@ _HEADER = ("timeline", "first revision", "last revision", "first time", "last ti
 def run(session: Session) -> None:
     directory, is_json = directory_of(session), wants_json(session.flags)
     with reported_errors():
-        timelines = _branches(directory, keys_of(session))
+        timelines = _branches(directory, keys := keys_of(session))
         if is_json:
             session.console.line(json.dumps({"timelines": [_described(one) for one in timelines]}))
         else:
@@ -34,6 +34,8 @@ def run(session: Session) -> None:
         if not is_json and (origin := origin_of(timeline)):
             parent = f"{origin.timeline} at revision {origin.revision}"
             session.console.line(f"Timeline {timeline.label} branches from {parent}")
+        for text in name_unreadable(timeline, keys):
+            session.console.error_line(f"Warning: {text}")
         ranges, end = timeline.ranges(), timeline.end
         if end is not None and (not ranges or ranges[-1].last.index < end.index):
             session.console.error_line(
@@ -45,12 +47,13 @@ def run(session: Session) -> None:
 
 def _branches(directory: str, keys: Keys | None) -> list[Timeline]:
     """Return the branches, or whole timelines if the key for their ancestry is missing."""
-    try:
-        return read_branches(directory, keys)
-    except KeyRejected:
-        if keys is not None:
-            raise
-        return require_catalog(directory)
+    if keys is None:
+        timelines = require_catalog(directory)
+        if any(unreadable_files(timeline, None) for timeline in timelines):
+            return timelines
+    branches = read_branches(directory, keys)
+    check_readable(branches[0], keys)
+    return branches
 
 
 def _table_rows(timeline: Timeline) -> list[tuple[str, ...]]:

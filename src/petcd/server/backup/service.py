@@ -24,7 +24,7 @@ from petcd.server.process.loop_and_clocks import Environment, Loop
 from petcd.storage.backup.clock import WallClock
 from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.encryption import Keys, load_keys
-from petcd.storage.backup.errors import BackupError
+from petcd.storage.backup.errors import BackupError, KeyRejected
 from petcd.storage.backup.hook import Hook
 from petcd.storage.backup.housekeeping import Housekeeper
 
@@ -39,6 +39,7 @@ REPEAT_S = 60.0
 SNAPSHOT_JITTER = 0.05
 # How long a shutdown waits for the last files, and then for the hook command.
 STOP_WAIT_S = 2.0
+WRONG_KEY = "not writing the backup, because --backup-key-file cannot decrypt it"
 
 
 def _keys(path: str) -> Keys | None:
@@ -87,7 +88,7 @@ class BackupService:
         self._stream: Stream | None = None
         self._retry_s, self._retry_at_s = RETRY_S_MIN, 0.0
         self._restorable_s = self._started_s = time.monotonic()
-        self._is_interrupted = False
+        self._is_interrupted = self._is_key_rejected = False
         thread_log = _LoopLog(self._loop, log)
         self._hook = self._verifier = None
         if backup.hook:
@@ -179,6 +180,8 @@ class BackupService:
 
     def _failed(self, message: str, error: Exception | str) -> None:
         """Count and log a failure. Runs on any thread."""
+        if isinstance(error, KeyRejected):
+            self._is_key_rejected, message = True, WRONG_KEY
         self._loop.call_soon_threadsafe(self._count_failure, message, str(error) or repr(error))
 
     def _report_from_thread(self, message: str, error: str) -> None:
@@ -194,7 +197,8 @@ class BackupService:
         last_error, last_s = self._logged.get(message, ("", 0.0))
         if error != last_error or now_s - last_s >= REPEAT_S:
             self._logged[message] = (error, now_s)
-            self._log.warn(message, error=error, backup_dir=self._destination.directory.path)
+            write = self._log.error if message == WRONG_KEY else self._log.warn
+            write(message, error=error, backup_dir=self._destination.directory.path)
 
     def _watch(self) -> None:
         """Warn about an old restorable point, because a hanging directory raises no error."""
@@ -214,6 +218,8 @@ class BackupService:
 
     def _note_progress(self) -> None:
         if (stream := self._stream) is not None:
+            if stream.restorable_s:
+                self._is_key_rejected = False
             fallback_s = self._started_s if stream.is_broken else self._restorable_s
             self._restorable_s = stream.restorable_s or fallback_s
 
@@ -240,6 +246,12 @@ class BackupService:
                 0 if self._stream is None else self._stream.snapshot_ms / 1000,
             ),
             _family("failures_total", "The total number of failed backup writes.", self._failures),
+            _family(
+                "key_mismatch",
+                "1 if the member's key file cannot decrypt the backup, or the files that another "
+                "member is adding to the backup, and 0 otherwise.",
+                int(self._is_key_rejected or self._housekeeper.has_key_mismatch),
+            ),
         ]
         if (hook := self._hook) is not None:
             families += [

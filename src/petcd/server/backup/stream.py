@@ -222,7 +222,7 @@ class Stream:
         self._write_base(base, mark, continuity)
 
     def _can_continue(self, branch: Timeline, end: Mark) -> bool:
-        """Return whether the branch's last state is restorable with the member's keys."""
+        """Return whether the branch's last state is restorable."""
         usable = branch.without(self._to.housekeeper.corrupt)
         if not usable.reaches(end.index):
             return False

@@ -6,7 +6,7 @@ therefore restores to the same state even if a later release applies entries dif
     records, framing, encryption, names     the format: docs/reference/backup-format.md
     writing, reading                        one snapshot or segment
     catalog, retention                      a backup directory, from its file names
-    ancestry, samples                       which files form one history
+    ancestry, samples, key_checks           which files form one history, and can be decrypted
     clock, moments                          which state a time means
     planning, replay, verification          the state at a revision or time
     directory, timeline_names, rotation,    what a member and `petcd backup run` need to write

@@ -7,6 +7,9 @@
 A run joins a branch only on evidence: a run of the branch continues it, or both have the same rows
 where the run ends (see `samples`). A timeline has several branches if, for example, a cloned member
 wrote to it. Format 1 files have no runs, and are trusted unless their rows contradict a branch.
+
+A file that the reader cannot decrypt is in no branch, but may be of any. Like a missing file, it
+therefore keeps a restore from mistaking an earlier state for the latest state.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from typing import Final
 from petcd.storage.backup.catalog import Timeline, read_timeline, require_catalog
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import Ambiguous, BackupError, Candidate, CorruptFile
+from petcd.storage.backup.key_checks import unreadable_files
 from petcd.storage.backup.names import WATCH_WRITER, BackupFile, parse_name
 from petcd.storage.backup.reading import read_start
 from petcd.storage.backup.records import Origin, Run
@@ -48,8 +52,9 @@ def read_branches(directory: str, keys: Keys | None, label: str = "") -> list[Ti
     name, _, run = label.partition("@")
     timelines = require_catalog(directory, name)
     branches = [branch for timeline in timelines for branch in branches_of(timeline, keys)]
-    if len(branches) > 1 and not run:  # Without the right key, all runs seem unrelated.
-        _check_keys(branches, keys)
+    if len(branches) > 1 or run:
+        for branch in branches:
+            check_readable(branch, keys)
     chosen = [one for one in branches if not run or run in one.whole_runs]
     if not chosen:
         labels = ", ".join(one.label for one in branches)
@@ -57,11 +62,11 @@ def read_branches(directory: str, keys: Keys | None, label: str = "") -> list[Ti
     return chosen
 
 
-def _check_keys(branches: list[Timeline], keys: Keys | None) -> None:
-    for branch in branches:
-        if branch.last_file is not None:
-            with suppress(CorruptFile, FileNotFoundError):
-                read_start(branch.path(branch.last_file), keys)
+def check_readable(branch: Timeline, keys: Keys | None) -> None:
+    """Raise BackupError if a branch has a newer format, or if `keys` decrypt none of its files."""
+    for file in [branch.last_file] if branch.last_file else branch.unreadable:
+        with suppress(CorruptFile, FileNotFoundError):
+            read_start(branch.path(file), keys)
 
 
 def branches_of(timeline: Timeline, keys: Keys | None) -> list[Timeline]:
@@ -82,7 +87,8 @@ def _replaces(child: Timeline, parent: Timeline) -> bool:
     origin = origin_of(child)
     if origin is None or origin.timeline != parent.name or child.name == parent.name:
         return False
-    is_parent = origin.run in parent.whole_runs if origin.run else not parent.fork
+    runs = parent.whole_runs | {file.run for file in parent.unreadable}
+    is_parent = origin.run in runs if origin.run else not parent.fork
     return is_parent and parent.last_revision <= origin.last_revision
 
 
@@ -90,10 +96,12 @@ class _Runs:
     """The runs of one timeline."""
 
     def __init__(self, timeline: Timeline, keys: Keys | None) -> None:
-        self._timeline, self._keys = timeline, keys
+        unreadable = unreadable_files(timeline, keys)
+        timeline = timeline.without({timeline.path(file) for file in unreadable})
+        self._timeline, self._keys = replace(timeline, unreadable=unreadable), keys
         self._files = timeline.by_run()
         self._runs = {run: self._read_run(files) for run, files in self._files.items()}
-        self._parents = {run: parse_name(one.parent) for run, one in self._runs.items()}
+        self._parents = {run: self._parent_of(run) for run in self._runs}
         self._order = sorted(self._files, key=lambda run: self._files[run][-1].end, reverse=True)
 
     def branches(self) -> list[Timeline]:
@@ -112,6 +120,22 @@ class _Runs:
             with suppress(BackupError):
                 return read_start(self._timeline.path(file), self._keys).run
         return Run()
+
+    def _parent_of(self, run: str) -> BackupFile | None:
+        """Return the file that a run continues.
+
+        The ancestry of an unreadable parent is unknown. If no readable run spans that parent, the
+        run continues the last readable file before it, as a run does after a compacted gap. No
+        plan crosses that gap, so the two histories cannot mix even if they differ.
+        """
+        parent = parse_name(self._runs[run].parent)
+        unreadable = (file.run for file in self._timeline.unreadable)
+        if parent is None or parent.run in self._files or parent.run not in unreadable:
+            return parent
+        starts = {name: min(file.start for file in files) for name, files in self._files.items()}
+        earlier = [self._files[name][-1] for name in starts if starts[name] < starts[run]]
+        last = max(earlier, key=lambda file: file.end, default=parent)
+        return last if last.end.index <= parent.end.index else parent
 
     def _grow(self, tip: str) -> Timeline:
         """Return the branch of everything that is shown to precede the end of the run `tip`."""

@@ -12,7 +12,15 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from petcd.storage.backup.errors import BackupError
-from petcd.storage.backup.names import ALIVE, LATEST, OLDEST, TIMELINE, BackupFile, parse_name
+from petcd.storage.backup.names import (
+    ALIVE,
+    LATEST,
+    OLDEST,
+    TIMELINE,
+    BackupFile,
+    is_expired,
+    parse_name,
+)
 from petcd.storage.backup.records import Mark, Run
 
 
@@ -34,6 +42,7 @@ class Timeline:
         runs: The runs that contribute files to a branch.
         whole_runs: The runs that belong to a branch up to their end.
         fork: The last run of a branch, if the timeline has several branches.
+        unreadable: The files that the reader's keys cannot decrypt. A branch has them in `latest`.
     """
 
     directory: str
@@ -46,6 +55,7 @@ class Timeline:
     runs: dict[str, Run] = field(default_factory=dict)
     whole_runs: frozenset[str] = frozenset()
     fork: str = ""
+    unreadable: list[BackupFile] = field(default_factory=list)
 
     @property
     def label(self) -> str:
@@ -74,6 +84,11 @@ class Timeline:
         last = files[-1]
         alive = [one for one in self.alive if one.run == last.run]
         return max(one.end.time_ms for one in (last, *alive) if one.end.index == last.end.index)
+
+    def retains(self, file: BackupFile) -> bool:
+        """Return whether `file` belongs to the period that retention has left restorable."""
+        # A copy collects the markers of many passes, and keeps the files between these markers.
+        return not self.oldest or not is_expired(file, self.oldest[0])
 
     def reaches(self, index: int) -> bool:
         """Return whether the state at `index`, or a later state, is restorable."""

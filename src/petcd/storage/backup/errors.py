@@ -22,6 +22,19 @@ class KeyRejected(BackupError):
     """The encryption key is missing, malformed, or not the key that encrypted a file."""
 
 
+class WrongKey(KeyRejected):
+    """The backup file at `path` is encrypted with a key that the reader does not have."""
+
+    def __init__(self, path: str, key_file: str | None) -> None:
+        super().__init__(
+            f"{path} is encrypted; pass the backup's key file with --key-file"
+            if key_file is None
+            else f"cannot decrypt {path}: the file was encrypted with a key that is not in "
+            f"{key_file}; pass the key file that was used for the backup"
+        )
+        self.path = path
+
+
 class NotRestorable(BackupError):
     """The backup does not contain the requested revision or time."""
 

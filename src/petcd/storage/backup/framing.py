@@ -21,7 +21,7 @@ from typing import BinaryIO, Final
 import google_crc32c
 
 from petcd.storage.backup.encryption import Decryptor, Encryptor, Keys
-from petcd.storage.backup.errors import BackupError, CorruptFile, KeyRejected
+from petcd.storage.backup.errors import BackupError, CorruptFile, WrongKey
 
 FORMAT: Final = 2
 _MAGIC: Final = b"petcdbak"
@@ -30,6 +30,9 @@ _HEADER: Final = Struct(">8sHH")
 _U32: Final = Struct(">I")
 _FRAME: Final = Struct(">4sII")
 _HEADER_BYTES: Final = _HEADER.size + _U32.size
+# The most memory that a length can claim before its payload has passed the running checksum. The
+# length's own checksum is not enough: the CRC-32C of four 0xFF bytes is four 0xFF bytes.
+_UNCHECKED_BYTES_MAX: Final = 4 << 20
 
 
 class FrameWriter:
@@ -67,7 +70,7 @@ class FrameWriter:
 def read_messages(path: str, keys: Keys | None) -> Generator[bytes, None, None]:
     """Yield the messages of a file, each only after it has been checked.
 
-    Raises CorruptFile, KeyRejected, BackupError for a newer format, and OSError.
+    Raises CorruptFile, WrongKey, BackupError for a newer format, and OSError.
     """
     with open(path, "rb") as file:
         fields, cipher = _read_header(file, path)
@@ -75,7 +78,7 @@ def read_messages(path: str, keys: Keys | None) -> Generator[bytes, None, None]:
         if cipher == _PLAINTEXT:
             yield from payloads
         elif keys is None:
-            raise KeyRejected(f"{path} is encrypted; pass the backup's key file with --key-file")
+            raise WrongKey(path, None)
         else:
             decryptor = Decryptor(keys, associated=fields, header=next(payloads, b""))
             yield from _decrypt(payloads, decryptor, path, keys)
@@ -114,9 +117,12 @@ def _read_payloads(file: BinaryIO, path: str, fields: bytes) -> Iterator[bytes]:
     while True:
         offset = file.tell()
         length, length_crc, expected = _FRAME.unpack(_read_exactly(file, path, _FRAME.size))
-        if google_crc32c.value(length) != length_crc:
+        (size,) = _U32.unpack(length)
+        if google_crc32c.value(length) != length_crc or (
+            size > _UNCHECKED_BYTES_MAX and _checksum_ahead(file, path, size, crc) != expected
+        ):
             raise CorruptFile(path, f"checksum mismatch in the frame at byte {offset}")
-        payload = _read_exactly(file, path, _U32.unpack(length)[0])
+        payload = _read_exactly(file, path, size)
         crc = google_crc32c.extend(crc, payload)
         if crc != expected:
             raise CorruptFile(path, f"checksum mismatch in the frame at byte {offset}")
@@ -125,6 +131,16 @@ def _read_payloads(file: BinaryIO, path: str, fields: bytes) -> Iterator[bytes]:
         yield payload
     if file.read(1):
         raise CorruptFile(path, f"unexpected data after byte {file.tell() - 1}")
+
+
+def _checksum_ahead(file: BinaryIO, path: str, size: int, crc: int) -> int:
+    """Extend `crc` by the next `size` bytes in bounded memory, and return to their start."""
+    start = file.tell()
+    for done in range(0, size, _UNCHECKED_BYTES_MAX):
+        chunk = _read_exactly(file, path, min(size - done, _UNCHECKED_BYTES_MAX))
+        crc = google_crc32c.extend(crc, chunk)
+    file.seek(start)
+    return crc
 
 
 def _read_exactly(file: BinaryIO, path: str, size: int) -> bytes:
@@ -145,10 +161,7 @@ def _decrypt(
     for number, payload in enumerate(payloads):
         message = None if decryptor.is_finished else decryptor.decrypt(payload)
         if message is None and number == 0:
-            raise KeyRejected(
-                f"cannot decrypt {path}: the file was encrypted with a key that is not in "
-                f"{keys.path}; pass the key file that was used for the backup"
-            )
+            raise WrongKey(path, keys.path)
         if message is None:
             raise CorruptFile(path, "authentication failed, so the encrypted data was modified")
         yield message

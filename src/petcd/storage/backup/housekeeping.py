@@ -2,7 +2,8 @@
 
 A busy writer creates about one segment per second. The segments of each completed five minutes are
 merged, and later the segments of each completed hour. The parts are deleted only after the merged
-file is durable, so every state stays restorable throughout.
+file is durable, so every state stays restorable throughout. A merge never changes the key that a
+state needs: segments from before a change of the key stay as they are.
 """
 
 from __future__ import annotations
@@ -18,9 +19,10 @@ from petcd.storage.backup.catalog import Timeline, read_timeline
 from petcd.storage.backup.clock import now_ms
 from petcd.storage.backup.errors import BackupError, CorruptFile
 from petcd.storage.backup.framing import check_frames
-from petcd.storage.backup.names import BackupFile
+from petcd.storage.backup.key_checks import has_current_key
+from petcd.storage.backup.names import BackupFile, is_expired
 from petcd.storage.backup.records import Position
-from petcd.storage.backup.retention import expire, is_expired
+from petcd.storage.backup.retention import expire
 from petcd.storage.backup.rotation import SEGMENT_BYTES
 from petcd.storage.backup.writing import TimelineWriter
 
@@ -46,6 +48,9 @@ def merge_segments(
     unreadable = None
     for parts in _groups(timeline, writer.writer, now_ms):
         try:
+            ends = [timeline.path(part) for part in (parts[0], parts[-1])]
+            if not all(has_current_key(end, writer.keys) for end in ends):
+                continue
             path = _merge(writer, [timeline.path(part) for part in parts], before_part)
         except BackupError as error:
             unreadable = error
@@ -107,7 +112,8 @@ class Housekeeper:
 
     `finished` gets the path of each merged segment, and `report` a message for each failure.
     `check` runs before each write, and may raise OSError. All three run on a separate thread.
-    `corrupt` has the paths of the corrupt files that were found.
+    `corrupt` has the paths of the corrupt files that were found. `has_key_mismatch` tells whether
+    another writer is adding files that this writer cannot decrypt.
     """
 
     def __init__(
@@ -120,6 +126,8 @@ class Housekeeper:
         check: Callable[[], None] = lambda: None,
     ) -> None:
         self.corrupt: frozenset[str] = frozenset()
+        self.has_key_mismatch = False
+        self._unreadable: set[BackupFile] | None = None  # as of the last check, with markers
         self._checked: dict[str, tuple[int, float]] = {}  # by path: its ctime, and when to recheck
         self._listing_s, self._known_corrupt = 0.0, self.corrupt
         self._age_ms = int(retention_s * 1000)
@@ -191,6 +199,7 @@ class Housekeeper:
     def _scrub(self, writer: TimelineWriter) -> None:
         """Check the newest intact snapshot and the files after it."""
         branch, checked = writer.branch().without(self.corrupt), self._checked
+        self._check_keys(branch)
         newest = branch.snapshots[-1:]
         paths = {
             branch.path(one) for one in branch.files if newest and not is_expired(one, *newest)
@@ -207,6 +216,17 @@ class Housekeeper:
                     self._report(str(error))
                     self.run_soon()  # Older files may be needed now.
                 checked[path] = changed_ns, time.monotonic() + RECHECK_S
+
+    def _check_keys(self, branch: Timeline) -> None:
+        runs = {file.run for file in branch.unreadable}
+        found = {file for file in branch.unreadable + branch.alive if file.run in runs}
+        new = set() if self._unreadable is None else found - self._unreadable
+        self._unreadable, self.has_key_mismatch = found, bool(new)
+        for writer in sorted({file.writer for file in new}):
+            self._report(
+                f"the writer {writer} encrypts its backup files with a key that this writer does "
+                "not have; give all writers the same key file, and restart them"
+            )
 
     def _expire(self, writer: TimelineWriter) -> None:
         expire(writer.branch(), writer.keys, age_ms=self._age_ms, count=self._count)

@@ -9,10 +9,9 @@ from contextlib import suppress
 from petcd.storage.backup.catalog import Timeline, read_timeline
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import BackupError
-from petcd.storage.backup.names import BackupFile, is_covered, parse_name
+from petcd.storage.backup.names import BackupFile, is_covered, is_expired, parse_name
 from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.records import End
-from petcd.storage.backup.retention import is_expired
 
 
 def missing_files(timeline: Timeline, links: Iterable[str], unmerged: Collection[str]) -> list[str]:

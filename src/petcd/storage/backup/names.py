@@ -66,7 +66,13 @@ class BackupFile(NamedTuple):
 
 
 def file_name(start: Position | None, end: Mark, run: str) -> str:
-    """Return the name of a segment, or of a snapshot if `start` is None."""
+    """Return the name of a segment, or of a snapshot if `start` is None.
+
+    A name cannot repeat, because `run` is unique (see `writing`), and each segment or snapshot of a
+    run ends at a later position or time than the one before (see `SegmentRotation.mark`). A merged
+    segment spans more than any of its parts. Only a merge that is repeated after a crash produces a
+    name twice, and then with the same records.
+    """
     moment = _EPOCH + end.time_ms * _MILLISECOND
     tail = f"{moment:%Y%m%dT%H%M%S}.{end.time_ms % 1000:03d}Z-{run}.backup"
     if start is None:
@@ -97,6 +103,13 @@ def is_covered(file: BackupFile, *, by: BackupFile) -> bool:
     """Return whether the segment `by` can be the result of merging `file` with other segments."""
     is_same_run = not file.is_snapshot and file.run == by.run
     return is_same_run and by.start <= file.start and file.end <= by.end
+
+
+def is_expired(file: BackupFile, oldest: BackupFile) -> bool:
+    """Return whether `file` is unnecessary for restoring the snapshot `oldest` and later states."""
+    if file.start.index == file.end.index:
+        return file.end < oldest.end  # An idle cluster's snapshots differ only in their time.
+    return file.end.index <= oldest.end.index
 
 
 def milliseconds_of(moment: datetime) -> int:

@@ -28,7 +28,7 @@ def read_records(
         with_rows: If false, `Rows` records are checked but neither decoded nor yielded.
         on_read: Called with the size of each record in bytes.
 
-    Raises CorruptFile, KeyRejected, BackupError for a newer format, and OSError.
+    Raises CorruptFile, WrongKey, BackupError for a newer format, and OSError.
     """
     record: Record | None = None
     with closing(read_messages(path, keys)) as messages:

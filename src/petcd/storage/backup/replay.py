@@ -1,9 +1,9 @@
 """Rebuilds the database at a revision or time from a backup, in bounded memory.
 
 The first pass over the planned files checks them, applies all buckets except the key bucket to a
-scratch database, and indexes the updated keys. If a file turns out to be corrupt, the restore is
-planned again without that file. The key bucket is never copied to the scratch directory: each
-later pass streams its rows from the backup, and omits the rows that a compaction would delete.
+scratch database, and indexes the updated keys. If a file is corrupt or cannot be decrypted, the
+restore is planned again without that file. The key bucket is never copied to the scratch directory:
+each later pass streams its rows from the backup, and omits the rows that a compaction would delete.
 """
 
 from __future__ import annotations
@@ -23,15 +23,17 @@ from petcd.core.cluster.versions import save_storage_version
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, ROW_BYTES, main_bound, row_key
 from petcd.storage.backend import BUCKETS
-from petcd.storage.backup.ancestry import LISTINGS_MAX, choose_lineage
+from petcd.storage.backup.ancestry import LISTINGS_MAX, check_readable, choose_lineage
 from petcd.storage.backup.catalog import read_timeline, require_catalog
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import (
     BackupError,
     CorruptFile,
     NotRestorable,
+    WrongKey,
 )
 from petcd.storage.backup.framing import is_encrypted
+from petcd.storage.backup.key_checks import name_unreadable
 from petcd.storage.backup.links import missing_at_gaps
 from petcd.storage.backup.names import BackupFile, is_covered, parse_name
 from petcd.storage.backup.planning import (
@@ -340,7 +342,7 @@ def open_state(
     scratch: str | None = None,
     progress: Progress | None = None,
 ) -> Iterator[State]:
-    """Yield the state at `target`, using other copies in place of corrupt or missing files.
+    """Yield the state at `target`, using other copies in place of unusable or missing files.
 
     `scratch` is the parent of a temporary directory, by default the system's. Raises BackupError,
     OSError.
@@ -350,21 +352,24 @@ def open_state(
     with ExitStack() as stack:
         while True:
             branches = choose_lineage(directory, keys, target.timeline)
+            check_readable(branches[0], keys)
+            unreadable = [text for branch in branches for text in name_unreadable(branch, keys)]
             lineage = [branch.without(corrupt) for branch in branches]
             try:
                 plan = plan_restore(lineage, target, keys)
                 state = stack.enter_context(open_plan(plan, keys, scratch, progress))
                 break
-            except CorruptFile as error:
+            except (CorruptFile, WrongKey) as error:
                 corrupt[error.path] = str(error)
             except FileNotFoundError:
                 listings += 1
                 if listings == LISTINGS_MAX:
                     raise
             except NotRestorable as error:
-                reasons = [*corrupt.values(), *missing_at_gaps(lineage[0], keys)]
+                reasons = [*corrupt.values(), *unreadable, *missing_at_gaps(lineage[0], keys)]
                 raise NotRestorable("\n  ".join([str(error), *reasons])) from None
-        state.warnings += [f"{text}; other files were used instead" for text in corrupt.values()]
+        skipped = [*corrupt.values(), *unreadable]
+        state.warnings += [f"{text}; other files were used instead" for text in skipped]
         state.highest_revision = max(one.last_revision for one in require_catalog(directory))
         yield state
 

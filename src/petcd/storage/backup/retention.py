@@ -4,20 +4,23 @@ Retention picks the oldest snapshot of a branch to retain, and removes only the 
 before that snapshot, and that no other branch uses. Several writers may run retention at once.
 
 Ages count only the time for which the backup has run. A wrong clock therefore removes nothing
-early, and a backup that has stopped never shrinks.
+early, and a backup that has stopped never shrinks. Files that cannot be decrypted are in no branch:
+they add neither an age nor a snapshot, and are never removed.
 """
 
 from __future__ import annotations
 
 import os
 from contextlib import suppress
+from itertools import islice
+from typing import NamedTuple
 
 from petcd.storage.backup.ancestry import branches_of
 from petcd.storage.backup.catalog import Timeline, read_timeline
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import BackupError
-from petcd.storage.backup.framing import check_frames
-from petcd.storage.backup.names import ALIVE, LATEST, OLDEST, BackupFile
+from petcd.storage.backup.names import ALIVE, LATEST, OLDEST, BackupFile, is_expired
+from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.writing import create_marker
 from petcd.storage.files import sync_directory
 
@@ -28,9 +31,10 @@ def expire(
     """Apply the retention rule to one branch, and return the removed paths.
 
     Every state of the last `age_ms` milliseconds stays restorable, and so does every state since
-    the oldest of the `count` newest snapshots. Raises OSError.
+    the oldest of the `count` newest intact snapshots. Raises OSError.
     """
-    enough = branch.snapshots[: max(len(branch.snapshots) - max(count, 1) + 1, 0)]
+    count = max(count, 1)
+    enough = branch.snapshots[: max(len(branch.snapshots) - count + 1, 0)]
     needed = _used_by_others(branch, keys)
     # The writers of an idle cluster add no files, but their `.alive` markers need one file each.
     revision = branch.last_revision
@@ -41,7 +45,11 @@ def expire(
         paths = [branch.path(one) for one in files if one.name not in needed]
         if not paths:
             break
-        if snapshot_age_ms(branch, snapshot) >= age_ms and _is_intact(branch.path(snapshot)):
+        if snapshot_age_ms(branch, snapshot) < age_ms:
+            continue
+        retained = branch.snapshots[branch.snapshots.index(snapshot) :]
+        intact = (one for one in retained if _is_intact(branch.path(one), keys))
+        if next(intact, None) == snapshot and len([*islice(intact, count - 1)]) == count - 1:
             if not dry_run:
                 _remove_before(branch, snapshot, paths)
             return paths
@@ -49,15 +57,43 @@ def expire(
 
 
 def snapshot_age_ms(branch: Timeline, snapshot: BackupFile) -> int:
-    """Return the longest time for which one writer has run since `snapshot`."""
-    totals: dict[str, int] = {}
-    for run, files in branch.by_run().items():
-        first = next((one for one in files if not is_expired(one, snapshot)), None)
-        if first is not None:
-            since_ms = max(first.end.time_ms, branch.runs[run].began_ms)
-            span_ms = max(branch.known_until_ms(files) - since_ms, 0)
-            totals[first.writer] = totals.get(first.writer, 0) + span_ms
-    return max(totals.values(), default=0)
+    """Return for how long the backup has certainly run since `snapshot`.
+
+    Each duration is measured within one run, whose clock never jumps. The runs of one writer cannot
+    overlap, so their durations add up. Different writers can run at the same time, so a writer adds
+    to another writer's total only from its first revision that the other writer never saw. That
+    order needs no clock. A writer that lags sees revisions late, so the clocks must confirm the
+    order too. A wrong clock can therefore only lower the age.
+    """
+    writers: dict[str, list[list[BackupFile]]] = {}
+    for files in sorted(branch.by_run().values(), key=lambda files: files[-1].end):
+        if later := [file for file in files if not is_expired(file, snapshot)]:
+            writers.setdefault(later[0].writer, []).append(later)
+    totals = [_Total(0, -1, 0)]
+    for runs in sorted(writers.values(), key=lambda runs: runs[-1][-1].end):
+        age_ms = max(
+            total.age_ms + sum(_duration_ms(branch, files, after=total) for files in runs)
+            for total in totals
+        )
+        totals.append(_Total(age_ms, runs[-1][-1].end.revision, branch.known_until_ms(runs[-1])))
+    return max(total.age_ms for total in totals)
+
+
+class _Total(NamedTuple):
+    """The age of a snapshot when a writer stopped, and that writer's last revision and time."""
+
+    age_ms: int
+    revision: int
+    until_ms: int
+
+
+def _duration_ms(branch: Timeline, files: list[BackupFile], *, after: _Total) -> int:
+    """Return for how long the run with `files` has continued after another writer stopped."""
+    first = next((file for file in files if file.end.revision > after.revision), None)
+    if first is None:
+        return 0
+    since_ms = max(first.end.time_ms, branch.runs[first.run].began_ms, after.until_ms)
+    return max(branch.known_until_ms(files) - since_ms, 0)
 
 
 def _used_by_others(branch: Timeline, keys: Keys | None) -> set[str]:
@@ -69,16 +105,10 @@ def _used_by_others(branch: Timeline, keys: Keys | None) -> set[str]:
     }
 
 
-def is_expired(file: BackupFile, oldest: BackupFile) -> bool:
-    """Return whether `file` is unnecessary for restoring the snapshot `oldest` and later states."""
-    if file.start.index == file.end.index:
-        return file.end < oldest.end  # An idle cluster's snapshots differ only in their time.
-    return file.end.index <= oldest.end.index
-
-
-def _is_intact(path: str) -> bool:
+def _is_intact(path: str, keys: Keys | None) -> bool:
     try:
-        check_frames(path)
+        for _ in read_records(path, keys, with_rows=False):
+            pass
     except (BackupError, FileNotFoundError):
         return False
     return True

@@ -1,4 +1,9 @@
-"""Names for different histories that have the same ID: `<stem>`, `<stem>-2`, `<stem>-3`, ..."""
+"""Names for different histories that have the same ID: `<stem>`, `<stem>-2`, `<stem>-3`, ...
+
+A stem can repeat, for example after a data directory is cloned, so nothing relies on a name alone.
+A writer continues a timeline only after comparing histories, and otherwise takes a number above all
+existing ones. If two writers take that number at once, `ancestry` separates their files.
+"""
 
 from __future__ import annotations
 

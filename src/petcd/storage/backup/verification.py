@@ -4,6 +4,9 @@ Every file is read and checked. Then each restorable range is restored into a sc
 the revision of its newest recorded hash, and the restored database's HashKV is compared with that
 hash. If a snapshot alone leads to that revision, the comparison is repeated from the snapshot
 before, so that the segments are tested too.
+
+Files that cannot be decrypted fail the verification only if they have retained states that the
+other files do not restore.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
@@ -20,11 +23,12 @@ from petcd.base.steps import finish
 from petcd.core.mvcc.hashing import HashJob, hash_steps
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import META_BUCKET, unpack_row
-from petcd.storage.backup.ancestry import read_branches
+from petcd.storage.backup.ancestry import check_readable, read_branches
 from petcd.storage.backup.catalog import Range, Timeline, read_timeline
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.errors import CorruptFile
-from petcd.storage.backup.framing import is_encrypted
+from petcd.storage.backup.errors import CorruptFile, WrongKey
+from petcd.storage.backup.framing import check_frames, is_encrypted
+from petcd.storage.backup.key_checks import name_unreadable
 from petcd.storage.backup.links import missing_files
 from petcd.storage.backup.names import WATCH_WRITER, BackupFile
 from petcd.storage.backup.planning import Plan, plan_from
@@ -57,7 +61,8 @@ class Report:
 class _Contents:
     """What reading all files of a timeline has found."""
 
-    unusable: set[str] = field(default_factory=set)  # Paths of corrupt and vanished files.
+    unusable: set[str] = field(default_factory=set)  # Paths of corrupt, vanished, unreadable files.
+    unreadable: list[BackupFile] = field(default_factory=list)
     links: set[str] = field(default_factory=set)
     unmerged: set[str] = field(default_factory=set)
     hashes: set[Hash] = field(default_factory=set)
@@ -77,17 +82,20 @@ def verify(
     """Verify each branch of all timelines in `directory`, or only the named timeline.
 
     `scratch` is the parent of a temporary directory, which needs space for one database.
-    `progress` starts again from 0 for each timeline and each restore. Raises BackupError for a
-    missing or wrong key, and OSError.
+    `progress` starts again from 0 for each timeline and each restore. Raises BackupError if
+    `keys` decrypt no file of a timeline, and OSError.
     """
     report = Report()
     for listed in read_branches(directory, keys, timeline):
+        check_readable(listed, keys)
         known = len(report.problems)
         contents = _read_files(listed, keys, report, progress)
         report.problems += missing_files(listed, contents.links, contents.unmerged)
-        usable = listed.without(contents.unusable)
+        usable = replace(listed.without(contents.unusable), unreadable=contents.unreadable)
+        _report_unreadable(usable, keys, report)
         if len(report.problems) == known:
-            _report_gaps(listed if listed.fork else read_timeline(directory, listed.name), report)
+            current = listed if listed.fork else read_timeline(directory, listed.name)
+            _report_gaps(current.without(set(map(listed.path, usable.unreadable))), report)
         for restorable in usable.ranges():
             _check_chain(usable, restorable, keys, scratch, report)
             for plan, expected in _trials(usable, restorable, contents):
@@ -135,10 +143,15 @@ def _read_files(
     for file in timeline.files:
         with suppress(FileNotFoundError):
             total += os.path.getsize(timeline.path(file))
-    for file in timeline.files:
+    for file in timeline.files + timeline.unreadable:
         path = timeline.path(file)
         try:
-            _note(file, read_records(path, keys, on_read=count), contents)
+            try:
+                _note(file, read_records(path, keys, on_read=count), contents)
+            except WrongKey:
+                check_frames(path)
+                contents.unusable.add(path)
+                contents.unreadable.append(file)
             plaintext += keys is not None and not is_encrypted(path)
             report.files += 1
         except CorruptFile as error:
@@ -168,6 +181,22 @@ def _note(file: BackupFile, records: Iterator[Record], contents: _Contents) -> N
                 if key in (SCHEDULED_COMPACT, FINISHED_COMPACT):
                     before = contents.compact_revisions.get(file, 0)
                     contents.compact_revisions[file] = max(before, unpack_row(value)[0])
+
+
+def _report_unreadable(timeline: Timeline, keys: Keys | None, report: Report) -> None:
+    ranges = timeline.ranges()
+    needed = [
+        file
+        for file in filter(timeline.retains, timeline.unreadable)
+        if not any(a.index <= file.start.index and file.end.index <= b.index for a, b in ranges)
+    ]
+    report.problems += [
+        f"{text}, and no other files have their revisions; add their key to the key file"
+        for text in name_unreadable(replace(timeline, unreadable=needed), keys)
+    ]
+    if not needed:
+        texts = name_unreadable(timeline, keys)
+        report.warnings += [f"{text}; no retained state needs these files" for text in texts]
 
 
 def _report_gaps(timeline: Timeline, report: Report) -> None:

@@ -26,10 +26,11 @@ from petcd.base.buckets import Row
 from petcd.core.mvcc.revision import KEY_BUCKET, main_bound
 from petcd.storage.backup import records
 from petcd.storage.backup.ancestry import branches_of
-from petcd.storage.backup.catalog import Timeline, read_catalog, read_timeline
+from petcd.storage.backup.catalog import Timeline, read_timeline
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.errors import BackupError, CorruptFile, KeyRejected
-from petcd.storage.backup.framing import FrameWriter, is_encrypted
+from petcd.storage.backup.errors import CorruptFile
+from petcd.storage.backup.framing import FrameWriter
+from petcd.storage.backup.key_checks import check_writer_keys
 from petcd.storage.backup.names import (
     ALIVE,
     GAP,
@@ -67,8 +68,7 @@ _SYNC_BYTES: Final = 16 << 20
 class TimelineWriter:
     """Creates the files of a new run in one timeline. Files may be open on several threads.
 
-    `directory` must exist. Raises OSError, and KeyRejected if the backup is encrypted and `keys`
-    is None.
+    `directory` must exist. Raises OSError, and KeyRejected if `keys` cannot read the backup.
     """
 
     def __init__(
@@ -80,16 +80,13 @@ class TimelineWriter:
         keys: Keys | None = None,
         run: Run | None = None,
     ) -> None:
-        if keys is None:
-            _reject_plaintext(directory, timeline)
+        check_writer_keys(directory, timeline, keys)
         assert TIMELINE.fullmatch(timeline) and WRITER.fullmatch(writer), (timeline, writer)
         self.directory = directory
         self.timeline = timeline
         self.writer = writer
         self.keys = keys
         self.run = run or Run()
-        self.run_name = f"{writer}x{secrets.token_hex(6)}"
-        self.digest = _digest(self.run.parent, self.run_name.encode())
         self.latest: tuple[str, ...] = ()
         self._alive = ""
         self.path = os.path.join(directory, timeline)
@@ -97,7 +94,10 @@ class TimelineWriter:
         self.lock = threading.Lock()  # Held while a file is linked to its predecessor and renamed.
         OsFiles().make_directory(self.path)
         sync_directory(directory)
-        for name in os.listdir(self.path):
+        names = os.listdir(self.path)
+        self.run_name = _new_run_name(writer, names)
+        self.digest = _digest(self.run.parent, self.run_name.encode())
+        for name in names:
             if name.startswith(self.temporary_prefix):
                 OsFiles().remove(os.path.join(self.path, name))
 
@@ -164,6 +164,7 @@ class FileWriter:
         self._is_marked = False  # Whether a mark follows the last rows and changes.
         self._copied_links: set[str] | None = None
         self._synced = 0
+        # The temporary name cannot repeat, because mkstemp creates the file exclusively.
         fd, self._temporary = tempfile.mkstemp(".tmp", owner.temporary_prefix, owner.path)
         self._file = os.fdopen(fd, "wb")
         self._frames = FrameWriter(self._file, owner.keys)
@@ -306,20 +307,18 @@ def _digest(previous: str, data: bytes) -> str:
     return hashlib.sha256(previous.encode() + data).hexdigest()
 
 
-def _reject_plaintext(directory: str, name: str) -> None:
-    """Raise KeyRejected if the timeline is encrypted, or is new in an encrypted directory."""
-    own = read_timeline(directory, name)
-    for timeline in [own] if own.files else read_catalog(directory):
-        for file in timeline.snapshots + timeline.segments[-1:]:
-            try:
-                if not is_encrypted(timeline.path(file)):
-                    continue
-            except (BackupError, FileNotFoundError):
-                continue
-            raise KeyRejected(
-                f"cannot add unencrypted files to the encrypted backup in {directory}; pass its "
-                "key file (--backup-key-file or --key-file), or back up to another directory"
-            )
+def _new_run_name(writer: str, existing: list[str]) -> str:
+    """Return a run name that is in none of the `existing` file names.
+
+    The name starts with the writer, and a member ID or the lock of `petcd backup run` has one
+    process at a time, so the name is unique in the directory. The 48 random bits separate the run
+    from the runs of clones, of other directories, and of copies that retain older files. Should
+    two such runs share a name, their hash chains differ, and `replay` rejects the mixture.
+    """
+    while True:
+        run = f"{writer}x{secrets.token_hex(6)}"
+        if not any(run in name for name in existing):
+            return run
 
 
 def create_marker(path: str) -> None:

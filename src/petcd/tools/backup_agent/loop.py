@@ -28,6 +28,7 @@ from petcd.storage.backup.clock import WallClock, now_ms
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import CorruptFile
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.key_checks import check_writer_keys
 from petcd.storage.backup.names import WATCH_WRITER, BackupFile
 from petcd.storage.backup.records import Hash, Mark, Run
 from petcd.storage.backup.retention import snapshot_age_ms
@@ -174,7 +175,8 @@ class BackupLoop:
     def _resume(self, stem: str) -> Recorder | None:
         """Return a recorder for the newest stored timeline of a cluster, if there is one."""
         directory, keys = self._settings.directory, self._settings.keys
-        branch = branches_of(read_timeline(directory, newest_name(directory, stem)), keys)[0]
+        check_writer_keys(directory, name := newest_name(directory, stem), keys)
+        branch = branches_of(read_timeline(directory, name), keys)[0]
         if not (points := self._read_points(branch)):
             return None
         history, start = points[0]

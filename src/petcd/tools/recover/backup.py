@@ -36,7 +36,8 @@ def _compare(survivor: Survivor, directory: str, keys: Keys | None, timeline: st
     revision = member.store.revision
     stems = member_stem(member.timeline_id), watch_stem(member.membership.cluster_id)
     # Users and leases change without a revision. Only members record Raft indexes.
-    index = max((one.end.index for one in head.files if one.writer != WATCH_WRITER), default=0)
+    files = head.files + head.unreadable
+    index = max((one.end.index for one in files if one.writer != WATCH_WRITER), default=0)
     if not head.name.startswith(stems):
         why = "is of another or a later cluster than this member"
     elif head.last_revision > revision or index > member.applied_index:

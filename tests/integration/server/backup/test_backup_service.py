@@ -371,6 +371,25 @@ def test_an_idle_member_takes_a_snapshot_on_request(site):
         assert len(read_catalog(site.directory)[0].snapshots) == count
 
 
+def test_a_member_with_the_wrong_key_adds_nothing_and_reports_it(site):
+    right, wrong = str(site.root / "right"), str(site.root / "wrong")
+    for path in (right, wrong):
+        create_key_file(path)
+    site.start(key_file=right)
+    site.wait_for_backup()
+    site.cluster.stop("a")
+    before = set(site.root.glob("backup/*/*"))
+    site.start(key_file=wrong).put("k", "v")
+    site.wait_for_log(service.WRONG_KEY)
+    assert site.metric("key_mismatch")
+    site.cluster.stop("a")
+    assert set(site.root.glob("backup/*/*")) == before
+    site.start(key_file=right)
+    site.wait_for_backup()
+    assert not site.metric("key_mismatch")
+    assert site.restored(load_keys(right)) == ({"k": "v"}, [])
+
+
 def test_a_missing_key_file_fails_the_start(site):
     with pytest.raises(ConfigError, match=re.escape("--backup-key-file: ")):
         site.start(key_file=str(site.root / "absent"))

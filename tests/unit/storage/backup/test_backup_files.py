@@ -3,10 +3,13 @@
 import base64
 import os
 import re
+import secrets
 import stat
+import tracemalloc
 from pathlib import Path
 from unittest.mock import ANY
 
+import google_crc32c
 import pytest
 
 from petcd.core.mvcc.revision import row_key
@@ -61,6 +64,51 @@ def test_every_flipped_byte_and_truncation_is_detected(tmp_path: Path, keys: Key
         path.write_bytes(corrupt)
         with pytest.raises(CorruptFile, match=path.name):
             list(read_records(str(path), keys))
+
+
+@pytest.mark.parametrize("length", [0xFFFFFFFF, 30 << 20])
+def test_a_corrupt_length_with_a_valid_checksum_allocates_little(
+    tmp_path: Path, length: int
+) -> None:
+    path, field = write_segment(tmp_path, None), length.to_bytes(4)
+    with path.open("r+b") as file:
+        file.seek(16)
+        file.write(field + google_crc32c.value(field).to_bytes(4))
+        file.truncate(32 << 20)
+    tracemalloc.start()
+    try:
+        with pytest.raises(CorruptFile, match=path.name):
+            list(read_records(str(path)))
+        assert tracemalloc.get_traced_memory()[1] < 10 << 20
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize("record", [b"R" + b"\xff" * 8, b"C\0\0\0\1" + b"\xff" * 8, b"R\0\0\0\0"])
+def test_a_wrong_count_or_length_inside_a_record_names_the_file(
+    tmp_path: Path, record: bytes
+) -> None:
+    with (path := tmp_path / "file").open("wb") as file:
+        framing.FrameWriter(file, None).write(record, is_last=True)
+    with pytest.raises(CorruptFile, match="file is corrupt: a record is malformed"):
+        list(read_records(str(path)))
+
+
+@WITH_AND_WITHOUT_KEYS
+def test_a_very_large_row_reads_back(tmp_path: Path, keys: Keys | None) -> None:
+    writer = TimelineWriter(str(tmp_path), timeline="t", writer="a", keys=keys)
+    segment, rows = writer.segment(Position(1, 1)), [(row_key(2, 0), b"v" * (9 << 20))]
+    segment.add_rows(rows)
+    segment.mark(MARK)
+    assert Rows(b"key", rows) in read_records(segment.finish(), keys)
+
+
+def test_a_run_never_gets_the_name_of_an_existing_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    digits = iter(["1", "1", "2"])
+    monkeypatch.setattr(secrets, "token_hex", lambda size: next(digits) * 2 * size)
+    assert write_segment(tmp_path, None) != write_segment(tmp_path, None)
 
 
 @pytest.mark.parametrize("order", [(0, 1, 3, 2, 4, 5), (0, 1, 2, 3, 4), (0, 1, 2, 4, 5), (0,)])

@@ -30,6 +30,7 @@ export const FINDINGS = {
   backup_missing: ["没有成员进行持续备份。", "请至少在两个成员上设置 --backup-dir。如果您使用其他方式备份,请在运行 `petcd doctor` 时加上 --skip backups。"],
   scrub_overdue: ["成员 {member} 已有 {age} 没有完整校验数据库。", "请确认 --scrub-interval 不为 0，并在该成员的日志中查找校验失败的记录。"],
   backup_stale: ["成员 {member} 的备份已有 {age} 没有更新。", "请确认该成员的备份目录已挂载、可写且未满。该成员的日志会指出原因。"],
+  backup_key_mismatch: ["成员 {member} 缺少其备份目录所用的加密密钥。", "请为所有成员配置相同的 --backup-key-file（轮换密钥后，旧密钥放在第二行），然后重启这些成员。该成员的日志会说明它是否仍在写入文件。"],
   backup_verification_failed: ["成员 {member} 的备份未通过最近一次校验,可能无法恢复。", "请立即使用 `etcdctl snapshot save` 保存快照,然后对备份目录运行 `petcd backup verify` 以找出损坏的文件。"],
 };
 
