@@ -126,6 +126,8 @@ class RecordingWal:
         self.prepare = wal.prepare
         self.release_to = wal.release_to
         self.purge = wal.purge
+        self.verify = wal.verify
+        self.rewrite = wal.rewrite
         self.close = wal.close
         self._wal = wal
 

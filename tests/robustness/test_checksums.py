@@ -1,6 +1,7 @@
 """Checksums in real processes: the bit rot campaigns, salvage, promotion and older releases."""
 
 import asyncio
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ import pytest
 from released import ROOT, extract_release
 
 import petcd
+from petcd.storage.lmdb import pages
 from petcd.storage.lmdb.backend import LmdbBackend
 from testkit.polling import wait_until
 from testkit.servers import Server
@@ -94,6 +96,32 @@ def test_a_sole_member_names_a_corrupt_key_and_the_rest_is_salvaged(
         bump = "--bump-revision=1000", "--mark-compacted"
         assert utl(restored, "snapshot", "restore", tmp_path / "rest.db", *bump).returncode == 0
         assert start_and_put(restored) == ["other", "fine"]
+
+
+def test_a_running_sole_member_repairs_its_wal_its_format_file_and_its_free_list(
+    server: Server,
+) -> None:
+    def flip(path: Path, offset: int) -> None:
+        with path.open("r+b", buffering=0) as file:
+            os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 16]), offset)
+
+    def wait_for(text: str) -> None:
+        wait_until(lambda: text in (server.folder / "log").read_text(), timeout_s=WAIT_S)
+
+    server.flags = ("--scrub-interval=100ms", "--log-level=warn")
+    start_and_put(server, ("a", "1"))
+    member = server.folder / "data/member"
+    flip(min(member.glob("wal/*.wal")), 100)
+    flip(member / "format", 0)
+    wait_for("rewrote the corrupt WAL")
+    wait_for("rewrote the corrupt format file")
+    data = database(server).read_bytes()
+    page_bytes = pages.TREE.unpack_from(data, pages.FREE_PAGES_AT)[0]
+    meta = max(0, page_bytes, key=lambda at: pages.transaction_at(data, at))
+    root = pages.TREE.unpack_from(data, meta + pages.FREE_PAGES_AT)[-1]
+    flip(database(server), root * page_bytes)
+    wait_for("rewrote the corrupt database from its verified rows")
+    wait_until(lambda: ctl(server, "get", "a").stdout.split() == ["a", "1"], timeout_s=WAIT_S)
 
 
 def test_a_learner_with_another_hash_is_not_promoted(server: Server) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sim.cluster import SCRUB_S, leader_of
+from sim.cluster import SCRUB_S, WAL_DIR, leader_of
 from sim.options import Options
 from sim.world import World
 
@@ -28,3 +28,30 @@ def test_a_leader_finds_a_missing_cold_row_and_resigns(seed: int) -> None:
     assert leader.power_lost
     world.schedule.run(now_s + leader.config.election_ms / 2000)
     assert leader_of(world.slots) not in (None, leader)
+
+
+@pytest.mark.parametrize("is_idle", [False, True])
+def test_members_replace_corrupt_wal_segments_before_they_restart(is_idle: bool) -> None:
+    world = World(Options(seed=3, members=3, features="none"))
+    for slot in world.slots:
+        slot.checks_integrity = True
+    world._start()
+    world.schedule.run(3.0)
+    if is_idle:
+        for client in world.clients:
+            client.stop()
+    world.schedule.run(4.0)
+    for slot in world.slots:
+        for name in slot.disk.names(WAL_DIR):
+            if name.endswith(".wal"):
+                file = slot.disk.open(f"{WAL_DIR}/{name}")
+                file.write(20, b"\xff")
+                file.sync()
+    world.schedule.run(4.0 + 4 * SCRUB_S)
+    for slot in world.slots:
+        slot.end(power_lost=True)
+    for slot in world.slots:
+        slot.start()
+    world.schedule.run(9.0 + 4 * SCRUB_S)
+    assert leader_of(world.slots) is not None
+    assert not any(slot.is_lost or slot.engine is None for slot in world.slots)

@@ -155,6 +155,8 @@ class DelayedWal:
         self.save_snapshot = wal.save_snapshot
         self.release_to = wal.release_to
         self.purge = wal.purge
+        self.verify = wal.verify
+        self.rewrite = wal.rewrite
         self.close = wal.close
 
     @property

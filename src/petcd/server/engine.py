@@ -165,8 +165,14 @@ class Engine:
         # waits for at most one login's password check. The password workers are separate from the
         # backend worker, so hashing and checking passwords never delay a backend commit.
         self._password_jobs = LongJobs(environment, environment.password_workers[0])
-        interval_s = self._config.scrub_interval_s
-        self.scrub = Scrub(environment.loop, opened.backend, self._jobs, interval_s, self._log)
+        self.scrub = Scrub(
+            loop=environment.loop,
+            opened=opened,
+            jobs=self._jobs,
+            rewrite_wal=lambda done: self.wal_truncation.rewrite(done),
+            interval_s=self._config.scrub_interval_s,
+            log=self._log,
+        )
         self._snapshots = snapshots_of(opened.backend)
         self.maintenance = Maintenance(
             environment=environment,

@@ -20,7 +20,7 @@ from contextlib import suppress
 from typing import Final
 
 from petcd.storage.errors import DataDirNewer, DataDirUnusable
-from petcd.storage.files import FILE_MODE, sync_directory
+from petcd.storage.files import replace_file
 
 FORMAT: Final = 2
 _FIRST_VERSIONS: Final = {1: "0.1.0", 2: "0.3.0"}
@@ -49,16 +49,14 @@ def check_format(path: str) -> None:
         raise DataDirNewer(path, int(number), version)
 
 
-def write_format(member: str, number: int = FORMAT) -> None:
-    """Atomically and durably set the format of the directory `member`. Raises OSError."""
+def write_format(member: str, number: int = FORMAT) -> bool:
+    """Durably set the format of the directory `member`, and return whether the file was different.
+
+    Raises OSError.
+    """
     path, line = os.path.join(member, _NAME), f"{number} {_FIRST_VERSIONS[number]}\n".encode()
     with suppress(FileNotFoundError), open(path, "rb") as current:
         if current.read(_LINE_BYTES_MAX) == line:
-            return
-    part = path + ".part"
-    with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
-        file.write(line)
-        file.flush()
-        os.fsync(file.fileno())
-    os.replace(part, path)
-    sync_directory(member)
+            return False
+    replace_file(path, line)
+    return True

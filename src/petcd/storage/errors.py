@@ -82,6 +82,15 @@ class BackendCorrupt(StorageError):
         self.why = why
 
 
+class CommitsOutOfOrder(BackendCorrupt):
+    """A corrupt transaction number hides the newest commit, which is in meta page `newest_page`."""
+
+    def __init__(self, path: str, why: str, page_bytes: int, newest_page: int) -> None:
+        super().__init__(path, f"{why}; start the member once, which repairs them")
+        self.page_bytes = page_bytes
+        self.newest_page = newest_page
+
+
 class CopyFailed(StorageError):
     """A copy of the database could not be written to `path`. The database is unchanged."""
 

@@ -66,7 +66,7 @@ def test_a_meta_page_that_leads_to_an_earlier_commit_is_detected(backend: LmdbBa
     overwrite(backend, new + pages.MAIN_AT, data[old + pages.MAIN_AT : old + pages.ENDS_AT])
     backend.put(b"meta", b"a", b"b")
     for use in (backend.snapshot_view, backend.commit):
-        with pytest.raises(BackendCorrupt, match="lost its latest commit"):
+        with pytest.raises(BackendCorrupt, match=r"lost its latest commit|a meta page is corrupt"):
             use()
 
 

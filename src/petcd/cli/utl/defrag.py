@@ -12,9 +12,10 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
-from petcd.storage.datadir import stopped_member
+from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.errors import NoMemberData, StorageError
 from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.conversion import rewrite
 
 CALLER = "utl/defrag.py"
 FLAGS = (Flag("data-dir", STRING, "", "data directory of a stopped member (required)", guard=None),)
@@ -25,7 +26,7 @@ def run(session: Session) -> None:
 
     def defragment() -> None:
         with stopped_member(data_dir) as directory:
-            _defragment_and_log(session, directory.db_path)
+            _defragment_and_log(session, directory)
 
     try:
         when_unlocked(session, defragment)
@@ -36,12 +37,13 @@ def run(session: Session) -> None:
         raise CommandError(ERROR, text) from None
 
 
-def _defragment_and_log(session: Session, path: str) -> None:
-    """Defragment the database at `path`, logging the same messages as etcd."""
+def _defragment_and_log(session: Session, directory: DataDir) -> None:
+    """Defragment the database, logging the same messages as etcd."""
+    path = directory.db_path
     log, before, started_s = session.log(), os.path.getsize(path), time.monotonic()
     sizes: dict[str, str | int] = {"path": path, "current-db-size-bytes": before}
     log("info", CALLER, "defragmenting", {**sizes, "current-db-size": format_size(before)})
-    _defragment(path)
+    _defragment(directory)
     after = os.path.getsize(path)
     sizes = {
         "path": path,
@@ -53,9 +55,12 @@ def _defragment_and_log(session: Session, path: str) -> None:
     log("info", CALLER, "finished defragmenting directory", sizes)
 
 
-def _defragment(path: str) -> None:
-    backend = LmdbBackend(path)
+def _defragment(directory: DataDir) -> None:
+    backend = LmdbBackend(directory.db_path)
     try:
+        if backend.bookkeeping_fault:
+            rewrite(directory, backend)
+            return
         backend.begin_defragment()
         backend.write_defragment()
         backend.end_defragment()

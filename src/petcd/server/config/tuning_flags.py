@@ -12,7 +12,7 @@ TUNING = (
         "scrub-interval",
         Kind.DURATION,
         "6h0m0s",
-        "Pause between background scrubs, which verify all database checksums (0: disabled).",
+        "Pause between background scrubs, which verify the database and the WAL (0: disabled).",
         note="petcd only",
         guard=None,
     ),

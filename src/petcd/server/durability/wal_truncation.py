@@ -17,6 +17,9 @@ The order of the four steps above makes truncation safe. A segment is deleted on
 on disk contains the segment's entries and records that the WAL starts after the segment. The third
 step is not synced immediately, but at the latest by the backend commit that begins the next
 truncation. That is why the fourth step releases segments only up to the previous cut.
+
+If the scrub finds a corrupt segment, `rewrite` writes the log after the last cut from memory into a
+new segment. That needs no new entry and no quorum, so it also works on an idle or isolated member.
 """
 
 from collections.abc import Callable
@@ -99,6 +102,8 @@ class WalTruncation:
         self._v2_until = 0
         self._seen_versions = (-1, False)
         self._outdated_until = 0
+        # The cut that is known to be on disk, and the callback, once a rewrite can start.
+        self._due_rewrite: tuple[int, Callable[[str], None]] | None = None
 
     def maybe_start(self) -> None:
         """Start a WAL truncation if one is due.
@@ -178,6 +183,9 @@ class WalTruncation:
 
         The caller must ensure that no WAL write is in progress. Raises StorageFailed.
         """
+        if self._due_rewrite is not None:
+            self._start_rewrite(*self._due_rewrite)
+            return
         storage = self._member.raft_storage
         # Entries can be applied before a Ready reports their commit index, which `_cut` must save.
         if not self._cut_at or self._cut_at > storage.initial_state()[0].commit:
@@ -219,6 +227,29 @@ class WalTruncation:
         self._forget_entries()
         self.sync_durations_s(self._sync_s)
         self.durations_s(self._stopwatch_s() - started_s)
+
+    def rewrite(self, done: Callable[[str], None]) -> None:
+        """Make all existing segments unnecessary. `done` gets "", or why that was impossible."""
+        cut = self._last_cut
+
+        def synced() -> None:
+            self._due_rewrite = cut, done
+
+        self._committer.when_synced(synced)
+
+    def _start_rewrite(self, cut: int, done: Callable[[str], None]) -> None:
+        """No WAL write is in progress, so the log in memory has exactly the WAL's entries."""
+        self._due_rewrite = None
+        if cut != self._last_cut:  # The next start must read the WAL from exactly this cut.
+            self.rewrite(done)
+            return
+        storage, failures = self._member.raft_storage, []
+        assert storage.first_index() <= cut + 1, (storage.first_index(), cut)
+        entries = _entries(storage)[cut + 1 - storage.first_index() :]
+        job = partial(
+            self._wal.rewrite, cut, storage.term(cut), load_conf_state(self._backend), entries
+        )
+        self._writer.start(lambda: failures.append(job()), lambda: done(failures[0]))
 
     def _forget_entries(self) -> None:
         """Compact the in-memory log, keeping entries for slow followers.

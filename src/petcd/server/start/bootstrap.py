@@ -24,10 +24,11 @@ from petcd.server.start.opening import DataUnusable as DataUnusable
 from petcd.server.start.opening import Opened, Opening, wal_start
 from petcd.server.start.repair import check_alarm
 from petcd.storage.datadir import DataDir
-from petcd.storage.errors import BackendCorrupt
+from petcd.storage.errors import BackendCorrupt, CommitsOutOfOrder
 from petcd.storage.files import OsFiles, UnsyncedFiles
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.conversion import add_checksums
+from petcd.storage.lmdb.conversion import add_checksums, rewrite
+from petcd.storage.lmdb.pages import reorder_commits
 from petcd.storage.snapshots.store import settle
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import valid_snapshots
@@ -98,7 +99,7 @@ def restart(
     if _settle_snapshot(data_dir):
         log.info("finished installing a snapshot")
     with ExitStack() as open_files:
-        backend = LmdbBackend(data_dir.db_path)
+        backend = open_database(data_dir, log)
         open_files.callback(backend.close)
         if checks_alarm:
             check_alarm(backend, wal_dir)
@@ -131,6 +132,25 @@ def restart(
         backend.release_memory()
         open_files.pop_all()
     return opened
+
+
+def open_database(data_dir: DataDir, log: Logger) -> LmdbBackend:
+    """Open the database, and repair LMDB's bookkeeping, which needs no other member."""
+    try:
+        backend = LmdbBackend(data_dir.db_path)
+    except CommitsOutOfOrder as found:
+        log.warn("restoring the order of the database's commits", error=found.why.split(";")[0])
+        reorder_commits(found)
+        backend = LmdbBackend(data_dir.db_path)
+    if fault := backend.bookkeeping_fault:
+        try:
+            rewrite(data_dir, backend)
+        except BaseException:
+            backend.close()
+            raise
+        text = "rewrote the corrupt database from its verified rows; no data was lost"
+        log.warn(text, damage=fault, advice="check the disk")
+    return backend
 
 
 def _files(config: ServerConfig) -> OsFiles:

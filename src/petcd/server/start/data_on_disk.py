@@ -92,7 +92,7 @@ class DataOnDisk:
             self._unload(state)
             await peers.close()
             raise
-        opened, self._loaded = self._loaded, None
+        opened, self._loaded = replace(self._loaded, directory=data_dir), None
         return self._config, self._with_join_record(opened), hosts
 
     def _open_directory(self, lock: DirectoryLock) -> DataDir:

@@ -93,6 +93,11 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
                     f"{directory.wal_path} ends at index {last_index}; check --wal-dir, and if it "
                     "is correct, replace the member with `etcdctl member replace`"
                 )
+            if backend.bookkeeping_fault:
+                raise DataUnusable(
+                    f"{backend.path} is corrupt, but has lost no data: {backend.bookkeeping_fault}"
+                    "; start the member or run `etcdutl defrag`, which both repair the file"
+                )
             store = _load(backend)
             member_id = format_id(Metadata.decode(replay.metadata).NodeID)
             return Verified(member_id, len(store), applied, last_index, store.hash_kv(0)[0])

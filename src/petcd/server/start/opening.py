@@ -8,7 +8,7 @@ On a restart, leases are loaded before keys, because each key is attached to its
 index is built. Raft starts last and redelivers the entries that the backend has not applied.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -35,6 +35,7 @@ from petcd.server.start.force_new_cluster import (
     summarize_changes,
 )
 from petcd.storage.backend import BUCKETS, KEY, Backend, verify_buckets
+from petcd.storage.datadir import DataDir
 from petcd.storage.files import Files
 from petcd.storage.wal.reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
@@ -69,6 +70,11 @@ class WriteAheadLog(Protocol):
 
     def purge(self, segments_max: int) -> list[str]: ...
 
+    def verify(self) -> Iterator[None]: ...
+
+    def rewrite(self, index: int, term: int, conf_state: ConfState, entries: list[Entry]) -> str:
+        """Store the log after a snapshot again. Return why that was impossible, or ""."""
+
     def close(self) -> None: ...
 
 
@@ -84,6 +90,7 @@ class Opened:
         forced: What --force-new-cluster removed, or None if the flag is not set.
         wants_vote: The member runs with --join, and added itself in order to become a voter.
         restored_checksum: See `Metadata`.
+        directory: The locked data directory, unless the data is in memory.
     """
 
     member: Member
@@ -97,6 +104,7 @@ class Opened:
     forced: ForcedChanges | None = None
     wants_vote: bool = False
     restored_checksum: int | None = None
+    directory: DataDir | None = None
 
 
 class Opening:

@@ -55,6 +55,7 @@ from petcd.storage.errors import (
 from petcd.storage.files import FILE_MODE, sync_directory
 from petcd.storage.lmdb import address_space, long_keys
 from petcd.storage.lmdb.guarded_copy import write_guarded
+from petcd.storage.lmdb.page_guard import PageGuard
 from petcd.storage.lmdb.pages import check_pages
 from petcd.storage.lmdb.tables import (
     TREES_MAX,
@@ -112,10 +113,11 @@ class Views:
     last view is closed.
     """
 
-    __slots__ = ("open", "replaced")
+    __slots__ = ("guard", "open", "replaced")
 
     def __init__(self) -> None:
         self.open: set[LmdbView] = set()
+        self.guard: PageGuard | None = None  # None if the file cannot be written
         # After the database file has been replaced, this holds the old file's LMDB environment
         # until that environment is closed.
         self.replaced: list[Any] = []
@@ -125,6 +127,12 @@ class Views:
         if not self.open:
             with suppress(IndexError):  # Another thread closed it first.
                 self.replaced.pop().close()
+                self.close_guard()
+
+    def close_guard(self) -> None:
+        """Close the guard's descriptor of the file."""
+        if self.guard is not None:
+            self.guard.close()
 
 
 class LmdbView:
@@ -160,6 +168,11 @@ class LmdbView:
             if follows is not None:
                 time.sleep(sleep_s)
 
+    def scrub_free_list(self, position: int) -> int | None:
+        """Run one step of `PageGuard.scrub` on the view's file."""
+        guard = self._views.guard
+        return None if guard is None else guard.scrub(position)
+
     def close(self) -> None:
         """End the transaction. Callable from any thread."""
         if self in self._views.open:
@@ -175,6 +188,10 @@ class LmdbBackend(PendingWrites):
 
     The file's pages are validated first, because LMDB crashes on some corrupt pages. `is_fresh`
     skips that for a file that this process has just written. Raises BackendCorrupt.
+
+    Attributes:
+        bookkeeping_fault: What is corrupt in the free list or a meta page, or "". Reads work, but
+            commits fail until `conversion.rewrite` has replaced the file.
     """
 
     __slots__ = (
@@ -190,12 +207,13 @@ class LmdbBackend(PendingWrites):
         "_retired",
         "_tables",
         "_views",
+        "bookkeeping_fault",
     )
 
     def __init__(self, path: str, *, is_fresh: bool = False) -> None:
         super().__init__(Verifier(path))
         self._path = path
-        self._failed = ""
+        self._failed = self.bookkeeping_fault = ""
         self._defragmenting = False
         self._views = Views()
         self._retired: list[Views] = []  # Views of replaced files that may still be open.
@@ -211,7 +229,7 @@ class LmdbBackend(PendingWrites):
             if not os.path.exists(path):
                 write_database(path, ())
             elif not is_fresh:
-                check_pages(path)
+                self.bookkeeping_fault = check_pages(path)
         except OSError as error:
             raise DataDirUnusable(path, error.strerror or str(error)) from error
         self._open()
@@ -363,6 +381,7 @@ class LmdbBackend(PendingWrites):
         views.replaced.append(self._env)
         self._retired = [*(one for one in self._retired if one.replaced), views]
         replace_database(path, self._path)
+        self.bookkeeping_fault = ""
         self._open()
         return views.close_replaced
 
@@ -379,7 +398,8 @@ class LmdbBackend(PendingWrites):
     def _open(self) -> None:
         self._env = open_environment(self._path)
         try:
-            _extend_to_last_page(self._path, self._env)
+            if not self.bookkeeping_fault:
+                _extend_to_last_page(self._path, self._env)
             with self._env.begin(write=True) as txn:
                 self._tables = open_tables(self._env, txn, self.verifier, create=True)
                 self._commits = read_commits(txn)
@@ -388,6 +408,8 @@ class LmdbBackend(PendingWrites):
             self._env.sync(True)
             sync_directory(os.path.dirname(self._path))
             self._renew()
+            if not self.bookkeeping_fault:
+                self._views.guard = PageGuard(self._path, self._env.stat()["psize"], self.verifier)
         except (lmdb.Error, OSError) as error:
             self._env.close()
             self._env = None
@@ -395,6 +417,7 @@ class LmdbBackend(PendingWrites):
 
     def _close_env(self) -> None:
         self._read.abort()
+        self._views.close_guard()
         self._env.close()
         self._env = None
 
@@ -404,7 +427,7 @@ class LmdbBackend(PendingWrites):
         try:
             txn = self._env.begin()
             self._check_commits(txn, commits)
-        except _CORRUPTION_ERRORS as error:
+        except (*_CORRUPTION_ERRORS, lmdb.MapResizedError) as error:  # No other process writes.
             raise self.verifier.corrupt(str(error)) from error
         return txn
 
@@ -433,11 +456,14 @@ class LmdbBackend(PendingWrites):
     def _write(self, batch: Batch, sleep_s: float) -> None:
         if self._failed:
             raise StorageFailed(self._path, self._failed)
+        guard = self._views.guard
+        if guard is None:
+            raise self.verifier.corrupt(self.bookkeeping_fault)
         rows = min(max(batch.operations // _GROUPS, GROUP_ROWS_MIN), GROUP_ROWS_MAX)
         try:
             # Unregister dead readers, such as a killed backup, so that their pages can be reused.
             self._env.reader_check()
-            with self._env.begin(write=True) as txn:
+            with guard.commit(), self._env.begin(write=True) as txn:
                 if self.has_checksums:
                     self._check_commits(txn, self._commits)
                     write_commits(txn, self._commits + 1)
@@ -562,6 +588,9 @@ def write_database(
             for name, chunks in buckets:
                 rows = long_keys.shortened_chunks(chunks) if name in NAMED else chunks
                 _write_rows(env, tables[name], rows)
+            if checksums:
+                with env.begin(write=True) as txn:
+                    write_commits(txn, 1)  # The counter of every earlier, incomplete commit is 0.
             env.sync(True)
         finally:
             env.close()

@@ -1,5 +1,7 @@
 """Converts a locked data directory between format 1 and format 2, which adds checksums.
 
+The same copy replaces a database in which only LMDB's bookkeeping is corrupt (see `pages`).
+
 ::
 
     to format 2     write the new database -> write the format file -> rename the database
@@ -38,6 +40,15 @@ def remove_checksums(directory: DataDir, backend: LmdbBackend) -> None:
     write_format(directory.member_path, 1)
 
 
+def rewrite(directory: DataDir, backend: LmdbBackend) -> None:
+    """Replace the database with a copy of its verified rows, and keep the pending writes.
+
+    Raises StorageError, OSError.
+    """
+    assert backend.path == directory.db_path, (backend.path, directory.db_path)
+    backend.switch_to(_write_copy(backend, checksums=backend.has_checksums))()
+
+
 def _write_copy(backend: LmdbBackend, *, checksums: bool) -> str:
     path = backend.path + CONVERTED
     with closing(backend.snapshot_view()) as view:
@@ -45,6 +56,6 @@ def _write_copy(backend: LmdbBackend, *, checksums: bool) -> str:
         try:
             write_database(path, buckets, checksums=checksums)
         except StorageFailed as error:
-            advice = f"changing the format needs space for a copy in {os.path.dirname(path)}"
+            advice = f"rewriting the database needs space for a copy in {os.path.dirname(path)}"
             raise CopyFailed(path, f"{error.why}; {advice}") from error
     return path

@@ -6,24 +6,30 @@ the free list makes later commits overwrite live rows. An existing file is there
 before LMDB opens it, by visiting every page reachable from its newest commit:
 
     meta page -> main tree -> one tree per bucket -> rows -> overflow pages of large values
-              -> free list tree: no free page may be in use
+              -> free list tree: every other page is free, and is listed once
 
 ::
 
     page      number 8 | - 2 | kind 2 | lower 2 | upper 2 | row offsets, 2 each | ... | rows
     row       size 4 (or 6: child page) | kind 2 | key size 2 | key | value, or its first page
     rows      fill the page from `upper` to its end without gaps
+    free row  key: the transaction that freed the pages | count 8 | pages, descending, 8 each
     tree      - 4 | flags 2 | depth 2 | branches 8 | leaves 8 | overflow 8 | rows 8 | root 8
 
 The keys in branch pages must separate the keys below them, or a lookup could miss a row that a scan
 finds.
 
 Any single flipped bit in this structure is detected, unless it only changes a value's length within
-its allocated space or shortens a list of free pages. An unreferenced page is not corruption: LMDB
-can leak pages and never reuses them. Checking a million small rows takes about 0.15 s.
+its allocated space, or an earlier transaction number within the order of the free list. Checking a
+million small rows takes about 0.15 s.
 
-The check does not verify the contents of keys and values (`checksums` does that), does
-not work on a file in use, and repairs nothing.
+The free list and the transaction numbers are only LMDB's bookkeeping, and reads do not use the free
+list. If only they are corrupt, the rows can be copied to a new file. A corrupt pointer to the root
+of an earlier commit looks similar, because that commit's pages are listed as free. The commit
+counter of `tables` tells the two cases apart: it must be higher than the other meta page's.
+
+The check does not verify the contents of keys and values (`checksums` does that), and does not work
+on a file in use (`page_guard` does).
 
 Source: the data format of LMDB 0.9.
 """
@@ -31,10 +37,11 @@ Source: the data format of LMDB 0.9.
 from __future__ import annotations
 
 import mmap
-from struct import Struct, unpack_from
+import os
+from struct import Struct, error, unpack_from
 from typing import Final
 
-from petcd.storage.errors import BackendCorrupt
+from petcd.storage.errors import BackendCorrupt, CommitsOutOfOrder
 
 # Page header: page number, page type, start and end of free space.
 PAGE: Final = Struct("<Q2xHHH")
@@ -49,7 +56,7 @@ HEAD_BYTES: Final = 16
 _ROW_BYTES: Final = 8
 MAGIC: Final = 0xBEEFC0DE
 _VERSION: Final = 1
-_NO_PAGE: Final = 0xFFFF_FFFF_FFFF_FFFF
+NO_PAGE: Final = 0xFFFF_FFFF_FFFF_FFFF
 FREE_PAGES_AT: Final = HEAD_BYTES + _META.size
 MAIN_AT: Final = FREE_PAGES_AT + TREE.size
 ENDS_AT: Final = MAIN_AT + TREE.size
@@ -66,6 +73,8 @@ _META_PAGE: Final = 8
 LARGE_VALUE: Final = 1
 _SUBTREE: Final = 2
 _INTEGER_KEYS: Final = 8
+# The row of the main tree that counts the commits.
+COMMITS_KEY: Final = b"key"
 
 
 def is_lmdb(path: str) -> bool:
@@ -74,10 +83,11 @@ def is_lmdb(path: str) -> bool:
         return file.read(HEAD_BYTES + 4)[HEAD_BYTES:] == MAGIC.to_bytes(4, "little")
 
 
-def check_pages(path: str) -> None:
+def check_pages(path: str) -> str:
     """Validate the file's structure. No process may have the file open for writing.
 
-    Raises BackendCorrupt, OSError.
+    Returns "", or what is corrupt if that is only LMDB's bookkeeping. The file can then be read,
+    but must not be written. Raises BackendCorrupt, OSError.
     """
     with open(path, "rb") as file:
         try:
@@ -85,7 +95,24 @@ def check_pages(path: str) -> None:
         except ValueError:
             raise BackendCorrupt(path, "the file is empty") from None
         with pages:
-            _Walk(path, pages).run()
+            return _Walk(path, pages).run()
+
+
+def reorder_commits(found: CommitsOutOfOrder) -> None:
+    """Make LMDB read the newest commit. The free list must then be rebuilt. Raises OSError."""
+    with open(found.path, "r+b") as file:
+        for page in (0, 1):
+            offset = page * found.page_bytes + ENDS_AT + _NUMBER.size
+            file.seek(offset)
+            file.write(_NUMBER.pack(1 + found.newest_page + (page == found.newest_page)))
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def transaction_at(data: bytes | mmap.mmap, meta: int) -> int:
+    """Return the transaction number in the meta page at offset `meta`."""
+    number: int = ENDS.unpack_from(data, meta + ENDS_AT)[1]
+    return number
 
 
 def _uint16(page: bytes, at: int) -> int:
@@ -106,7 +133,7 @@ class _Walk:
         # The file offset of each bucket's tree record, which holds its root page and page counts.
         self._subtrees: list[int] = []
 
-    def run(self) -> None:
+    def run(self) -> str:
         meta = self._newest_meta()
         last, _ = ENDS.unpack_from(self._pages, meta + ENDS_AT)
         if last > self._length // self._page_bytes + _UNWRITTEN_MAX:
@@ -116,9 +143,41 @@ class _Walk:
         self._tree(meta + MAIN_AT)
         for record in self._subtrees:
             self._tree(record)
-        free: list[int] = []
-        self._tree(meta + FREE_PAGES_AT, free)
-        self._free_pages(free)
+        other = self._page_bytes - meta
+        try:
+            newest_key = self._free_list(meta)
+        except BackendCorrupt as corruption:
+            if self._commits(meta) <= self._commits(other):
+                raise
+            return f"the free list: {corruption.why}"
+        own, previous = transaction_at(self._pages, meta), transaction_at(self._pages, other)
+        # Each commit but the first frees the previous root.
+        if own != previous + 1 or (own > 1 and newest_key != own):
+            why = f"the transaction numbers {previous}, {own} and {newest_key} are corrupt"
+            lead = self._commits(meta) - self._commits(other)
+            if not lead:
+                raise BackendCorrupt(self._path, why)
+            if lead > 0 and own > previous:
+                return why
+            newest_page = (meta if lead > 0 else other) // self._page_bytes
+            raise CommitsOutOfOrder(self._path, why, self._page_bytes, newest_page)
+        # Lost pages do no harm to the rows, but LMDB refuses to defragment a file that has any.
+        if (lost := self._seen.count(0)) and self._commits(meta) > self._commits(other):
+            return f"the free list lacks {lost} unused pages"
+        return ""
+
+    def _commits(self, meta: int) -> int:
+        """Return the commit counter that a meta page leads to, or -1 if none is readable."""
+        offset = TREE.unpack_from(self._pages, meta + MAIN_AT)[-1] * self._page_bytes
+        page = self._pages[offset : offset + self._page_bytes] if offset < self._length else b""
+        try:  # The main tree has so few rows that it is a single page.
+            for pointer in range(HEAD_BYTES, PAGE.unpack_from(page)[2], 2):
+                row = unpack_from("<H", page, pointer)[0]
+                if ROW.unpack_from(page, row) == (_NUMBER.size, 0, len(COMMITS_KEY)):
+                    return int(_NUMBER.unpack_from(page, row + _ROW_BYTES + len(COMMITS_KEY))[0])
+        except error:
+            pass
+        return -1
 
     def _corrupt(self, offset: int, why: str) -> BackendCorrupt:
         page = offset // self._page_bytes if self._page_bytes else 0
@@ -131,10 +190,8 @@ class _Walk:
         self._page_bytes = self._meta(0)
         if self._length < 2 * self._page_bytes or self._meta(self._page_bytes) != self._page_bytes:
             raise self._corrupt(self._page_bytes, "the two meta pages differ")
-        transactions = [
-            ENDS.unpack_from(self._pages, row_at + ENDS_AT)[1] for row_at in (0, self._page_bytes)
-        ]
-        return 0 if transactions[0] >= transactions[1] else self._page_bytes
+        newest = max(transaction_at(self._pages, 0), transaction_at(self._pages, self._page_bytes))
+        return (newest & 1) * self._page_bytes
 
     def _meta(self, offset: int) -> int:
         """Validate a meta page's header and return the page size."""
@@ -149,23 +206,23 @@ class _Walk:
 
     # -- trees --------------------------------------------------------------------------------
 
-    def _tree(self, record: int, values: list[int] | None = None) -> None:
+    def _tree(self, record: int, free: list[int] | None = None) -> None:
         """Validate the tree whose root and page counts are stored at file offset `record`.
 
         Subtrees (buckets) found in its leaves are added to `_subtrees` for a later call. For the
-        free list tree, pass `values` to collect the file offsets of its lists of free pages.
+        free list tree, pass `free` to collect the file offsets of its rows, in order.
         """
         _, flags, depth, *recorded = TREE.unpack_from(self._pages, record)
         root = recorded.pop()
         # A bucket's tree and the main tree must have no flags. The free list tree must have
         # _INTEGER_KEYS. Only its low flag byte is checked, because LMDB stores the flags of the
         # whole environment in the same field.
-        wanted = 0 if values is None else flags & ~0xFF | _INTEGER_KEYS
-        if flags != wanted or depth > _DEPTH_MAX or (root == _NO_PAGE) != (depth == 0):
+        wanted = 0 if free is None else flags & ~0xFF | _INTEGER_KEYS
+        if flags != wanted or depth > _DEPTH_MAX or (root == NO_PAGE) != (depth == 0):
             raise self._corrupt(record, "invalid tree record")
         found = [0, 0, 0, 0]  # branches, leaves, overflow pages, rows
         # Each page, with the bounds of its keys. An empty upper bound means that there is none.
-        level: list[tuple[int, bytes, bytes]] = [] if root == _NO_PAGE else [(root, b"", b"")]
+        level: list[tuple[int, bytes, bytes]] = [] if root == NO_PAGE else [(root, b"", b"")]
         while depth:
             depth -= 1
             below: list[tuple[int, bytes, bytes]] = []
@@ -175,9 +232,10 @@ class _Walk:
                     below += self._branch(number, low, high)
                 else:
                     found[1] += 1
-                    first, last = self._leaf(number, found, values)
-                    # The free list's keys are integers, which do not sort as bytes.
-                    if values is None and (first < low or (high and last >= high)):
+                    first, last = self._leaf(number, found, free)
+                    if free is not None:  # The free list's keys are little-endian integers.
+                        first, last, low, high = first[::-1], last[::-1], low[::-1], high[::-1]
+                    if first < low or (high and last >= high):
                         raise self._corrupt(number * self._page_bytes, "its keys are out of order")
             level = below
         if found != recorded:
@@ -238,7 +296,7 @@ class _Walk:
         bounds = [start, *[self._key(offset + row_at) for row_at in row_offsets[1:]], end]
         return [(child, bounds[n], bounds[n + 1]) for n, child in enumerate(below)]
 
-    def _leaf(self, number: int, found: list[int], values: list[int] | None) -> tuple[bytes, bytes]:
+    def _leaf(self, number: int, found: list[int], free: list[int] | None) -> tuple[bytes, bytes]:
         """Validate a leaf page, and return its first and its last key."""
         offset, row_offsets, upper = self._enter(number, LEAF)
         filled = 0
@@ -255,8 +313,8 @@ class _Walk:
                 size = self._special(offset, value, size, kind, found)
             taken = _ROW_BYTES + key_bytes + size
             filled += taken + (taken & 1)
-            if values is not None:
-                values.append(self._large_value(value) if kind else value)
+            if free is not None:
+                free.append(offset + row_at)
         if filled != self._page_bytes - upper:
             raise self._corrupt(offset, f"{filled} bytes of rows do not match upper {upper}")
         found[3] += len(row_offsets)
@@ -298,18 +356,30 @@ class _Walk:
 
     # -- free pages ---------------------------------------------------------------------------
 
-    def _free_pages(self, lists: list[int]) -> None:
-        """Check that no free page is in use or listed twice.
+    def _free_list(self, meta: int) -> int:
+        """Validate the free list, and return its newest transaction, or 0 if it is empty."""
+        rows: list[int] = []
+        self._tree(meta + FREE_PAGES_AT, rows)
+        newest = 0
+        for row in rows:
+            size, kind, key_bytes = ROW.unpack_from(self._pages, row)
+            transaction = int.from_bytes(self._key(row), "little")
+            if key_bytes != _NUMBER.size or kind > LARGE_VALUE or transaction <= newest:
+                raise self._corrupt(row, f"transaction {transaction} follows {newest}")
+            newest, value = transaction, row + _ROW_BYTES + key_bytes
+            self._free_pages(self._large_value(value) if kind else value, size)
+        return newest
 
-        `lists` are the file offsets of the lists of free pages. Each list starts with its length.
-        """
+    def _free_pages(self, offset: int, size: int) -> None:
+        """Validate the list of free pages at `offset`, which has `size` bytes."""
         seen = self._seen
-        for offset in lists:
-            (count,) = _NUMBER.unpack_from(self._pages, offset)
-            end = offset + _NUMBER.size * (count + 1)
-            if end > self._length:
-                raise self._corrupt(offset, f"a free list of {count} pages is too long")
-            for number in unpack_from(f"<{count}Q", self._pages, offset + _NUMBER.size):
-                if number >= len(seen) or seen[number]:
-                    raise self._corrupt(offset, f"free page {number} is in use or out of range")
-                seen[number] = 1
+        is_inside = _NUMBER.size <= size <= self._length - offset and not size % _NUMBER.size
+        count: int = _NUMBER.unpack_from(self._pages, offset)[0] if is_inside else 0
+        # LMDB can reserve a list and then leave it empty.
+        if not is_inside or (count and _NUMBER.size * (count + 1) != size):
+            raise self._corrupt(offset, f"{count} free pages do not fill {size} bytes")
+        above = len(seen)
+        for number in unpack_from(f"<{count}Q", self._pages, offset + _NUMBER.size):
+            if number >= above or seen[number]:
+                raise self._corrupt(offset, f"free page {number} is in use or out of order")
+            seen[number], above = 1, number

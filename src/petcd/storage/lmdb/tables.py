@@ -25,12 +25,12 @@ from petcd.base.steps import STEP_BYTES, take_rows
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED
 from petcd.storage.checksums import CHECKSUM_BYTES, Verifier, is_intact, seal
 from petcd.storage.lmdb import long_keys
+from petcd.storage.lmdb.pages import COMMITS_KEY
 from petcd.storage.overlay import RowBatch
 
 ROWS: Final = b".rows"
 MANIFEST: Final = b".manifest"
 TREES_MAX: Final = 2 * len(BUCKETS)
-_COMMITS: Final = KEY
 _COMMITS_BYTES: Final = 8
 
 
@@ -204,10 +204,10 @@ def open_tables(env: Any, txn: Any, verifier: Verifier, *, create: bool) -> dict
 
 def read_commits(txn: Any) -> int:
     """Return the commit counter, or -1 if the file has none. Raises lmdb.Error."""
-    stored = txn.get(_COMMITS, b"")
+    stored = txn.get(COMMITS_KEY, b"")
     return int.from_bytes(stored, "little") if len(stored) == _COMMITS_BYTES else -1
 
 
 def write_commits(txn: Any, commits: int) -> None:
     """Set the commit counter. Raises lmdb.Error."""
-    txn.put(_COMMITS, commits.to_bytes(_COMMITS_BYTES, "little"))
+    txn.put(COMMITS_KEY, commits.to_bytes(_COMMITS_BYTES, "little"))

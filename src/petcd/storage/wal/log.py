@@ -23,6 +23,7 @@ Invariants:
 * After a failed write or sync, the WAL rejects further writes and syncs, because the state on disk
   is unknown.
 * A `Wal` is not thread-safe: no two method calls may run concurrently, including ``sync``.
+  Only the steps of ``verify`` may run on another thread.
 
 Raft's Ready decides what to save and when, and ``directory_lock`` locks the directory. The WAL
 does not store snapshot data and never retries a failed write or sync.
@@ -34,6 +35,8 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 from google_crc32c import extend
@@ -58,6 +61,7 @@ from petcd.storage.wal.record import (
     encode_record,
     encode_snapshot,
 )
+from petcd.storage.wal.scrubbing import verify_segments
 from petcd.storage.wal.segment import Segment, list_segments, select_segments
 
 # The segment size, the same as etcd's. The WAL rotates only after a segment has reached this size,
@@ -79,6 +83,7 @@ class Wal:
 
     __slots__ = (
         "_check_at",
+        "_content_crc",
         "_crc",
         "_directory",
         "_failed",
@@ -121,6 +126,7 @@ class Wal:
         self._spare = SpareSegment(files, directory, segment_bytes)
         self._worker = SpareThread(self._spare, lambda: self.bytes_written) if background else None
         self._crc = 0
+        self._content_crc = 0  # Of all bytes before `_offset`, whereas `_crc` omits the framing.
         self._offset = 0  # End of the last record in the active segment.
         self._limit = 0  # End of the active segment's preallocated space, or 0.
         self._check_at = 0
@@ -281,6 +287,7 @@ class Wal:
         try:
             self._file.sync()
             self._owes_sync = False
+            self._segments[-1].synced = (self._offset, self._content_crc)
             if self._offset >= self._check_at and not self._is_torn:
                 self._prepare_or_rotate()
         except OSError as error:
@@ -320,6 +327,7 @@ class Wal:
         try:
             while self._released > 0 and len(self._segments) > segments_max:
                 name = self._segments[0].name
+                self._segments[0].synced = (0, 0)
                 self._files.remove(os.path.join(self._directory, name))
                 del self._segments[0]
                 self._released -= 1
@@ -329,6 +337,56 @@ class Wal:
         except OSError as error:
             raise self._fail(error) from error
         return removed
+
+    def verify(self) -> Iterator[None]:
+        """Return the steps that reread the synced records. They raise WalCorrupt, OSError."""
+        return verify_segments(self._files, self._directory, self._segments[:])
+
+    def rewrite(self, index: int, term: int, conf_state: ConfState, entries: list[Entry]) -> str:
+        """Write a segment that replaces all others for a start at the snapshot (`index`, `term`).
+
+        `entries` are all entries after `index`. The new segment skips a sequence number, so no
+        reader looks at the older segments, which are purged as usual. Returns "", or why the
+        segment could not be written, which leaves the WAL unchanged. Raises StorageFailed.
+        """
+        self.sync()
+        data, crc = self._whole_segment(encode_snapshot(index, term, conf_state), entries)
+        segment = Segment(self._segments[-1].sequence + 2, index)
+        temporary = os.path.join(self._directory, _NEW_SEGMENT_NAME)
+        try:
+            _write_file(self._files, temporary, data)
+        except OSError as error:
+            with suppress(OSError):
+                self._files.remove(temporary)
+            return _failure(temporary, error).why
+        self._path = os.path.join(self._directory, segment.name)
+        try:
+            self._file.close()
+            self._files.rename(temporary, self._path)
+            self._files.sync_dir(self._directory)
+            self._file = self._files.open(self._path)
+        except OSError as error:
+            raise self._fail(error) from error
+        for old in self._segments:
+            old.synced = (0, 0)
+        self._crc, self._content_crc, self._offset = crc, extend(0, data), len(data)
+        self._limit, self._check_at, self._is_torn = 0, 0, False
+        segment.synced = (self._offset, self._content_crc)
+        self._segments.append(segment)
+        return ""
+
+    def _whole_segment(self, snapshot: bytes, entries: list[Entry]) -> tuple[bytes, int]:
+        """Return the contents of a segment that needs no earlier one, and its running CRC."""
+        out, crc = [encode_record(CRC, 0, None)], 0
+        for kind, data in ((METADATA, self._metadata), (SNAPSHOT, snapshot)):
+            crc = extend(crc, data)
+            out.append(encode_record(kind, crc, data))
+        crc = encode_entries(entries, crc, out)
+        state = encode_hard_state(self._state)
+        for _ in range(2):  # The second record proves that the entries are no torn tail (`tail`).
+            crc = extend(crc, state)
+            out.append(encode_record(STATE, crc, state))
+        return b"".join(out), crc
 
     def prepare(self) -> bool:
         """Preallocate another part of the next segment. Return False if there is nothing to do.
@@ -363,6 +421,7 @@ class Wal:
         except OSError as error:
             raise self._fail(error) from error
         self._offset += len(data)
+        self._content_crc = extend(self._content_crc, data)
         self._crc = crc
         self.bytes_written += len(data)
 
@@ -417,14 +476,14 @@ class Wal:
             head += encode_record(STATE, crc, state)
         file.write(0, head)
         file.sync()
-        self._file, self._crc = file, crc
+        self._file, self._crc, self._content_crc = file, crc, extend(0, head)
         self._offset, self._limit = len(head), limit
         self._check_at = limit // _SPARE_AT
 
     def _resume(self, reader: WalReader) -> None:
         """Set up this WAL to append after the last valid record that `reader` found."""
         self._crc = reader.crc
-        self._offset = reader.end
+        self._offset, self._content_crc = self._segments[-1].synced
         self._is_torn = reader.replay.torn_bytes > 0
         self._limit = reader.end if self._is_torn else reader.last_size
         self._check_at = self._limit // _SPARE_AT
@@ -450,6 +509,15 @@ def _read_from_disk(
         if file.reread(reader.batch_start, reader.end) == reader.last_batch:
             return reader
     raise OSError(errno.EIO, "reads of the last segment differ", directory)
+
+
+def _write_file(files: Files, path: str, data: bytes) -> None:
+    file = files.create(path)
+    try:
+        file.write(0, data)
+        file.sync()
+    finally:
+        file.close()
 
 
 def _failure(path: str, error: OSError) -> StorageFailed:

@@ -8,6 +8,8 @@ data is retained unless a power loss is simulated.
              lose_unsynced
 """
 
+from collections.abc import Iterator
+
 from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.storage.wal.reader import Replay
 
@@ -68,6 +70,16 @@ class MemoryWal:
     def purge(self, segments_max: int) -> list[str]:
         """Return an empty list, since there are no segment files to remove."""
         return []
+
+    def verify(self) -> Iterator[None]:
+        """Return no steps, since there are no files to read."""
+        return iter(())
+
+    def rewrite(self, index: int, term: int, conf_state: ConfState, entries: list[Entry]) -> str:
+        """Replace the stored entries with `entries`, which follow the snapshot at `index`."""
+        self.save_snapshot(index, term, conf_state)
+        self._entries = entries[:]
+        return ""
 
     def close(self) -> None:
         """Sync the saved batches, as on a clean shutdown."""

@@ -29,6 +29,8 @@ import errno
 import os
 from typing import Final
 
+from google_crc32c import extend
+
 from petcd.core.raft.types import Entry, EntryType, HardState
 from petcd.storage.errors import WalCorrupt, WalNotFound, WalSnapshotNotFound
 from petcd.storage.files import Files, OsFiles
@@ -141,6 +143,8 @@ class WalReader:
             has_header = self._take(walk)
             self._check_end(walk, has_header, position == len(segments) - 1)
             self.crc = walk.crc or 0
+            fixed = data[: walk.end] if position == len(segments) - 1 else data
+            segment.synced = (len(fixed), extend(0, fixed))
         if not self.matched:
             raise WalSnapshotNotFound(self.directory, self.start_index, self.start_term)
         known = max(self.start_index, self.last_index)
@@ -281,7 +285,8 @@ def valid_snapshots(directory: str, files: Files | None = None) -> list[Snapshot
     """Return the WAL's snapshot records whose index is at most the commit index.
 
     A member can start only from one of these records. If a segment is missing, only the segments
-    after the last gap are read. The last segment is read directly from disk, because after a failed
+    after the last gap are read, and a corrupt segment is skipped if later records do not need it.
+    The last segment is read directly from disk, because after a failed
     sync the page cache can hold data that the disk does not. Raises WalNotFound, WalCorrupt,
     OSError.
     """
@@ -293,8 +298,21 @@ def valid_snapshots(directory: str, files: Files | None = None) -> list[Snapshot
     first = len(segments) - 1
     while first and segments[first - 1].sequence == segments[first].sequence - 1:
         first -= 1
+    return _snapshots_in(disk, directory, segments[first:])
+
+
+def _snapshots_in(disk: Files, directory: str, segments: list[Segment]) -> list[SnapshotRecord]:
     reader = WalReader(disk, directory, None)
-    reader.read(segments[first:])
+    try:
+        reader.read(segments)
+    except WalCorrupt as corruption:
+        names = [segment.name for segment in segments]
+        later = segments[names.index(os.path.basename(corruption.file)) + 1 :]
+        records = _snapshots_in(disk, directory, later) if later else []
+        records = [record for record in records if record.index >= later[0].index]
+        if not records:
+            raise
+        return records
     commit = reader.replay.hard_state.commit
     return [snapshot for snapshot in reader.replay.snapshots if snapshot.index <= commit]
 

@@ -46,14 +46,20 @@ _frame_at: Final = struct.Struct("<Q").unpack_from
 
 
 class Segment:
-    """A segment's sequence number, first index and file name."""
+    """A segment's sequence number, first index and file name.
 
-    __slots__ = ("index", "name", "sequence")
+    Attributes:
+        synced: The length and CRC-32C of the bytes that are on disk and never change again. The
+            length is 0 if this process has not read the segment, or no start will read it.
+    """
+
+    __slots__ = ("index", "name", "sequence", "synced")
 
     def __init__(self, sequence: int, index: int) -> None:
         self.sequence = sequence
         self.index = index
         self.name = f"{sequence:016x}-{index:016x}.wal"
+        self.synced = (0, 0)
 
     def __repr__(self) -> str:
         return f"Segment({self.name})"

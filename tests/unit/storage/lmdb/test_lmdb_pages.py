@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -80,7 +81,7 @@ def structure(data: bytes) -> list[int]:
 def test_a_sound_file_passes(database: Path) -> None:
     kinds = {kind for kind, _ in live_pages(database.read_bytes())}
     assert kinds == {BRANCH, LEAF, OVERFLOW, META}
-    check_pages(str(database))
+    assert not check_pages(str(database))
 
 
 def test_a_flipped_bit_in_the_structure_is_found(database: Path, tmp_path: Path) -> None:
@@ -91,9 +92,8 @@ def test_a_flipped_bit_in_the_structure_is_found(database: Path, tmp_path: Path)
         place, bit = chance.choice(places), 1 << chance.randrange(1, 8)
         data[place] ^= bit
         damaged.write_bytes(data)
-        with pytest.raises(BackendCorrupt, match="corrupt: "):
-            check_pages(str(damaged))
-            pytest.fail(f"page {place // PAGE_BYTES}, byte {place % PAGE_BYTES}, bit {bit}")
+        with suppress(BackendCorrupt):
+            assert check_pages(str(damaged)), (*divmod(place, PAGE_BYTES), bit)
         data[place] ^= bit
 
 
@@ -110,19 +110,20 @@ def test_a_flipped_bit_in_the_lists_of_free_pages_is_found(database: Path, tmp_p
         for bit in (0, 3, 7):
             data[at] ^= 1 << bit
             damaged.write_bytes(data)
-            with pytest.raises(BackendCorrupt):
-                check_pages(str(damaged))
+            assert "the free list" in check_pages(str(damaged))
             data[at] ^= 1 << bit
 
 
-def test_a_page_that_nobody_has_is_no_damage(database: Path, tmp_path: Path) -> None:
+def test_a_lost_page_is_reported_but_leaves_the_file_readable(
+    database: Path, tmp_path: Path
+) -> None:
     data = bytearray(database.read_bytes())
     meta = max((0, PAGE_BYTES), key=lambda at: struct.unpack_from("<Q", data, at + 144)[0])
     (last,) = struct.unpack_from("<Q", data, meta + 136)
     struct.pack_into("<Q", data, meta + 136, last + 1)
     leaking = tmp_path / "db"
     leaking.write_bytes(data + bytes(PAGE_BYTES))
-    check_pages(str(leaking))
+    assert check_pages(str(leaking)) == "the free list lacks 1 unused pages"
 
 
 @pytest.mark.parametrize("size", [0, 100, PAGE_BYTES, 3 * PAGE_BYTES])
@@ -139,4 +140,4 @@ def test_what_a_defragmentation_leaves_is_sound(database: Path, tmp_path: Path) 
     backend = LmdbBackend(str(path))
     backend.defragment()
     backend.close()
-    check_pages(str(path))
+    assert not check_pages(str(path))

@@ -7,6 +7,7 @@ holds every record that was synced.
 from __future__ import annotations
 
 import errno
+from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -296,3 +297,23 @@ def test_a_spare_that_would_leave_no_space_is_no_failure(crash_disk: Any, space:
     assert not any(name.endswith(".tmp") for name in disk.names(DIRECTORY))
     wal.save(None, [Entry(0, 1, 2, b"goes on")])
     wal.sync()
+
+
+@pytest.mark.parametrize("calls", range(9))
+def test_a_power_loss_during_a_rewrite_loses_nothing(
+    crash_disk: Any, power_cut: Any, calls: int
+) -> None:
+    disk, state = crash_disk(), HardState(3, 7, 20)
+    disk.make_directory("/data")
+    disk.sync_dir("/")
+    wal = Wal.create(DIRECTORY, b"identity", files=disk, **OPTIONS)
+    entries = [Entry(0, 3, index, bytes([index]) * 300) for index in range(1, 31)]
+    wal.save(state, entries)
+    wal.save_snapshot(10, 3, ConfState(voters=[7]))
+    disk.stop_at = len(disk.calls) + calls
+    with suppress(power_cut):
+        wal.rewrite(10, 3, ConfState(voters=[7]), entries[10:])
+    for seed in range(STATES_PER_CUT):
+        left = disk.after_power_cut(Random(seed))
+        _, replay = Wal.open(DIRECTORY, (10, 3), files=left, **OPTIONS)
+        assert (replay.hard_state, replay.entries) == (state, entries[10:])
