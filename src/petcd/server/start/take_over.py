@@ -218,9 +218,11 @@ def _is_leftover(path: str) -> bool:
     """Return whether `path` holds petcd's converted data rather than etcd's original.
 
     `_swap_into_place` briefly stores the converted data under the name ETCD_ORIGINAL, where an
-    interrupted take-over can leave it. Only petcd's data has a `format` file.
+    interrupted take-over can leave it. Only petcd's data has a `format` file. Data that a member
+    has used, and that an operator renamed during a rollback, also has a `lock` file.
     """
-    return os.path.exists(os.path.join(path, "format"))
+    has_format, was_used = (os.path.exists(os.path.join(path, x)) for x in ("format", "lock"))
+    return has_format and not was_used
 
 
 def _keep_wal_copy(data_dir: str) -> None:

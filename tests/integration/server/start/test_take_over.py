@@ -23,6 +23,7 @@ from petcd.server.start.take_over import ETCD_ORIGINAL, plan
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.datadir import DataDir
+from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError, DataDirForeign
 from petcd.storage.lmdb.reader import LmdbReader
@@ -227,6 +228,18 @@ def test_a_log_elsewhere_stays_there_and_its_copy_beside(
     os.rename(directory / module.ETCD_ORIGINAL_WAL, directory / ".member.part.wal")  # killed before
     assert not needs_take_over(str(directory))
     assert digests(directory / module.ETCD_ORIGINAL_WAL) == before
+
+
+def test_petcd_data_that_a_rollback_swapped_with_the_original_is_not_removed(
+    etcds: tuple[Path, dict[str, Any]],
+) -> None:
+    directory = etcds[0]
+    take_over(str(directory), "")
+    DataDir(path=str(directory)).close()  # as a member that has run on the converted data
+    for old, new in (("member", "x"), (ETCD_ORIGINAL, "member"), ("x", ETCD_ORIGINAL)):
+        os.rename(directory / old, directory / new)
+    with pytest.raises(module.TakeOverError, match="move it out of the data directory"):
+        take_over(str(directory), "")
 
 
 @pytest.mark.parametrize("name", [ETCD_ORIGINAL, module.ETCD_ORIGINAL_WAL])
