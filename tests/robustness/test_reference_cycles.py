@@ -50,8 +50,8 @@ def assert_no_cycles(members) -> set[str]:
 @pytest.fixture(scope="module", params=["audited", "anonymous"])
 def members(request):
     is_audited = request.param == "audited"
-    flags = () if is_audited else ("--audit-log=",)
-    with running_members([sys.executable, uncollected_member.__file__], *flags) as members:
+    program = [sys.executable, uncollected_member.__file__]
+    with running_members(program, is_audited=is_audited) as members:
         store_data(members[0])
         if is_audited:
             enable_authentication(members)

@@ -75,6 +75,10 @@ class Seen:
         return f"$ etcdctl {self.line}\nexit {self.code}\n{self.out}--- stderr\n{self.err}"
 
 
+# petcd's etcdctl warns of a blank security setting, which etcd's etcdctl accepts silently.
+BLANK_SETTING = re.compile(r"(?m)^Warning: \S+ is set but empty; .*\n")
+
+
 def is_same(wanted: Seen, seen: Seen) -> bool:
     """Compares two results of one command line, except for the known differences of newer etcd."""
     if etcd_versions.is_newer():
@@ -150,11 +154,12 @@ class Run:
         if step.kind == HELP:
             text = flags_of_help(text)
         hidden = (*step.hide, *ALWAYS_HIDDEN)
+        errors = BLANK_SETTING.sub("", err.decode("utf-8", "backslashreplace"))
         return Seen(
             step.line,
             code,
             self._comparable(text, hidden),
-            self._comparable(logs_reduced(err.decode("utf-8", "backslashreplace")), hidden),
+            self._comparable(logs_reduced(errors), hidden),
         )
 
     def identities(self) -> None:

@@ -41,6 +41,8 @@ def flag_row(flag: Flag) -> str:
     description = cell(flag.help)
     if flag.note:
         description += f" {SUPPORT_LABELS[flag.support]} {cell(flag.note)}."
+    if flag.guard is not None:
+        description += " **Security setting.**"
     if flag.yaml_path != (flag.name,):
         description += f" YAML key: `{'.'.join(flag.yaml_path)}`."
     default = f"`{flag.default}`" if flag.default else ""

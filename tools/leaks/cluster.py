@@ -31,8 +31,11 @@ PLAIN, TLS, MUTUAL_TLS = "plain", "tls", "mtls"
 class Member(Server):
     """A member whose name is the security of its client port. `program` is the `etcd` command."""
 
-    def __init__(self, name: str, program: Sequence[str], ca: Authority, *flags: str) -> None:
+    def __init__(
+        self, name: str, program: Sequence[str], ca: Authority, *flags: str, is_audited: bool = True
+    ) -> None:
         super().__init__("petcd", *flags, name=name)
+        self.is_audited = is_audited
         self.program = list(program)
         self.metrics_port = free_port()
         self.peer_url = f"https://{HOST}:{self.peer_port}"
@@ -54,11 +57,12 @@ class Member(Server):
             "initial-cluster": self.initial_cluster,
             "listen-metrics-urls": f"http://{HOST}:{self.metrics_port}",
             "backup-dir": self.folder / "backup",
-            "audit-log": self.folder / "audit.log",
             "bcrypt-cost": 4,
             "auth-token-ttl": 3600,
             "election-timeout": 3000,  # a busy machine must not cause elections
         }
+        if self.is_audited:
+            flags["audit-log"] = self.folder / "audit.log"
         for prefix, security in (("", self.name), ("peer-", MUTUAL_TLS)):
             if security != PLAIN:
                 flags[prefix + "cert-file"] = flags[prefix + "key-file"] = self.certificate
@@ -144,10 +148,15 @@ def enable_authentication(members: Sequence[Member]) -> None:
 
 
 @contextlib.contextmanager
-def running_members(program: Sequence[str], *flags: str) -> Iterator[list[Member]]:
+def running_members(
+    program: Sequence[str], *flags: str, is_audited: bool = True
+) -> Iterator[list[Member]]:
     """Yields the started members. Their directories are removed afterwards."""
     ca = new_ca()
-    members = [Member(name, program, ca, *flags) for name in (PLAIN, TLS, MUTUAL_TLS)]
+    members = [
+        Member(name, program, ca, *flags, is_audited=is_audited)
+        for name in (PLAIN, TLS, MUTUAL_TLS)
+    ]
     with contextlib.closing(Cluster(list(members))):
         for member in members:
             member.spawn()

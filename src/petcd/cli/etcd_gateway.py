@@ -1,9 +1,10 @@
 """`etcd gateway start`: a TCP proxy in front of a cluster, with etcd's flags and messages."""
 
+import os
 import sys
 from collections.abc import Sequence
 
-from petcd.base.go_text.redaction import redact_urls
+from petcd.base.go_text.redaction import redact_argument
 from petcd.base.go_text.units import SECOND
 from petcd.base.guards import LENIENT
 from petcd.cli.framework.flags import (
@@ -70,7 +71,10 @@ def run(words: Sequence[str]) -> int:
     if isinstance(flags, int):
         return flags
     log = Logger(level="info", style="json", outputs=("default",))
-    log.info("Running: ", args=sys.argv)
+    log.info("Running: ", args=list(map(redact_argument, sys.argv)))
+    if flags.string("trusted-ca-file") and not flags.string("discovery-srv"):
+        log.warn("--trusted-ca-file has no effect without --discovery-srv")
+    warn_of_mistakes(flags, log)
     try:
         host, port = listen_address(flags.string("listen-addr"))
         remotes = find_remotes(flags, log)
@@ -122,6 +126,16 @@ def flags_of_start(
     return 0
 
 
+def warn_of_mistakes(flags: FlagSet, log: Logger) -> None:
+    """Log the mistakes in protective flags. etcd's proxies accept all of these mistakes."""
+    for flag in flags.flags.values():
+        variable = "ETCD_" + flag.name.upper().replace("-", "_")
+        if os.environ.get(variable) and flag.name not in flags.given:
+            flags.note_mistake(flag, f"a proxy ignores {variable}; use --{flag.name}")
+    for text in dict.fromkeys(text for _, text in flags.mistakes):
+        log.warn(text)
+
+
 def listen_address(text: str) -> tuple[str, int]:
     """Parse --listen-addr into a host and a port. Raises StartupError."""
     try:
@@ -158,7 +172,9 @@ def find_remotes(flags: FlagSet, log: Logger, ca_flag: str = "trusted-ca-file") 
             try:
                 remotes.append(remote_of(endpoint))
             except ValueError:
-                raise StartupError(f'error parsing endpoint "{redact_urls(endpoint)}"') from None
+                raise StartupError(
+                    f'error parsing endpoint "{redact_argument(endpoint)}"'
+                ) from None
     if not remotes:
         raise StartupError("no endpoints found")
     return remotes

@@ -11,12 +11,14 @@ from urllib.parse import urlsplit
 
 from petcd.base.go_text.units import SECOND
 from petcd.base.guards import LENIENT
+from petcd.cli.ctl.protection import check_plaintext
 from petcd.cli.etcd_gateway import (
     StartupError,
     find_remotes,
     flags_of_start,
     listen_address,
     reject_loops,
+    warn_of_mistakes,
 )
 from petcd.cli.framework.flags import BOOL, DURATION, INT, STRING, STRINGS, UINT, Flag, FlagSet
 from petcd.cli.framework.go_usage import group_help, usage_of
@@ -260,7 +262,10 @@ def run(words: Sequence[str]) -> int:
         host, port = listen_address(flags.string("listen-addr"))
         remotes = find_remotes(flags, log, "cacert")
         reject_loops(remotes, host, port)
-        serve(GrpcProxy(settings_of(flags, host, port, urls_of(flags, remotes), log), log), log)
+        settings = settings_of(flags, host, port, urls_of(flags, remotes), log)
+        check_combinations(flags)
+        warn_of_mistakes(flags, log)
+        serve(GrpcProxy(settings, log), log)
     except (StartupError, LookupFailed, TlsError) as error:
         sys.stderr.write(f"{error}\n")
         return 1
@@ -268,6 +273,19 @@ def run(words: Sequence[str]) -> int:
         sys.stderr.write(f"{error.strerror or error}\n")
         return 1
     return 0
+
+
+def check_combinations(flags: FlagSet) -> None:
+    """Record the TLS flags that other flags leave without effect."""
+    check_plaintext(flags, flags.strings("endpoints"), ("cacert", "cert", "key"))
+    has_tls = flags.string("cert-file") or flags.boolean("auto-tls")
+    for name, needed, is_met in (
+        ("client-crl-file", "trusted-ca-file", flags.string("trusted-ca-file")),
+        ("listen-cipher-suites", "cert-file", has_tls),
+        ("tls-min-version", "cert-file", has_tls),
+    ):
+        if flags.get(name) != flags.flags[name].default and not is_met:
+            flags.note_mistake(flags.flags[name], f"--{name} protects nothing without --{needed}")
 
 
 def settings_of(

@@ -22,6 +22,7 @@ from petcd.server.observability.log import Logger, reason
 from petcd.server.process.host_process import OwnProcess
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
+from petcd.server.start.config_problems import report_problems
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.discovery.registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
@@ -289,8 +290,7 @@ def run(arguments: list[str]) -> int:
     except (OSError, ValueError) as error:
         sys.stderr.write(f"etcd: cannot set up logging: {error}\n")
         return 1
-    for note in config.notes:
-        log.warn(note)
+    config = report_problems(config, log)
     try:
         if config.bootstrap_only:
             asyncio.run(DataOnDisk(config, log).bootstrap_only())

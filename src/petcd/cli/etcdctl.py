@@ -73,7 +73,7 @@ def program(run: Run) -> NoReturn:
     gc.set_threshold(GC_OBJECTS)
     console = Console(*_streams())
     try:
-        code = run(sys.argv[1:], variables(os.environ, "ETCDCTL_"), console)
+        code = run(sys.argv[1:], variables(os.environ, "ETCD"), console)
         console.flush()
     except BrokenPipeError:
         _die_of_broken_pipe()
@@ -175,6 +175,7 @@ def execute(command: Command, session: Session) -> None:
     from petcd.tools import ToolError
 
     try:
+        session.report_mistakes()
         command.run(session)
     except (ClientError, ToolError) as error:
         raise CommandError(ERROR, str(error)) from None

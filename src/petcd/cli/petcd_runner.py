@@ -2,10 +2,11 @@
 
 The subcommands share etcdctl's flag syntax, help layout and `ETCDCTL_*` variables. petcd's etcdctl
 must behave exactly like the Go etcdctl. The `petcd` subcommands need not, and differ from etcdctl
-in three ways:
+in four ways:
 
 * An unknown subcommand is always an error, even inside a group such as `petcd queue`.
 * A flag overrides its environment variable. etcdctl fails if both are set.
+* A mistake in a TLS flag is an error if the connection would be unprotected. etcdctl only warns.
 * A failure prints only `Error: <message>`, without the help text or JSON log lines. The message
   of a connection error names the endpoint and the cause.
 """
@@ -31,7 +32,7 @@ from petcd.cli.framework.commands import (
     UsageError,
     find_strictly,
 )
-from petcd.cli.framework.flags import HELP, FlagError, FlagSet
+from petcd.cli.framework.flags import HELP, Flag, FlagError, FlagSet
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import ClientError, DeadlineExceeded, Unavailable
@@ -45,6 +46,18 @@ INTERRUPTED: Final = 130
 class PetcdSession(Session):
     """The session of a `petcd` subcommand. Unlike in etcdctl, a flag overrides its environment
     variable, and failed request attempts are not logged."""
+
+    MISTAKE_CODE = UsageError.EXIT_CODE
+
+    def is_error(self, flag: Flag) -> bool:
+        """Return whether a mistake stops the command, as it does if the connection would be
+        unprotected. A missing password or client certificate only makes the server deny access."""
+        if flag not in self.inherited or (flag.guard is not None and flag.guard.is_secret):
+            return super().is_error(flag)
+        if flag.name in ("cert", "key"):
+            texts = self.endpoint_texts
+            return not (texts and all(self.parsed(text).tls for text in texts))
+        return True
 
     def channel_log(self, logger: str) -> Log:
         """Return a log that discards the client's messages about failed attempts. If the last

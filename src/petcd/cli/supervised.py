@@ -26,6 +26,7 @@ with permanent_objects():
     from petcd.embedded.exits import REMOVED, START_ERRORS, STOP_S, Exit, failed_start
     from petcd.server.config.settings import load_config
     from petcd.server.observability.log import Logger
+    from petcd.server.start.config_problems import report_problems
     from petcd.storage.errors import BackendCorrupt, WalCorrupt, WalNotFound
 
 
@@ -57,8 +58,7 @@ def run(control: socket.socket, arguments: list[str]) -> Exit | None:
             rotation=config.log_rotation,
         )
         log.write_in_thread()  # The application may be too busy to read the log.
-        for note in config.notes:
-            log.warn(note)
+        config = report_problems(config, log)
         member = Member(config, log)
         serve(member, log, lambda: report(control, READY))
     except (WalCorrupt, WalNotFound, BackendCorrupt) as error:

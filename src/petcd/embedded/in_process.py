@@ -12,6 +12,7 @@ from petcd.server.observability.log import Logger, reason
 from petcd.server.process.host_process import OwnProcess
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop
 from petcd.server.server import Server
+from petcd.server.start.config_problems import report_problems
 from petcd.transport.options import TransportLimits
 
 
@@ -55,8 +56,7 @@ async def run(config: ServerConfig, ready: Callable[[], None], stop: asyncio.Eve
     `ready` is called when the member serves clients.
     """
     log = log_of(config)
-    for note in config.notes:
-        log.warn(note)
+    config = report_problems(config, log)
     host = SharedProcess(config, log)
     server = Server(config, log, host)
     stopping, starting = asyncio.ensure_future(stop.wait()), asyncio.ensure_future(server.start())

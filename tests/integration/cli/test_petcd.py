@@ -213,7 +213,8 @@ def test_every_client_reads_variables_and_a_flag_overrides_its_variable(
 def test_failed_attempts_are_not_logged_and_variable_problems_are_warnings() -> None:
     env = {"ETCDCTL_ENDPOINTS": "127.0.0.1:1", "ETCDCTL_DEBUG": "maybe", "ETCDCTL_PASWORD": "hush"}
     ran = run(program, "tree", "--command-timeout=10ms", env=env)
-    invalid, unrecognized, error = ran.err.splitlines()
+    invalid, unrecognized, advice, error = ran.err.splitlines()
+    assert advice.endswith("use ETCDCTL_PASSWORD")
     assert invalid.startswith("Warning: ignoring invalid ETCDCTL_DEBUG")
     assert unrecognized == "Warning: ignoring unrecognized environment variable ETCDCTL_PASWORD"
     assert error.startswith("Error: ")
@@ -265,3 +266,15 @@ def test_the_console_reaches_a_tls_cluster_with_variables_alone() -> None:
             finally:
                 console.terminate()
         assert console.returncode == 0
+
+
+def test_the_process_passes_the_variables_of_a_member_to_its_commands(tmp_path) -> None:
+    ran = subprocess.run(
+        [sys.executable, "-c", "from petcd.cli.petcd import main; main()", "recover", "--dry-run"],
+        env={**os.environ, "ETCD_DATA_DIR": str(tmp_path / "from-variable")},
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert "from-variable" in ran.stderr

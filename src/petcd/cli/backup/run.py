@@ -30,6 +30,7 @@ from petcd.cli.framework.flags import DURATION, STRING, UINT, Flag, FlagSet
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.storage.backup.hook import Hook, parse_command
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.unencrypted import is_unencrypted_backup
 from petcd.tools.backup_agent.loop import BackupLoop, Log, Settings
 from petcd.tools.backup_agent.source import Source
 
@@ -50,6 +51,8 @@ def run(session: Session) -> None:
 
     with reported_errors(), ExitStack() as stack:
         keys = keys_of(session)
+        if keys is None:
+            _check_no_key_was_meant(session, directory)
         source = Source(session.channel, session.timeout_s)
         stack.enter_context(_locked(directory))
         stop = stack.enter_context(_stop_on_signal())
@@ -77,6 +80,16 @@ def run(session: Session) -> None:
             hint = "; use a user with the root role" if isinstance(error, PermissionDenied) else ""
             where = ",".join(session.endpoint_texts)
             raise CommandError(ERROR, f"cannot back up {where}: {error.explain()}{hint}") from None
+
+
+def _check_no_key_was_meant(session: Session, directory: str) -> None:
+    """Raise UsageError instead of beginning an unencrypted backup by mistake."""
+    flags, variable = session.flags, "ETCD_BACKUP_KEY_FILE"
+    if session.env.get(variable):
+        flags.note_mistake(KEY_FILE, f"only a member reads {variable}; use --key-file")
+        session.report_mistakes()
+    if any(flag is KEY_FILE for flag, _ in flags.mistakes) and not is_unencrypted_backup(directory):
+        raise UsageError("--key-file names no key file, so the backup would not be encrypted")
 
 
 def _check_flags(flags: FlagSet) -> tuple[str, ...]:

@@ -32,7 +32,11 @@ class Console:
         self._out.write(b" ".join([encoded(part) for part in parts]) + b"\n")
 
     def error_line(self, text: str) -> None:
-        """Flush stdout, then write a line to stderr."""
+        """Flush stdout, then write a line to stderr. The passwords of URLs are masked."""
+        if "@" in text:
+            from petcd.base.go_text.redaction import redact_urls  # slow to import
+
+            text = redact_urls(text)
         self._out.flush()
         self._err.write(encoded(text) + b"\n")
         self._err.flush()

@@ -5,7 +5,8 @@ that belong to a single command cannot.
 
 If a flag and its variable are both set, etcdctl exits with an error, as etcd's etcdctl does. For
 the subcommands of `petcd`, the flag overrides the variable instead. An unrecognized variable or an
-invalid value is ignored with a warning. An empty variable counts as unset.
+invalid value is ignored with a warning. An empty variable counts as unset. `protection` adds the
+rules for the variables of protective flags.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from petcd.client.log import Log
 PREFIX = "ETCDCTL_"
 API_VARIABLE = "ETCDCTL_API"
 CALLER = "ctl/environment.py"
+_HARMLESS_VALUES = ("", "0", "1", "true", "false")
 
 
 def variable_of(name: str) -> str:
@@ -48,7 +50,7 @@ def apply(
             continue
         used.add(variable)
         try:
-            flags.set(flag, text)
+            flags.set(flag, text, variable)
         except ValueError as error:
             fields: dict[str, str | int] = {"environment-variable": variable, "error": str(error)}
             log("warn", CALLER, "environment variable cannot be read, using the default", fields)
@@ -58,7 +60,7 @@ def apply(
         if variable in given:
             _reject_conflict(variable, log)
         if variable.startswith(PREFIX):
-            shown: dict[str, str | int] = {"environment-variable": f"{variable}={text}"}
+            shown: dict[str, str | int] = {"environment-variable": _shown(variable, text)}
             log("warn", CALLER, "unrecognized environment variable", shown)
 
 
@@ -75,12 +77,25 @@ def apply_as_defaults(
         variable = variable_of(flag.name)
         if env.get(variable) and flag.name not in flags.given:
             try:
-                flags.set(flag, env[variable])
+                flags.set(flag, env[variable], variable)
             except ValueError as error:
                 warnings.append(f"ignoring invalid {variable}: {error}")
     recognized = {API_VARIABLE, *known, *[variable_of(flag.name) for flag in inherited]}
     unknown = [name for name in env if name.startswith(PREFIX) and name not in recognized]
-    return warnings + [f"ignoring unrecognized environment variable {name}" for name in unknown]
+    return warnings + [
+        f"ignoring unrecognized environment variable {name}" for name in map(_name, unknown)
+    ]
+
+
+def _name(variable: str) -> str:
+    from petcd.base.go_text.redaction import redact_name  # slow to import
+
+    return redact_name(variable)
+
+
+def _shown(variable: str, text: str) -> str:
+    """Return `NAME=value` as in etcdctl's warning, but mask a value that may be a password."""
+    return f"{_name(variable)}={text if text in _HARMLESS_VALUES else 'xxxxx'}"
 
 
 def _reject_conflict(variable: str, log: Log) -> None:

@@ -9,7 +9,8 @@ from time import sleep
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.password import ask_password
-from petcd.cli.ctl.session import Session
+from petcd.cli.ctl.protection import check_plaintext
+from petcd.cli.ctl.session import TLS_FLAGS, Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, UINT, Flag, FlagSet
 from petcd.tools.mirror import Mirror
@@ -42,6 +43,7 @@ def run(session: Session) -> None:
 def _destination(session: Session) -> Session:
     """Return a session whose global flags configure the connection to the destination."""
     flags, console = session.flags, session.console
+    check_plaintext(flags, session.args, [f"dest-{name}" for name in TLS_FLAGS])
     session.prepare()
     theirs = FlagSet(session.inherited)
     theirs.values["endpoints"] = [session.args[0]]

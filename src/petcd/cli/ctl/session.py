@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from petcd.cli.ctl import environment
+from petcd.cli.ctl import environment, protection
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
 from petcd.cli.ctl.output.printers import Printer, load_printer
@@ -33,9 +33,14 @@ if TYPE_CHECKING:
 
     _Response = TypeVar("_Response", bound=Message)
 
+TLS_FLAGS = ("cacert", "cert", "key", "insecure-transport")
+"""The flags with which a user asks for TLS."""
+
 
 class Session:
     """One invocation of a command. In `args`, bytes that are not UTF-8 are surrogate-escaped."""
+
+    MISTAKE_CODE = BAD_ARGUMENTS
 
     def __init__(
         self,
@@ -50,6 +55,7 @@ class Session:
         self.env = env
         self.console = console
         self._is_prepared = False
+        self._warnings: set[str] = set()
         self._printer: Printer | None = None
         self._channel: Channel | None = None
         self._credentials: Credentials | None = None
@@ -86,6 +92,24 @@ class Session:
         """Print `Warning: <message>` to stderr."""
         self.console.error_line(f"Warning: {message}")
 
+    def is_error(self, flag: Flag) -> bool:
+        """Return whether a mistake in the protective flag `flag` stops the command."""
+        return flag.guard is not None and flag.guard.is_strict
+
+    def report_mistakes(self) -> None:
+        """Warn of the mistakes in protective flags, or raise CommandError.
+
+        Each mistake is reported once. Those in inherited flags wait until `prepare` has run.
+        """
+        for flag, text in self.flags.mistakes:
+            if flag in self.inherited and not self._is_prepared:
+                continue
+            if self.is_error(flag):
+                raise CommandError(self.MISTAKE_CODE, text)
+            if text not in self._warnings:
+                self._warnings.add(text)
+                self.warn(text)
+
     def prepare(self, known_variables: Sequence[str] = ()) -> None:
         """Apply the environment variables and global flags. Later calls do nothing.
 
@@ -105,6 +129,9 @@ class Session:
         for name in ("cert", "key", "cacert"):
             if name in flags.given and not flags.string(name):
                 raise CommandError(BAD_ARGUMENTS, f"empty string is passed to --{name} option")
+        protection.check_variables(flags, self.inherited, self.env)
+        protection.check_plaintext(flags, self._endpoints, TLS_FLAGS)
+        self.report_mistakes()
         if "user" in flags.flags:
             self._credentials = self._read_credentials()
         if "hex" in flags.flags:  # `petcd` subcommands format their own output

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 
 from petcd.base.go_text.flags import FlagFault, invalid_value, take_flags
 from petcd.base.go_text.numbers import NumberFault
+from petcd.base.go_text.redaction import redact_argument
 from petcd.base.go_text.units import DurationFault
 from petcd.cli.framework.flags import BOOL, FlagError, FlagSet
 
@@ -31,9 +32,11 @@ def read(flags: FlagSet, words: Sequence[str]) -> None:
             if used.setdefault(flag.name, name) != name:
                 raise FlagError(f"Cannot use two forms of the same flag: {flag.short} {flag.name}")
     except FlagFault as error:
-        raise FlagError(str(error)) from None
+        raise FlagError(": ".join(map(redact_argument, str(error).split(": ", 1)))) from None
     except (NumberFault, DurationFault) as error:
-        raise FlagError(invalid_value(name, text, error.flag_reason, booleans[name])) from None
+        raise FlagError(
+            invalid_value(name, redact_argument(text), error.flag_reason, booleans[name])
+        ) from None
     flags.args = rest
 
 

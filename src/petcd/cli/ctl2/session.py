@@ -8,9 +8,11 @@ from collections.abc import Iterator, Mapping
 
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.console import Console
+from petcd.cli.ctl.environment import variable_of
+from petcd.cli.ctl.protection import check_plaintext, check_variables
 from petcd.cli.ctl2.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, SERVER_ERROR, CommandFailed
 from petcd.cli.ctl2.table import DEFAULT_ENDPOINTS
-from petcd.cli.framework.flags import FlagSet
+from petcd.cli.framework.flags import STRING, FlagSet
 from petcd.client.v2.cluster import Cluster, Settings
 from petcd.client.v2.errors import ClusterUnavailable, NoEndpoints, V2Failure, is_connecting
 from petcd.client.v2.exchange import Request
@@ -110,9 +112,25 @@ class Session:
 
     def open_cluster(self) -> Cluster:
         """Create a client without sending a request. Raises CommandFailed."""
-        cluster = Cluster(self._discovered() or self._given().split(","), self._settings())
+        endpoints = self._discovered() or self._given().split(",")
+        if not self._clusters:
+            self._warn_of_mistakes(endpoints)
+        cluster = Cluster(endpoints, self._settings())
         self._clusters.append(cluster)
         return cluster
+
+    def _warn_of_mistakes(self, endpoints: list[str]) -> None:
+        """Warn of the mistakes in the protective flags, all of which etcd's etcdctl accepts."""
+        flags = self.global_flags
+        protective = [each for each in flags.flags.values() if each.guard and each.kind == STRING]
+        for flag in protective:
+            variable = variable_of(flag.name)
+            if self.env.get(variable) and not flags.string(flag.name):
+                flags.set(flag, self.env[variable], variable)
+        check_variables(flags, protective, self.env)
+        check_plaintext(flags, endpoints, ("ca-file", "cert-file", "key-file"))
+        for text in dict.fromkeys([text for _, text in flags.mistakes]):
+            self.console.error_line(f"Warning: {text}")
 
     def _given(self) -> str:
         return (

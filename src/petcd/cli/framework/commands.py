@@ -269,12 +269,6 @@ def _is_similar(word: str, name: str) -> bool:
 
 
 def _distance(one: str, other: str) -> int:
-    """Return the Levenshtein distance between two strings."""
-    above = list(range(len(other) + 1))
-    for row, ch in enumerate(one, 1):
-        line = [row]
-        for column, letter in enumerate(other, 1):
-            cost = above[column - 1] + (ch != letter)
-            line.append(min(cost, above[column] + 1, line[-1] + 1))
-        above = line
-    return above[-1]
+    from petcd.base.near_names import distance  # slow to import
+
+    return distance(one, other)

@@ -15,11 +15,19 @@ from collections.abc import Callable, Sequence
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
 from petcd.base.go_text.quoting import quote
 from petcd.base.go_text.units import DurationFault, format_duration, parse_duration
-from petcd.base.guards import Guard
+from petcd.base.guards import (
+    Guard,
+    blank_text,
+    flag_name_in,
+    is_blank,
+    replaced_text,
+    swallowed_text,
+)
 
 STRING, BOOL, INT, UINT, DURATION, STRINGS = range(6)
 
 Value = str | bool | int | list[str]
+_TRUTH_WORDS = ("true", "false", "yes", "no")
 
 
 class FlagError(Exception):
@@ -112,18 +120,35 @@ class FlagSet:
         self.values: dict[str, Value] = {}
         self.given: set[str] = set()
         """Names of the flags that were set, on the command line or from the environment."""
+        self.mistakes: list[tuple[Flag, str]] = []
+        """The protective flags whose values are blank or contradictory, and what to do."""
         self.args: list[str] = []
         self.dash: int | None = None
 
     # -- values ------------------------------------------------------------------------------------
 
-    def set(self, flag: Flag, text: str) -> None:
-        """Parse `text` and store it as the value of `flag`. Raises ValueError if it is invalid."""
-        value = _READERS[flag.kind](text)
+    def set(self, flag: Flag, text: str, source: str = "") -> None:
+        """Parse `text` and store it as the value of `flag`. Raises ValueError if it is invalid.
+
+        `source` is the name of the variable, if the value is not from the command line.
+        """
+        value, source = _READERS[flag.kind](text), source or f"--{flag.name}"
         if isinstance(value, list) and flag.name in self.given:
             value = [*self.strings(flag.name), *value]
+        elif self.values.get(flag.name, value) != value:
+            self.note_mistake(flag, replaced_text(source))
+        if is_blank(text):
+            self.note_mistake(flag, blank_text(source))
+        elif swallowed := self.flags.get(flag_name_in(text)):
+            for each in (flag, swallowed):
+                self.note_mistake(each, swallowed_text(flag.name, swallowed.name))
         self.values[flag.name] = value
         self.given.add(flag.name)
+
+    def note_mistake(self, flag: Flag, text: str) -> None:
+        """Record a mistake, if the flag is protective."""
+        if flag.guard is not None and (flag, text) not in self.mistakes:
+            self.mistakes.append((flag, text))
 
     def unset(self, name: str) -> None:
         """Reset a flag to its default, as if it had not been given."""
@@ -182,13 +207,16 @@ class FlagSet:
     def _long(self, word: str, words: Sequence[str], pos: int) -> int:
         name, equals, text = word[2:].partition("=")
         if not name or name[0] == "-":
-            raise FlagError(f"bad flag syntax: {word}")
+            raise FlagError(f"bad flag syntax: {_redacted(word)}")
         flag = self.flags.get(name)
         if flag is None:
-            raise FlagError(f"unknown flag: --{name}")
+            raise FlagError(f"unknown flag: --{_redacted(name)}")
         if not equals:
             if flag.kind == BOOL:
                 text = "true"
+                if pos < len(words) and (given := words[pos].lower()) in _TRUTH_WORDS:
+                    advice = f"write {word}=true or {word}=false"
+                    self.note_mistake(flag, f"{word} {given} means {word}=true; {advice}")
             elif pos < len(words):
                 text = words[pos]
                 pos += 1
@@ -203,7 +231,7 @@ class FlagSet:
             flag = self.shorts.get(letters[0])
             if flag is None:
                 shown = letters[0] if letters[0] != "'" else "\\'"
-                raise FlagError(f"unknown shorthand flag: '{shown}' in -{letters}")
+                raise FlagError(f"unknown shorthand flag: '{shown}' in -{_redacted(letters)}")
             rest = letters[1:]
             if rest[:1] == "=" and len(rest) > 1:
                 text, letters = rest[1:], ""
@@ -223,6 +251,12 @@ class FlagSet:
         try:
             self.set(flag, text)
         except (NumberFault, DurationFault, ValueError) as error:
-            raise FlagError(
-                f"invalid argument {quote(text)} for {quote(flag.spelled())} flag: {error}"
-            ) from None
+            message = f"invalid argument {quote(text)} for {quote(flag.spelled())} flag: {error}"
+            # The reason repeats the text.
+            raise FlagError(message.replace(quote(text), quote(_redacted(text)))) from None
+
+
+def _redacted(word: str) -> str:
+    from petcd.base.go_text.redaction import redact_argument  # slow to import
+
+    return redact_argument(word)

@@ -7,7 +7,7 @@ from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings, read_value
 from petcd.server.config.flag_values import check_bindable, read_retention
-from petcd.server.config.overload_flags import read_limits
+from petcd.server.config.overload_flags import LIMIT_FLAGS, read_limits
 from petcd.server.config.tls_checks import check_tls
 
 ELECTION_MS_MAX = 50_000
@@ -114,7 +114,7 @@ def _check_overload(settings: Settings) -> None:
             f"--memory-budget-bytes must be at least {BUDGET_BYTES_MIN} "
             f"(set to {settings.text('memory-budget-bytes')})"
         )
-    for name in ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits"):
+    for name in LIMIT_FLAGS:
         try:
             read_limits(settings.value(name))
         except ValueError as error:

@@ -1,26 +1,47 @@
 """Reads the --config-file, a YAML or JSON file whose keys are the names of etcd's flags.
 
 Scalars stay strings until the flag's type is known, so `proxy: off` and `name: no` are not read as
-booleans. `settings` decides which flags and variables apply in addition to the file.
+booleans. `sources` decides which flags and variables apply in addition to the file.
+
+The file can contain passwords, so no message quotes its text or an error of the YAML library.
 """
 
-import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 import yaml
 
-from petcd.base.saved_text import UnreadableText, decode
+from petcd.base.go_text.redaction import redact_name
+from petcd.base.guards import replaced_text
+from petcd.base.near_names import nearest
+from petcd.base.saved_text import UnreadableText, decode, invisible_hint
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
 
+KeyPath = tuple[str, ...]
+
+# Deeper than any flag's key path. The limit also ends the walk of an alias that contains itself.
+_DEPTH_MAX = 6
 _BOOLEANS = {
     **dict.fromkeys(("y", "yes", "on", "true"), "true"),
     **dict.fromkeys(("n", "no", "off", "false"), "false"),
 }
 _TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
+_ABSENT = object()
+_PATHS: dict[KeyPath, Flag] = {
+    # A flag's current name comes after its name in etcd 3.5, and so overrides that name.
+    **{(f"experimental-{name}",): FLAGS[name] for name in sorted(EXPERIMENTAL)},
+    **{flag.yaml_path: flag for flag in FLAGS.values()},
+}
+_SECTIONS = {path[:end] for path in _PATHS for end in range(1, len(path))}
+
+
+class _Mapping(dict[str, Any]):
+    """A YAML mapping. `replaced` has the earlier values of each key that occurs several times."""
+
+    replaced: list[tuple[str, Any]]
 
 
 class _StringLoader(yaml.SafeLoader):
@@ -32,6 +53,18 @@ class _StringLoader(yaml.SafeLoader):
     }
 
 
+def _construct_mapping(loader: _StringLoader, node: yaml.MappingNode) -> Iterator[_Mapping]:
+    mapping = _Mapping()
+    yield mapping
+    own = [pair for pair in node.value if not pair[0].tag.endswith(":merge")]
+    mapping.update({str(key): value for key, value in loader.construct_mapping(node).items()})
+    pairs = [(str(loader.construct_object(key)), loader.construct_object(v)) for key, v in own]
+    mapping.replaced = [(key, value) for key, value in pairs if value is not mapping[key]]
+
+
+_StringLoader.add_constructor("tag:yaml.org,2002:map", _construct_mapping)
+
+
 def read_file(path: str) -> tuple[Settings, list[str]]:
     """Read a configuration file, and return the settings and the warnings to log.
 
@@ -39,35 +72,79 @@ def read_file(path: str) -> tuple[Settings, list[str]]:
     without advertise-client-urls, although a command line may not. Raises ConfigError.
     """
     document = _document(path)
-    settings, known = Settings(), set()
-    for flag in FLAGS.values():
-        for keys in _yaml_paths(flag):
-            value = _lookup(document, keys)
-            known.add(keys)
-            if value is None:
-                continue
+    settings, notes = Settings(), [] if document else [f"{path} contains no settings"]
+    for keys, flag in _PATHS.items():
+        value, source = _lookup(document, keys), f"{'.'.join(keys)} in {path}"
+        if value is None:
+            settings.note_blank(flag, source, "")
+        elif value is not _ABSENT:
             try:
-                settings.set(flag, _text(flag, value))
+                settings.read(flag, _text(flag, value), source)
             except ValueError as error:
                 raise ConfigError(f"{path}: {'.'.join(keys)}: {error}") from None
-    unknown = sorted(".".join(keys) for keys in _leaves(document) if keys not in known)
-    notes = [f"unknown key in {path}: {key}" for key in unknown]
+    for keys, value in _entries(document):
+        if keys not in _PATHS:
+            notes += _unknown_key(settings, path, document, keys, value)
+        elif value and value != _lookup(document, keys):
+            settings.note_mistake(_PATHS[keys], replaced_text(f"{'.'.join(keys)} in {path}"))
     if "listen-client-urls" in settings.given and "advertise-client-urls" not in settings.given:
         settings.given.add("advertise-client-urls")
         advertised = settings.text("advertise-client-urls")
         notes.append(f"no advertise-client-urls in {path}: advertising {advertised}")
-    return settings, notes
+    return settings, sorted(set(notes))
+
+
+def _unknown_key(
+    settings: Settings, path: str, document: Mapping[str, Any], keys: KeyPath, value: Any
+) -> list[str]:
+    """Record a mistake if the key was meant for a protective flag, or else return a warning."""
+    if keys in _SECTIONS:
+        text = f"{'.'.join(keys)} in {path} has no settings; indent its KEY: VALUE lines below it"
+        inside = (flag for each, flag in _PATHS.items() if each[: len(keys)] == keys)
+        flag = next((flag for flag in inside if flag.guard), None)
+        if flag is None:
+            return [text]
+        # etcd accepts only null in place of a section.
+        settings.note_mistake(flag, text, etcd_differs=value is not None)
+        return []
+    flag, named = _meant(keys)
+    text = f"unknown key in {path}: {'.'.join(map(redact_name, named))}"
+    # A key under an anchor takes effect where the anchor is merged.
+    if flag is None or flag.guard is None or value == _lookup(document, flag.yaml_path):
+        return [text]
+    # etcd ignores the case of keys, so it would apply the setting.
+    is_case = tuple(map(str.lower, named)) == flag.yaml_path
+    text += f"; use {'.'.join(flag.yaml_path)}"
+    settings.note_mistake(flag, text, etcd_differs=is_case, is_unset=True)
+    return []
+
+
+def _meant(keys: KeyPath) -> tuple[Flag | None, KeyPath]:
+    """Return the flag that an unknown key path nearly names, and the path up to that name."""
+    known = {**{"-".join(each): flag for each, flag in _PATHS.items()}, **FLAGS}
+    for end in range(len(keys), 0, -1):
+        for start in range(end):
+            if name := nearest("-".join(redact_name(key) for key in keys[start:end]), known):
+                return known[name], keys[:end]
+    return None, keys
 
 
 def _document(path: str) -> dict[str, Any]:
     try:
         with open(path, "rb") as file:
             text = _TRAILING_BLANKS.sub("", decode(file.read()))  # YAML rejects trailing tabs
-        document = yaml.load(text, _StringLoader)
     except OSError as error:
         raise ConfigError(f"open {path}: {(error.strerror or str(error)).lower()}") from None
-    except (yaml.YAMLError, UnreadableText) as error:
-        raise ConfigError(f"{path}: {' '.join(str(error).split())}") from None
+    except UnreadableText as error:
+        raise ConfigError(f"{path}: {error}") from None
+    try:
+        document = yaml.load(text, _StringLoader)
+    # An explicit tag, such as `!!int`, raises the error of Python's conversion.
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError, RecursionError) as error:
+        raise ConfigError(
+            f"{path}: invalid YAML{_position(error, text)}; use one document of KEY: VALUE lines, "
+            f"indent with spaces, and quote values with special characters{invisible_hint(text)}"
+        ) from None
     if document is None:
         return {}
     if not isinstance(document, dict):
@@ -75,30 +152,34 @@ def _document(path: str) -> dict[str, Any]:
     return document
 
 
-def _yaml_paths(flag: Flag) -> list[tuple[str, ...]]:
-    """Return the key paths at which a file may set the flag.
+def _position(error: Exception, text: str) -> str:
+    """Return the lines to which an error refers, such as " in line 3"."""
+    lines = set()
+    if isinstance(error, yaml.MarkedYAMLError):
+        lines = {mark.line for mark in (error.context_mark, error.problem_mark) if mark}
+    elif isinstance(error, yaml.reader.ReaderError):
+        lines = {text.count("\n", 0, error.position)}
+    return " in " + " to ".join(f"line {line + 1}" for line in sorted(lines)) if lines else ""
 
-    If the flag had an `experimental-` prefix in etcd 3.5, that older name comes first.
-    """
-    older = [(f"experimental-{flag.name}",)] if flag.name in EXPERIMENTAL else []
-    return [*older, flag.yaml_path]
 
-
-def _lookup(document: Mapping[str, Any], path: tuple[str, ...]) -> Any:
+def _lookup(document: Mapping[str, Any], path: KeyPath) -> Any:
     value: Any = document
     for key in path:
         if not isinstance(value, dict) or key not in value:
-            return None
+            return _ABSENT
         value = value[key]
     return value
 
 
-def _leaves(document: Mapping[str, Any], above: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-    for key, value in document.items():
-        if isinstance(value, dict):
-            yield from _leaves(value, (*above, str(key)))
-        else:
-            yield (*above, str(key))
+def _entries(document: Mapping[str, Any], above: KeyPath = ()) -> Iterator[tuple[KeyPath, Any]]:
+    """Yield each key path with its value, including the values that a repeated key replaces."""
+    replaced = document.replaced if isinstance(document, _Mapping) else []
+    for key, value in (*replaced, *document.items()):
+        keys = (*above, key)
+        if isinstance(value, dict) and value and keys not in _PATHS and len(keys) < _DEPTH_MAX:
+            yield from _entries(value, keys)
+        elif value != {} or keys not in _SECTIONS:
+            yield keys, value
 
 
 def _text(flag: Flag, value: Any) -> str:
@@ -106,7 +187,7 @@ def _text(flag: Flag, value: Any) -> str:
     if isinstance(value, list):
         return ",".join(str(item) for item in value)
     if isinstance(value, dict):
-        raise ValueError(f"expected a scalar or a list, not {json.dumps(value)}")
+        raise ValueError("expected a scalar or a list, not a mapping")
     text = str(value)
     if flag.kind is Kind.BOOL:
         return _BOOLEANS.get(text.lower(), text)

@@ -1,42 +1,83 @@
 """Reads the `ETCD_*` environment variables. Every flag has a variable."""
 
 import os
+import re
 from collections.abc import Mapping
 
 from petcd.base.go_text.quoting import quote
-from petcd.base.saved_text import variables
+from petcd.base.go_text.redaction import redact_argument, redact_name
+from petcd.base.near_names import nearest
+from petcd.base.saved_text import MARK, variables
 from petcd.server.config.flag import Flag
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
-from petcd.server.config.password_sources import ROOT_VARIABLES
+from petcd.server.config.password_sources import ROOT_FLAG, ROOT_VARIABLES
+
+# The variable with which Bitnami's etcd image decides whether it needs a root password.
+_ALLOW_OPEN = "ALLOW_NONE_AUTHENTICATION"
+# The variables that Kubernetes sets for each service, such as a service that is named "etcd".
+_SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)")
 
 
-def apply_environment(settings: Settings, environment: Mapping[str, str]) -> list[str]:
-    """Apply the `ETCD_*` variables, and return warnings for unknown variables.
+def apply_environment(settings: Settings, environment: Mapping[str, str]) -> None:
+    """Apply the `ETCD_*` variables that are not blank.
 
     Raises ConfigError if a value is invalid, or if a variable sets a flag that was also given on
     the command line.
     """
     by_variable = _flags_by_variable()
-    notes = []
     for variable, text in sorted(variables(environment, "ETCD_").items()):
-        text = text.strip()
-        if variable in ("ETCD_VERSION", *ROOT_VARIABLES) or not text:
+        flag, text = by_variable.get(variable), text.strip()
+        if flag is None or variable == "ETCD_VERSION" or not text:
             continue
-        flag = by_variable.get(variable)
-        if flag is None:
-            notes.append(f"unrecognized environment variable {variable}")
-        elif flag.name in settings.given:
+        if flag.name in settings.given:
             raise ConfigError(
                 "conflicting environment variable is shadowed by corresponding command-line flag "
                 f"(either unset environment variable or disable flag): {variable}"
             )
-        else:
-            try:
-                settings.set(flag, text)
-            except ValueError as error:
-                raise ConfigError(f"invalid value {quote(text)} for {variable}: {error}") from None
+        try:
+            settings.read(flag, text, variable)
+        except ValueError as error:
+            shown = quote(redact_argument(text))
+            raise ConfigError(f"invalid value {shown} for {variable}: {error}") from None
+
+
+def check_variables(settings: Settings, environment: Mapping[str, str]) -> list[str]:
+    """Record the blank and misspelled protective variables, and return warnings for the rest."""
+    by_variable, notes = _flags_by_variable(), []
+    for name, text in sorted(environment.items()):
+        name = name.removeprefix(MARK)
+        if name in by_variable:
+            if not text.strip():
+                settings.note_blank(by_variable[name], name, text)
+        elif "ALLOW" in name.upper() and nearest(name, [_ALLOW_OPEN]):
+            _check_allow_open(settings, name, text)
+        elif "ETCD" in name.upper() and name not in ROOT_VARIABLES:
+            notes += _unknown_variable(settings, name, environment)
     return notes
+
+
+def _check_allow_open(settings: Settings, name: str, text: str) -> None:
+    if text.strip().lower() not in ("yes", "true", "1"):
+        problem = f"{redact_name(name)} is not 'yes', but no root password is given"
+        advice = f"set {ROOT_VARIABLES[0]}, or remove {redact_name(name)}"
+        settings.note_mistake(ROOT_FLAG, f"{problem}; {advice}", is_unset=True)
+
+
+def _unknown_variable(settings: Settings, name: str, environment: Mapping[str, str]) -> list[str]:
+    """Record a mistake if the variable was meant for a protective flag, or else return warnings."""
+    shown = redact_name(name)
+    warning = f"unrecognized environment variable {shown}"
+    if link := _SERVICE_LINK.fullmatch(name):
+        if f"{link[1]}_SERVICE_HOST" in environment:
+            return []
+    elif re.match(r"\W*p?etcd(?!ctl|utl)", name, re.IGNORECASE):
+        flag = FLAGS.get(nearest(shown, FLAGS))
+        if flag is not None and flag.guard is not None:
+            right = " or ".join(ROOT_VARIABLES) if flag is ROOT_FLAG else flag.variable
+            settings.note_mistake(flag, f"{warning}; use {right}", is_unset=True)
+            return []
+    return [warning] if name.startswith("ETCD_") and environment.get(name, "").strip() else []
 
 
 def _flags_by_variable() -> dict[str, Flag]:

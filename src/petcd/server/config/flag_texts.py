@@ -2,11 +2,12 @@
 
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
-from petcd.base.go_text.redaction import redact_urls
+from petcd.base.go_text.redaction import redact_argument, redact_urls
 from petcd.base.go_text.units import DurationFault, parse_duration
+from petcd.base.guards import blank_text, is_blank, replaced_text
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_values import read_duration_s, read_list, read_urls
@@ -31,12 +32,63 @@ class ConfigError(Exception):
         self.exit_code = exit_code
 
 
+class Mistake(NamedTuple):
+    """A blank, contradictory or nearly right name or value of a protective flag.
+
+    Attributes:
+        setting: The name of the flag.
+        text: What is wrong, and what to do.
+        is_error: False if the mistake is only a warning.
+        is_blank: Whether one source has a blank value. Another source may have a value.
+        is_unset: Whether a source asks for the protection, but does not set the flag.
+    """
+
+    setting: str
+    text: str
+    is_error: bool
+    is_blank: bool = False
+    is_unset: bool = False
+
+
 class Settings:
     """Every flag's unparsed value, by name. `given` holds the names that were set explicitly."""
 
     def __init__(self) -> None:
         self._texts = {flag.name: flag.default for flag in FLAGS.values()}
         self.given: set[str] = set()
+        self.mistakes: list[Mistake] = []
+
+    def read(self, flag: Flag, text: str, source: str) -> None:
+        """Store the value that the flag, variable or key `source` has. Raises ValueError."""
+        before = self.value(flag.name) if self.has_value(flag.name) else None
+        self.set(flag, text)
+        if before not in (None, self.value(flag.name)):
+            self.note_mistake(flag, replaced_text(source))
+        if is_blank(text):
+            self.note_blank(flag, source, text)
+
+    def note_blank(self, flag: Flag, source: str, text: str) -> None:
+        """Record that `source` has the blank value `text`, if the flag is protective."""
+        if flag.guard is not None:
+            # To etcd, whitespace is a value: a file that is missing, or a name that nobody has.
+            is_error = flag.guard.is_strict or text.strip("\r\n") != ""
+            self.mistakes.append(Mistake(flag.name, blank_text(source), is_error, is_blank=True))
+
+    def note_mistake(
+        self, flag: Flag, text: str, *, etcd_differs: bool = False, is_unset: bool = False
+    ) -> None:
+        """Record a mistake, if the flag is protective.
+
+        `etcd_differs` means that etcd would reject the input or apply the protection. The mistake
+        is then an error even in one of etcd's flags.
+        """
+        if flag.guard is not None:
+            is_error = flag.guard.is_strict or etcd_differs
+            self.mistakes.append(Mistake(flag.name, redact_urls(text), is_error, is_unset=is_unset))
+
+    def has_value(self, name: str) -> bool:
+        """Return whether the flag was given a value that is not blank."""
+        return name in self.given and not is_blank(self._texts[name])
 
     def set(self, flag: Flag, text: str) -> None:
         """Validate the string against the flag's type and store it. Raises ValueError."""
@@ -79,6 +131,12 @@ def read_value(flag: Flag, text: str) -> Any:
         return _READERS[flag.kind](text)
     except (NumberFault, DurationFault) as error:
         raise ValueError(error.flag_reason + _unit_hint(flag, text)) from None
+    except ValueError:
+        if (masked := redact_argument(text)) == text:
+            raise
+    # The reason quotes a part of the text, so it must come from the text without the password.
+    _READERS[flag.kind](masked)
+    raise ValueError("percent-encode the special characters in the URL's password")
 
 
 def _unit_hint(flag: Flag, text: str) -> str:

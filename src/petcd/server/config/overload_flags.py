@@ -4,10 +4,18 @@ The `flag_table` module includes these flags and explains the fields of each dec
 """
 
 import re
+import unicodedata
 
 from petcd.base.guards import STRICT
 from petcd.base.memory_budget import DEFAULT_BYTES
 from petcd.server.config.flag import Flag, Kind
+
+LIMIT_FLAGS = ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits")
+# What a name contains if it is several pairs or names, or if a shell or a template has left its
+# syntax in the name. A key prefix such as `/year=2026/` or `my app/` has none of these forms.
+_MISREAD = re.compile(
+    r"""[=:]\s*\d+\s*[\s|&:\uff0c\uff1b]|;|\s/|^[-#]\s|^["'\u201c\u2018\[{<]|\$[{(A-Z]|=$|.\*$"""
+)
 
 OVERLOAD = (
     Flag(
@@ -58,3 +66,14 @@ def read_limits(pairs: tuple[str, ...]) -> dict[str, int]:
             raise ValueError(f'"{name}" is listed twice')
         limits[name] = int(number)
     return limits
+
+
+def misread_name(name: str) -> str:
+    """Return why the name in a NAME=N pair is not the intended user or prefix, or ""."""
+    is_invisible = not {"Cc", "Cf"}.isdisjoint(map(unicodedata.category, name))
+    if not (is_invisible or _MISREAD.search(name)):
+        return ""
+    return (
+        f"{name!r} was read as one name; separate the NAME=N pairs with commas, and write each "
+        "name without quotes or wildcards"
+    )

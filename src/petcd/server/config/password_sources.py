@@ -1,15 +1,17 @@
 """Reads passwords from files and environment variables. No error message quotes a password."""
 
+import os
 import unicodedata
 from collections.abc import Mapping
 
+from petcd.base.go_text.redaction import MASK, redact_name
 from petcd.base.saved_text import UnreadableText, decode, from_os, variables
 from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
 
 FILE_BYTES_MAX = 4096
-_FLAG = FLAGS["initial-root-password-file"]
+ROOT_FLAG = FLAGS["initial-root-password-file"]
 _TEXT_VARIABLE = "ETCD_ROOT_PASSWORD"
 # The variables of Bitnami's etcd image. They have no flags.
 ROOT_VARIABLES = (_TEXT_VARIABLE, "ETCD_ROOT_PASSWORD_FILE")
@@ -28,7 +30,9 @@ def read_password_file(source: str, path: str) -> str:
         return _only_line(f"{source} {path}", decode(data))
     except (OSError, UnreadableText) as error:
         why = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError(f"cannot read {source} {path}: {why}") from None
+        # A value that leads to no directory may be the password itself.
+        is_path = os.path.exists(path) or os.path.isdir(os.path.dirname(path))
+        raise ConfigError(f"cannot read {source} {path if is_path else MASK}: {why}") from None
 
 
 def _only_line(source: str, text: str) -> str:
@@ -43,12 +47,12 @@ def initial_root_password(settings: Settings, environment: Mapping[str, str]) ->
     """Return the root password for a new cluster, or "" if no source is set. Raises ConfigError."""
     found = variables(environment, "ETCD_")
     given = {name: found[name] for name in ROOT_VARIABLES if name in found}
-    if _FLAG.name in settings.given or _FLAG.variable in found:
-        given[f"--{_FLAG.name}"] = settings.text(_FLAG.name)
+    if ROOT_FLAG.name in settings.given or ROOT_FLAG.variable in found:
+        given[f"--{ROOT_FLAG.name}"] = settings.text(ROOT_FLAG.name)
     if not given:
         for name in (name for name in found if "ROOT_PASS" in name):
             raise ConfigError(
-                f"{name} is unknown, and would not enable authentication; use "
+                f"{redact_name(name)} is unknown, and would not enable authentication; use "
                 + " or ".join(ROOT_VARIABLES)
             )
         return ""

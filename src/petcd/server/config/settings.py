@@ -1,9 +1,6 @@
 """Builds the `ServerConfig` from flags, `ETCD_*` variables or a YAML file, with etcd's checks.
 
-With --config-file (or ETCD_CONFIG_FILE), etcd's flags are read only from the file. Otherwise each
-setting comes from its flag, its variable or its default. Giving both a flag and its variable is an
-error, because one of them would be silently ignored.
-
+`sources` combines the sources, and `protection` handles the mistakes in protective settings.
 Every problem raises a `ConfigError` with a one-line message and an exit code.
 """
 
@@ -15,20 +12,15 @@ from urllib.parse import urlsplit
 from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
 from petcd.server.config.backup_flags import BackupConfig, backup_config
 from petcd.server.config.checks import check, reject_unsupported
-from petcd.server.config.command_line import parse_arguments
-from petcd.server.config.environment import (
-    apply_environment,
-    config_file_variable,
-    known_variables,
-)
 from petcd.server.config.fallbacks import apply_fallbacks
 from petcd.server.config.feature_gates import GATES, apply_gates
-from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import ConfigError, Settings
+from petcd.server.config.flag_texts import ConfigError, Mistake, Settings
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.log_flags import Rotation, log_rotation
-from petcd.server.config.overload_flags import read_limits
+from petcd.server.config.overload_flags import LIMIT_FLAGS, read_limits
 from petcd.server.config.password_sources import initial_root_password
+from petcd.server.config.protection import find_mistakes, reject_without_data
+from petcd.server.config.sources import read_settings
 from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
 from petcd.transport.tls.contexts import TlsSettings
 
@@ -213,6 +205,9 @@ class ServerConfig:
     backup: BackupConfig | None
     initial_root_password: str = field(default="", repr=False)
     notes: tuple[str, ...] = field(default=(), compare=False)
+    """The warnings to log."""
+    errors: tuple[Mistake, ...] = field(default=(), compare=False)
+    """The mistakes in protective settings with which only a member that has data may start."""
 
     @property
     def request_timeout_s(self) -> float:
@@ -238,12 +233,7 @@ class ServerConfig:
 
 def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> ServerConfig:
     """Read and validate the configuration from all sources. Raises ConfigError."""
-    settings, notes = parse_arguments(arguments)
-    path = settings.text("config-file") or config_file_variable(environment)
-    if path:
-        settings, notes = _from_file(path, settings, environment)
-    else:
-        notes += apply_environment(settings, environment)
+    settings, notes = read_settings(arguments, environment)
     notes += apply_gates(settings) + apply_fallbacks(settings)
     notes += notes_on_tokens(settings)
     notes += reject_unsupported(settings) + notes_on_tls(settings)
@@ -251,7 +241,11 @@ def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> Ser
     config, password = build(settings, notes), initial_root_password(settings, environment)
     if password and not (config.join.user or settings.text("join-cert-file")):
         config = replace(config, join=_as_root(config.join, password))
-    return replace(config, initial_root_password=password)
+    mistakes = find_mistakes(settings, has_root_password=bool(password))
+    errors = [each for each in mistakes if each.is_error]
+    reject_without_data(errors, config.data_dir, config.wal_dir)
+    notes += dict.fromkeys(each.text for each in mistakes if not each.is_error)
+    return replace(config, initial_root_password=password, notes=tuple(notes), errors=tuple(errors))
 
 
 def _as_root(join: JoinConfig, password: str) -> JoinConfig:
@@ -262,34 +256,6 @@ def _as_root(join: JoinConfig, password: str) -> JoinConfig:
             "cannot be verified; use --cert-file and --join-trusted-ca-file"
         )
     return replace(join, user="root", password=password)
-
-
-def _from_file(
-    path: str, command_line: Settings, environment: Mapping[str, str]
-) -> tuple[Settings, list[str]]:
-    """Read the configuration file, and return its settings and the warnings to log.
-
-    As in etcd, etcd's flags and variables are ignored. petcd's own flags and variables override the
-    file, because ignoring --join or --backup-dir can lose data. For the same reason, so does
-    --initial-cluster-state=existing.
-    """
-    own = [flag for flag in FLAGS.values() if flag.note.startswith("petcd only")]
-    variables = {flag.variable: environment.get(flag.variable, "") for flag in own}
-    apply_environment(command_line, variables)
-    texts = {f.name: command_line.text(f.name) for f in own if f.name in command_line.given}
-    state = FLAGS["initial-cluster-state"]
-    if "existing" in (command_line.text(state.name), environment.get(state.variable, "").strip()):
-        texts[state.name] = variables[state.variable] = "existing"
-    ignored = [f"--{name}" for name in sorted(command_line.given - {"config-file", *texts})]
-    ignored += [name for name in known_variables(environment) if name not in variables]
-    from petcd.server.config.config_file import read_file  # optional part
-
-    settings, notes = read_file(path)
-    for name, text in texts.items():
-        settings.set(FLAGS[name], text)
-    if ignored:
-        notes.append(f"ignoring {' '.join(ignored)}: the configuration is read only from {path}")
-    return settings, notes
 
 
 def build(settings: Settings, notes: list[str]) -> ServerConfig:
@@ -439,10 +405,9 @@ def _listen_urls(settings: Settings) -> dict[str, Any]:
 
 
 def _overload_limits(settings: Settings) -> dict[str, Any]:
-    names = ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits")
     return {
         "memory_budget_bytes": settings.value("memory-budget-bytes"),
-        **{name.replace("-", "_"): read_limits(settings.value(name)) for name in names},
+        **{name.replace("-", "_"): read_limits(settings.value(name)) for name in LIMIT_FLAGS},
     }
 
 

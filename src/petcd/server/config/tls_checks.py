@@ -7,6 +7,22 @@ from petcd.transport.tls.cipher_suites import warnings_about
 YEARS_MAX = 1000
 """The maximum --self-signed-cert-validity. X.509 cannot express dates after the year 9999."""
 _OTHER_LISTEN_FLAGS = ("listen-client-http-urls", "listen-metrics-urls")
+_SERVING = ("cert-file", "client-cert-auth", "auto-tls", "key-file", "trusted-ca-file")
+# The listen flags and the TLS flags of the client side and of the peer side.
+_ROLES = {
+    "": (
+        ("listen-client-urls", "listen-client-http-urls"),
+        (*_SERVING, "client-crl-file", "client-cert-allowed-hostname"),
+    ),
+    "peer-": (
+        ("listen-peer-urls",),
+        tuple(
+            f"peer-{name}"
+            for name in (*_SERVING, "crl-file", "cert-allowed-cn", "cert-allowed-hostname")
+        ),
+    ),
+}
+_DISCOVERY_TLS = ("discovery-cacert", "discovery-cert")
 _NEED_A_CA = (
     "peer-trusted-ca-file",
     "peer-client-cert-auth",
@@ -31,16 +47,26 @@ def notes_on_tls(settings: Settings) -> list[str]:
     other flags override.
     """
     notes = warnings_about(settings.value("cipher-suites"))
-    for role, listen in (("", "listen-client-urls"), ("peer-", "listen-peer-urls")):
-        flags = (f"{role}cert-file", f"{role}client-cert-auth", f"{role}auto-tls")
-        given = [name for name in flags if settings.value(name)]
+    for role, (listen_flags, tls_flags) in _ROLES.items():
+        given = [name for name in tls_flags if settings.value(name)]
         notes += [
             f"{url} is served without TLS, though --{given[0]} is given"
+            for listen in listen_flags
             for url in settings.value(listen)
             if given and not is_secure(url)
         ]
+        crl = "peer-crl-file" if role else "client-crl-file"
+        verifies = any(map(settings.value, (f"{role}trusted-ca-file", f"{role}client-cert-auth")))
+        if settings.text(crl) and not verifies:
+            notes.append(f"--{crl} keeps no caller out without --{role}trusted-ca-file")
         if settings.value(f"{role}auto-tls") and not makes_certificates(settings, role):
             notes.append(f"--{role}auto-tls has no effect: --{role}cert-file is given")
+    given = [name for name in _DISCOVERY_TLS if settings.text(name)]
+    notes += [
+        f"{url} is reached without TLS, though --{given[0]} is given"
+        for url in settings.value("discovery-endpoints")
+        if given and url.startswith("http://")
+    ]
     return notes
 
 

@@ -19,6 +19,7 @@ from typing import Final
 from nacl import bindings as sodium
 from nacl.exceptions import CryptoError
 
+from petcd.base.go_text.redaction import redact_key_path
 from petcd.base.saved_text import UnreadableText, decode
 from petcd.storage.backup.errors import KeyRejected
 from petcd.storage.files import FILE_MODE, sync_data, sync_directory
@@ -55,7 +56,8 @@ def load_keys(path: str) -> Keys:
         with open(path, "rb") as file:
             text = decode(file.read(_KEY_FILE_BYTES_MAX))
     except OSError as error:
-        raise KeyRejected(f"cannot read the key file {path}: {error.strerror}") from None
+        shown = redact_key_path(path)
+        raise KeyRejected(f"cannot read the key file {shown}: {error.strerror}") from None
     except UnreadableText:
         raise KeyRejected(f"{path} is not a backup key file: it is not text; {advice}") from None
     secrets = []

@@ -15,6 +15,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
+from petcd.base.go_text.redaction import redact_key_path
 from petcd.transport.tls.certificate import Certificate, MalformedCertificate
 from petcd.transport.tls.settings import TlsError
 
@@ -147,4 +148,5 @@ def _read(path: str) -> bytes:
         with open(path, "rb") as file:
             return file.read()
     except OSError as error:
-        raise TlsError(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
+        why = (error.strerror or str(error)).lower()
+        raise TlsError(f"cannot read {redact_key_path(path)}: {why}") from None

@@ -354,7 +354,8 @@ def test_an_unknown_key_within_a_section_is_noted(tmp_path):
     path = tmp_path / "etcd.yml"
     path.write_text("client-transport-security:\n  certfile: /a\n")
     config = load("--config-file", str(path))
-    assert config.notes == (f"unknown key in {path}: client-transport-security.certfile",)
+    (note,) = config.notes
+    assert note.startswith(f"unknown key in {path}: client-transport-security.certfile; use ")
 
 
 def test_settings_that_only_tls_reads_do_not_stop_a_start_without_it(tmp_path):

@@ -1,0 +1,75 @@
+"""Finds the setting or command that an unknown name was probably meant to be."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+
+_WORD = re.compile(r"[A-Z]?[a-z]+[0-9]*|[A-Z]+[0-9]*(?![a-z])|[0-9]+")
+_PROGRAMS = frozenset(("etcd", "petcd", "etcdctl", "experimental"))
+# Words that people add to a name or omit from it without meaning another setting.
+_OPTIONAL = frozenset(
+    ("initial", "file", "path", "log", "list", "max", "enable", "enabled", "encryption")
+)
+_SYNONYMS = dict.fromkeys(("pwd", "pass", "passwd"), "password")
+_NOT_NEAR = 10
+_CACHED_MAX = 1024  # more than the names of all flags and YAML keys
+
+Words = tuple[str, ...]
+
+
+def nearest(name: str, known: Iterable[str]) -> str:
+    """Return the name in `known` that `name` nearly is, or "" if there is none.
+
+    Near names differ in case, separators, a program's prefix, plural endings, the order of their
+    words, a word such as `file`, or a typo.
+    """
+    words = _words(name)
+    score, found = min(((_score(words, _words(each)), each) for each in known), default=(0, ""))
+    return found if score < _NOT_NEAR else ""
+
+
+@lru_cache(_CACHED_MAX)
+def _words(name: str) -> Words:
+    return tuple(word for word in map(str.lower, _WORD.findall(name)) if word not in _PROGRAMS)
+
+
+def _score(words: Words, known: Words) -> int:
+    if (typos := _typos(words, known)) < _NOT_NEAR:
+        return typos
+    core, known_core = _core(words), _core(known)
+    if not (core and known_core):
+        return _NOT_NEAR
+    if set(core) == set(known_core):
+        return 3
+    is_shortened = len(core) > 1 and core[-1] == known_core[-1] and set(core) < set(known_core)
+    return 7 if is_shortened else 4 + _typos(core, known_core)
+
+
+@lru_cache(_CACHED_MAX)
+def _core(words: Words) -> Words:
+    singular = [_SYNONYMS.get(word) or word.removesuffix("s") for word in words]
+    return tuple(word for word in singular if word not in _OPTIONAL)
+
+
+def _typos(words: Words, known: Words) -> int:
+    """Return the number of typos. A longer name may have more, up to two."""
+    one, other = "".join(words), "".join(known)
+    allowed = min(len(other) // 4, 2)
+    if abs(len(one) - len(other)) > allowed or len(set(one) ^ set(other)) > 2 * allowed:
+        return _NOT_NEAR
+    found = distance(one, other)
+    return found if found <= allowed else _NOT_NEAR
+
+
+def distance(one: str, other: str) -> int:
+    """Return the Levenshtein distance between two strings."""
+    above = list(range(len(other) + 1))
+    for row, ch in enumerate(one, 1):
+        line = [row]
+        for column, letter in enumerate(other, 1):
+            cost = above[column - 1] + (ch != letter)
+            line.append(min(cost, above[column] + 1, line[-1] + 1))
+        above = line
+    return above[-1]
