@@ -510,6 +510,17 @@ def test_a_member_that_does_not_scrub_is_reported() -> None:
         finding(command(member, "--max-scrub-delay=1ms"), "scrub_overdue", "warning")
 
 
+def test_a_member_with_data_starts_with_a_blank_security_setting_and_reports_it() -> None:
+    with running([Server("petcd")]) as (member,):
+        member.stop()
+        member.flags = ("--audit-log=",)
+        member.spawn()
+        ctl(member, "get key")
+        for ask in (command(member), own_route(member)):
+            finding(ask, "security_setting_invalid", "warning", setting="--audit-log")
+        wait_until(lambda: "a security setting is not in effect as written" in member.log())
+
+
 class Released(Server):
     """A member that runs an earlier petcd release from `source`."""
 

@@ -66,7 +66,8 @@ class MemberFacts(Message):
 
     ``is_complete`` is false for etcd and petcd 0.1.0, which report neither ``has_auth``, nor
     ``backup``, nor all of their ``certificates``. ``membership_waiting`` is a leader's reason for
-    postponing an automatic membership change.
+    postponing an automatic membership change. ``invalid_settings`` names the protective flags that
+    have a mistake.
     """
 
     status: StatusResponse | None = field(1, StatusResponse)
@@ -83,6 +84,7 @@ class MemberFacts(Message):
     scrub: ScrubFacts | None = field(12, ScrubFacts)
     connected: ConnectedPeers | None = field(13, ConnectedPeers)
     membership_waiting: str = field(14, STRING)
+    invalid_settings: list[str] = field(15, STRING, REPEATED)
 
 
 class DoctorRequest(Message):

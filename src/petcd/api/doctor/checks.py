@@ -283,6 +283,9 @@ def _check_auth(survey: Survey, _: Options) -> Results:
         yield unchecked("failed" if survey.has_quorum else "no_leader")
     elif not survey.has_auth:
         yield _finding("auth_disabled", WARNING)
+    for each, facts in _responding(survey):
+        for name in facts.invalid_settings:
+            yield _finding("security_setting_invalid", WARNING, each, setting=f"--{name}")
 
 
 def _check_tls(survey: Survey, _: Options) -> Results:

@@ -178,6 +178,8 @@ def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
         for labels, value in metrics.all("petcd_certificate_expiry_timestamp_seconds")
     ]
     facts.backup = backup_of(metrics)
+    invalid = metrics.all("petcd_security_setting_invalid")
+    facts.invalid_settings = [labels.get("setting", "") for labels, _ in invalid]
     for labels, _ in metrics.all("petcd_membership_waiting"):
         facts.membership_waiting = labels.get("reason", "")
     if metrics.value("petcd_scrub_age_seconds") is not None:

@@ -112,6 +112,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Create the user root with `etcdctl user add root`, create users and roles for your "
         "applications, and run `etcdctl auth enable`.",
     ),
+    "security_setting_invalid": (
+        "The security setting {setting} of member {member} is blank, misspelled or contradictory, "
+        "so it is not in effect as written.",
+        "Find the error in the member's startup log, correct the setting, and restart the member.",
+    ),
     "client_tls_disabled": (
         "Clients connect without TLS to: {members}. Keys and passwords are sent in plaintext.",
         "Set --cert-file and --key-file, and use https:// client URLs. `petcd init` generates "

@@ -85,6 +85,7 @@ class OwnFacts:
         self._config = config
         self._files = _certificate_files(*tls)
         self._backup = backup
+        self._invalid_settings = sorted({error.setting for error in config.errors})
         self._certificates()  # A large CA file is parsed now, not while the member serves.
 
     def _certificates(self) -> list[CertificateExpiry]:
@@ -117,6 +118,7 @@ class OwnFacts:
             ),
             connected=ConnectedPeers(IDs=connected, known=len(set(ids) - {engine.member.id})),
             membership_waiting=engine.reconciler.waiting,
+            invalid_settings=self._invalid_settings,
         )
 
     def families(self) -> list[Family]:
@@ -159,6 +161,13 @@ class OwnFacts:
                 "gauge",
                 ("reason",),
                 [((engine.reconciler.waiting,), 1)] if engine.reconciler.waiting else [],
+            ),
+            Family(
+                "petcd_security_setting_invalid",
+                "1 for each security setting that is not in effect as written.",
+                "gauge",
+                ("setting",),
+                [((name,), 1) for name in self._invalid_settings],
             ),
             Family(
                 "petcd_peer_round_trip_recent_seconds",
