@@ -23,7 +23,6 @@ from petcd.server.start.take_over import ETCD_ORIGINAL, plan
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.datadir import DataDir
-from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError, DataDirForeign
 from petcd.storage.lmdb.reader import LmdbReader
