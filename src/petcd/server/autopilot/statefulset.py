@@ -4,6 +4,8 @@
 * After SIGTERM, the member keeps running while `core.cluster.stopping` finds an obstacle.
 * A running member records in the StatefulSet's ConfigMap that the cluster exists. Pods that start
   later get `--bootstrap-expect=0` from that record, so lost volumes never yield an empty cluster.
+* If that ConfigMap names another ConfigMap in an annotation, the member publishes the client port's
+  CA there. Helm cannot, because cert-manager provides and renews the CA after the installation.
 
 The member's name is its pod's name. The StatefulSet and the ConfigMap have that name without the
 ordinal. Serving clients never depends on the Kubernetes API.
@@ -39,6 +41,8 @@ UNREADY_TIMEOUTS = 20
 # The end of the grace period is reserved for the shutdown.
 SHUTDOWN_S = 10.0
 _BOOTSTRAPPED = b'{"data":{"BOOTSTRAP_EXPECT_OVERRIDE":"0"}}'
+_CLIENT_CA_ANNOTATION = "petcd/client-ca-configmap"
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 _FAILURES = (ExchangeFailed, OSError, ValueError, LookupError, TypeError)
 
 
@@ -69,6 +73,7 @@ class StatefulSet:
         self._url = _url("https", host, port)
         self._now_s = self._client.loop.time
         self._reported_s: dict[tuple[str, str], float] = {}
+        self._published_ca = ""
         self._following: tuple[Engine, asyncio.Task[None]] | None = None
 
     def follow(self, engine: Engine) -> None:
@@ -84,7 +89,7 @@ class StatefulSet:
         await self._client.close()
 
     async def _follow(self, engine: Engine) -> None:
-        is_recorded = False
+        record = None
         while True:
             retired: list[int] = []
             try:
@@ -92,13 +97,25 @@ class StatefulSet:
                     members = engine.member.membership.members()
                     replicas = _replicas(await self._statefulset())
                     retired = [m.id for m in members if 0 < replicas <= self._ordinal(m.name)]
-                if not is_recorded:
-                    await self._request("api/v1", f"configmaps/{self._name}", _BOOTSTRAPPED)
-                    is_recorded = True
+                if record is None:
+                    record = await self._request(
+                        "api/v1", f"configmaps/{self._name}", _BOOTSTRAPPED
+                    )
+                if name := record["metadata"].get("annotations", {}).get(_CLIENT_CA_ANNOTATION):
+                    await self._publish_client_ca(name)
             except _FAILURES as error:
                 self._report("cannot use the Kubernetes API", reason(error))
             engine.reconciler.retired = retired
             await asyncio.sleep(POLL_S)
+
+    async def _publish_client_ca(self, configmap: str) -> None:
+        """Publish only the file's certificates, because a PEM file can also contain keys."""
+        text = Path(self._config.join.tls.trusted_ca_file).read_text()
+        ca = "".join(f"{certificate}\n" for certificate in _CERTIFICATE.findall(text))
+        if ca and ca != self._published_ca:
+            patch = json.dumps({"data": {"ca.crt": ca}}).encode()
+            await self._request("api/v1", f"configmaps/{configmap}", patch)
+            self._published_ca = ca
 
     async def _wait_for_turn(self, engine: Engine) -> None:
         began_s = ready_s = allowed_s = self._now_s()
