@@ -27,6 +27,10 @@ on_request = pytest.mark.skipif(
 )
 DELAYING = "delaying the shutdown to keep the quorum"
 BACKUP_WINDOW_S = 2.0
+MUTUAL_TLS = (
+    *("auth.existingSecret=own", "tls.client.existingSecret=own"),
+    *("tls.client.enabled=true", "tls.client.requireCertificate=true"),
+)
 _numbers = itertools.count()
 
 
@@ -286,19 +290,60 @@ def test_a_snapshot_of_etcd_is_restored_only_if_it_has_authentication(release, t
     assert "b2xk" in release.keys(release.pod(2))
 
 
+def create_secret(release, name, source=None):
+    """Create a Secret with a password, and with a new CA or the CA of the Secret `source`."""
+    if source is None:
+        source = name
+        release.plane.self_signed(name, f"DNS:petcd,DNS:*.petcd-members.{release.namespace}.svc")
+    files = f"--from-file=ca.crt={source}.crt,tls.crt={source}.crt,tls.key={source}.key"
+    release.kubectl("create", "secret", "generic", name, files, "--from-literal=password=secret")
+
+
+def wait_for_client_ca(release, secret):
+    expected = {"ca.crt": release.kubelet.secret(secret)["ca.crt"]}
+    release.wait(
+        lambda: release.kubelet.api("GET", "configmaps/petcd-client-ca").get("data") == expected,
+        "the client CA is not published",
+    )
+
+
 @on_request
 def test_one_member_grows_to_three_with_mutual_tls_and_existing_secrets(release):
     release.certificate = release.root_secret = "own"
-    release.plane.self_signed("own", f"DNS:petcd,DNS:*.petcd-members.{release.namespace}.svc")
-    files = "--from-file=ca.crt=own.crt,tls.crt=own.crt,tls.key=own.key"
-    release.kubectl("create", "secret", "generic", "own", files, "--from-literal=password=secret")
-    secrets = [f"{each}.existingSecret=own" for each in ("auth", "tls.peer", "tls.client")]
-    release.upgrade(
-        "replicaCount=1", "tls.client.enabled=true", "tls.client.requireCertificate=true", *secrets
-    )
+    create_secret(release, "own")
+    create_secret(release, "copy", source="own")
+    create_secret(release, "peer")
+    with pytest.raises(Rejected, match="has the same CA"):
+        release.upgrade(*MUTUAL_TLS, "tls.peer.existingSecret=copy")
+    release.upgrade("replicaCount=1", *MUTUAL_TLS, "tls.peer.existingSecret=peer")
     one = release.settle(1)
+    wait_for_client_ca(release, "own")
     release.upgrade("replicaCount=3")
     assert changed(one, release.settle(3)) == []
+
+
+@on_request
+def test_a_release_of_the_previous_chart_upgrades_although_its_values_have_mistakes(
+    release, tmp_path
+):
+    old = extract_release(tmp_path / "old", "src", "deploy", version="0.3.0")
+    release.certificate = release.root_secret = "own"
+    release.kubelet.images["petcd:0.3.0"] = old / "src"
+    create_secret(release, "own")
+    values = (
+        *MUTUAL_TLS,
+        "tls.peer.existingSecret=own",
+        "backup.enabled=true",
+        "minReadySeconds=0",
+    )
+    release.helm("install", "petcd", old / "deploy/helm/petcd", "--set", ",".join(values))
+    members = release.settle(3)
+    notes = release.helm("upgrade", "petcd", CHART, "--reuse-values")
+    assert "has the same CA" in notes and "backup.keySecret is blank" in notes
+    assert release.settle(3) == members
+    wait_for_client_ca(release, "own")
+    with pytest.raises(Rejected, match="extraEnv overrides ETCD_CLIENT_CERT_AUTH"):
+        release.upgrade("extraEnv[0].name=ETCD_CLIENT_CERT_AUTH")
 
 
 @on_request

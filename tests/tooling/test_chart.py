@@ -3,6 +3,7 @@
 `tests/robustness/test_kubernetes.py` installs the chart.
 """
 
+import base64
 import os
 import re
 import subprocess
@@ -72,6 +73,22 @@ def test_the_chart_matches_the_version_the_image_and_the_flags(specs):
     assert variables - {flag.variable for flag in FLAGS.values()} == {"NAMESPACE"}
     mounted = {each["secret"]["secretName"] for each in pod["volumes"] if "tls" in each["name"]}
     assert mounted == {s["secretName"] for (kind, _), s in specs.items() if kind == "Certificate"}
+
+
+def test_the_peer_port_accepts_no_name_of_the_client_certificate(specs):
+    env = specs["StatefulSet", "db-petcd"]["template"]["spec"]["containers"][0]["env"]
+    (allowed,) = (x["value"] for x in env if x["name"] == "ETCD_PEER_CERT_ALLOWED_HOSTNAME")
+    allowed = allowed.replace("$(NAMESPACE)", "shop")
+    matches = {allowed, "*." + allowed.partition(".")[2]}
+    assert matches & set(specs["Certificate", "db-petcd-peer-tls"]["dnsNames"])
+    assert not matches & set(specs["Certificate", "db-petcd-client-tls"]["dnsNames"])
+
+
+def test_the_generated_client_ca_is_published_without_a_key():
+    text = run("helm", "template", "petcd", CHART, "--set", "tls.client.enabled=true")
+    data = {x["metadata"]["name"]: x.get("data") for x in yaml.safe_load_all(text)}
+    ca = base64.b64decode(data["petcd-client-tls"]["ca.crt"]).decode()
+    assert data["petcd-client-ca"] == {"ca.crt": ca}
 
 
 def test_the_pods_find_each_other_before_they_are_ready(specs):

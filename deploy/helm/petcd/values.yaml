@@ -20,6 +20,7 @@ auth:
 
 # Each certificate comes from a Secret with tls.crt, tls.key and ca.crt, or from a cert-manager
 # issuer such as {name: my-ca, kind: Issuer}. With neither, the chart generates a certificate.
+# Both ports may share an issuer, but existing Secrets must come from two CAs.
 tls:
   peer:
     enabled: true # Cannot change after the installation.
@@ -43,7 +44,7 @@ backup:
   size: 50Gi
   storageClass: ""
   retention: 72h
-  keySecret: "" # A Secret whose entry `key` is from `petcd backup keygen`. Enables encryption.
+  keySecret: false # A Secret whose entry `key` is from `petcd backup keygen`. false: no encryption.
 
 # While this is enabled, no member runs, and a Job restores the volume of pod 0.
 restore:

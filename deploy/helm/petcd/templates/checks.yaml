@@ -7,13 +7,40 @@
 {{- if hasKey .Values.podLabels "app.kubernetes.io/name" }}
   {{- fail "podLabels cannot set app.kubernetes.io/name, which selects the members" }}
 {{- end }}
+{{- /* The schema would print a malformed value, which may be a password in the wrong place. */}}
+{{- $objectName := `^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$` }}
+{{- $names := dict "auth.existingSecret" .Values.auth.existingSecret "backup.keySecret" .Values.backup.keySecret }}
+{{- range $use, $tls := .Values.tls }}
+  {{- $_ := set $names (printf "tls.%s.existingSecret" $use) $tls.existingSecret }}
+  {{- with $tls.issuerRef }}
+    {{- $_ := set $names (printf "tls.%s.issuerRef.name" $use) (.name | default " ") }}
+    {{- $_ := set $names (printf "tls.%s.issuerRef.group" $use) .group }}
+    {{- $isBuiltIn := eq (.group | default "cert-manager.io") "cert-manager.io" }}
+    {{- if not (regexMatch (ternary "^(Issuer|ClusterIssuer)?$" "^[A-Z][A-Za-z0-9]*$" $isBuiltIn) (.kind | default "")) }}
+      {{- fail (printf "tls.%s.issuerRef.kind must be Issuer, ClusterIssuer, or a kind of the external issuer in tls.%s.issuerRef.group" $use $use) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- range $value, $text := $names }}
+  {{- if and $text (not (regexMatch $objectName $text)) }}
+    {{- fail (printf "%s is not the name of a Kubernetes object; use lowercase letters, digits, '-' and '.'" $value) }}
+  {{- end }}
+{{- end }}
+{{- if not (regexMatch `^[-._a-zA-Z0-9]+$` .Values.auth.existingSecretKey) }}
+  {{- fail "auth.existingSecretKey is not the name of an entry in a Secret; use letters, digits, '-', '_' and '.'" }}
+{{- end }}
+{{- range .Values.restore.extraArgs }}
+  {{- with regexFind `^\s*-+require-auth\b` . }}
+    {{- fail (printf "restore.extraArgs cannot set %s; use auth.enabled" .) }}
+  {{- end }}
+{{- end }}
 {{- range $use, $tls := .Values.tls }}
   {{- if and $tls.existingSecret $tls.issuerRef }}
     {{- fail (printf "tls.%s has both existingSecret and issuerRef; set only one" $use) }}
   {{- else if and (not $tls.enabled) (or $tls.existingSecret $tls.issuerRef $tls.requireCertificate) }}
     {{- fail (printf "tls.%s is configured but disabled; set tls.%s.enabled=true" $use $use) }}
   {{- else if and $tls.requireCertificate (not (or $tls.existingSecret $tls.issuerRef)) }}
-    {{- fail "a generated CA cannot issue client certificates; set tls.client.existingSecret or tls.client.issuerRef" }}
+    {{- fail "tls.client.requireCertificate needs your own CA, because a generated CA cannot issue client certificates; set tls.client.existingSecret or tls.client.issuerRef" }}
   {{- end }}
 {{- end }}
 {{- if and .Values.auth.existingSecret (not .Values.auth.enabled) }}
@@ -21,6 +48,11 @@
 {{- end }}
 {{- if and .Values.backup.existingClaim (not .Values.backup.enabled) }}
   {{- fail "backup is configured but disabled; set backup.enabled=true" }}
+{{- end }}
+{{- range include "petcd.mistakes" . | fromYamlArray }}
+  {{- if not .isRunning }}
+    {{- fail .text }}
+  {{- end }}
 {{- end }}
 {{- if and .Values.metrics.prometheusRule.enabled (not .Values.metrics.podMonitor.enabled) }}
   {{- fail "the alert rules select the PodMonitor's job; set metrics.podMonitor.enabled=true" }}

@@ -11,6 +11,9 @@ rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}], verbs: [patch]}
+  {{- if or .Values.tls.client.existingSecret .Values.tls.client.issuerRef }}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-client-ca], verbs: [patch]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

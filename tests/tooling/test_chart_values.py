@@ -1,0 +1,146 @@
+"""A mistake in a value of the Helm chart that protects something is an error that names the value.
+
+The cases are generated from the `x-protects` marks in the chart's schema.
+"""
+
+import copy
+import json
+import os
+import re
+import subprocess
+
+import pytest
+import yaml
+from external_tools import require_tool
+
+from tools.generate_manifests import CHART
+
+pytestmark = pytest.mark.slow
+SCHEMA = json.loads((CHART / "values.schema.json").read_text())
+SECRET = "Sw0rd fish!"
+ISSUER = {"name": "ca", "kind": "Issuer", "group": "cert-manager.io"}
+# Valid values that enable every protection. With these, the chart generates no keys.
+PROTECTED = {
+    "auth": {"enabled": True, "existingSecret": "root"},
+    "tls": {
+        "peer": {"enabled": True, "issuerRef": ISSUER},
+        "client": {"enabled": True, "issuerRef": dict(ISSUER), "requireCertificate": True},
+    },
+    "backup": {"enabled": True, "keySecret": "key"},
+    "admissionPolicy": {"enabled": True},
+}
+# An empty string is the documented default of these values, and selects no weaker setting.
+DEFAULTS_TO_EMPTY = re.compile(r".*\.(existingSecret|issuerRef\.(kind|group))")
+
+
+def leaves(schema=SCHEMA, path=()):
+    if "properties" not in schema:
+        yield ".".join(path), schema
+    for name, child in schema.get("properties", {}).items():
+        yield from leaves(child, (*path, name))
+
+
+MARKED = [path for path, schema in leaves() if schema.get("x-protects")]
+SECTIONS = sorted({path[: dot.start()] for path in MARKED for dot in re.finditer(r"\.", path)})
+
+
+def render(changes, base=PROTECTED):
+    """Run `helm template` with a values file, in which `changes` replace the values of `base`."""
+    values = copy.deepcopy(base)
+    for path, value in changes.items():
+        *sections, name = path.split(".")
+        section = values
+        for each in sections:
+            section = section.setdefault(each, {})
+        section[name] = value
+    command = [require_tool("helm"), "template", "petcd", CHART, "--values=-"]
+    variables, text = os.environ | {"KUBECONFIG": os.devnull}, yaml.safe_dump(values)
+    return subprocess.run(
+        command, env=variables, input=text, capture_output=True, text=True, check=False
+    )
+
+
+def assert_rejected(changes, path, base=PROTECTED):
+    ended = render(changes, base)
+    assert ended.returncode == 1, f"the chart accepts {changes}"
+    # The schema's errors have the form "at '/tls/client': missing property 'enabled'".
+    words = re.findall(r"\w+", ended.stderr)
+    assert set(path.split(".")) <= set(words), ended.stderr
+    assert SECRET not in ended.stderr and "nil pointer" not in ended.stderr
+
+
+def test_every_value_declares_whether_it_protects_something():
+    assert [path for path, schema in leaves() if type(schema.get("x-protects")) is not bool] == []
+    assert render({}).returncode == 0  # The schema also rejects a default that it does not declare.
+
+
+@pytest.mark.parametrize("path", MARKED)
+def test_a_blank_malformed_or_misspelled_value_is_rejected(path):
+    base = copy.deepcopy(PROTECTED)
+    if re.fullmatch(r"tls\.\w+\.existingSecret", path):
+        base["tls"][path.split(".")[1]] = {"enabled": True}
+    malformed = "3 days" if path == "backup.retention" else SECRET
+    for value in (None, " ", malformed, [SECRET], *([] if DEFAULTS_TO_EMPTY.match(path) else [""])):
+        assert_rejected({path: value}, path, base)
+    section, _, name = path.rpartition(".")
+    assert_rejected({f"{section}.{name.title()}": SECRET}, f"{section}.{name.title()}", base)
+
+
+@pytest.mark.parametrize("path", SECTIONS)
+def test_a_blank_or_misspelled_section_is_rejected(path):
+    assert_rejected({path: None}, path)
+    assert_rejected({path + "s": {"enabled": True}}, path + "s")
+
+
+# For each marked value, the other values that contradict it in `PROTECTED`, or None if none can.
+CONTRADICTIONS = {
+    "auth.enabled": {"auth.enabled": False},
+    "auth.existingSecret": {"auth.existingSecret": "", "auth.existingSecretKey": "root"},
+    "auth.existingSecretKey": {"auth": {"enabled": False, "existingSecretKey": "root"}},
+    "tls.peer.enabled": {"tls.peer.enabled": False},
+    "tls.peer.existingSecret": {"tls.peer.existingSecret": "own"},
+    "tls.peer.issuerRef.name": {"tls.peer.issuerRef": {"kind": "Issuer"}},
+    "tls.peer.issuerRef.kind": {"tls.peer.issuerRef.kind": "clusterissuer"},
+    "tls.peer.issuerRef.group": {"tls.peer.issuerRef.kind": "AWSPCAIssuer"},
+    "tls.client.enabled": {"tls.client.enabled": False},
+    "tls.client.existingSecret": {
+        "tls.peer": {"existingSecret": "own"},
+        "tls.client": {"enabled": True, "existingSecret": "own"},
+    },
+    "tls.client.issuerRef.name": {"tls.client.issuerRef": {"kind": "Issuer"}},
+    "tls.client.issuerRef.kind": {"tls.client.issuerRef.kind": "clusterissuer"},
+    "tls.client.issuerRef.group": {"tls.client.issuerRef.kind": "AWSPCAIssuer"},
+    "tls.client.requireCertificate": {"tls.client.issuerRef": {}},
+    "backup.enabled": {"backup": {"existingClaim": "own"}},
+    "backup.keySecret": {"backup.enabled": False},
+    "backup.retention": None,
+    "admissionPolicy.enabled": None,
+    "podSecurityContext.runAsNonRoot": None,
+    "podSecurityContext.seccompProfile.type": None,
+}
+
+
+@pytest.mark.parametrize("path", MARKED)
+def test_a_contradictory_value_is_rejected(path):
+    if changes := CONTRADICTIONS[path]:
+        assert_rejected(changes, path)
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "named"),
+    [
+        ("auth.rbac", {"create": True, "rootPassword": SECRET}, "auth.rbac"),
+        ("auth.client", {"secureTransport": True}, "auth.client"),
+        ("auth.peer", {"useAutoTLS": True}, "auth.peer"),
+        ("auth.token", {"type": "jwt"}, "auth.token"),
+        ("extraEnvVars", [{"name": "ETCD_ROOT_PASSWORD", "value": SECRET}], "extraEnvVars"),
+        ("networkPolicy", {"enabled": True}, "networkPolicy"),
+        ("podSecurityContext.enabled", True, "podSecurityContext.enabled"),
+        ("extraEnv", [{"name": "ETCD_AUTH_TOKEN", "valeu": SECRET}], "extraEnv.valeu"),
+        ("extraEnv", [{"name": "ETCD_CLIENT_CERT_AUTH", "value": SECRET}], "ETCD_CLIENT_CERT_AUTH"),
+        ("restore.extraArgs", ["--require-auth=false"], "restore.extraArgs"),
+        ("backup.keySecret", True, "backup.keySecret"),
+    ],
+)
+def test_values_from_bitnami_and_overrides_of_a_protection_are_rejected(path, value, named):
+    assert_rejected({path: value}, named)
