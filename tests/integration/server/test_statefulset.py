@@ -1,4 +1,4 @@
-"""A member publishes its client CA. `tests/robustness/test_kubernetes.py` uses a real API server."""
+"""A member publishes its client CA. `robustness/test_kubernetes.py` uses a real API server."""
 
 import asyncio
 import json
