@@ -171,10 +171,12 @@ def _run(root: Group, words: Sequence[str], env: Mapping[str, str], console: Con
 
 def execute(command: Command, session: Session) -> None:
     """Run `command`, then close `session`. ClientError and ToolError become CommandError."""
+    from petcd.cli.ctl.protection import check_unread_variables
     from petcd.client.errors import ClientError
     from petcd.tools import ToolError
 
     try:
+        check_unread_variables(session.flags, session.env)
         session.report_mistakes()
         command.run(session)
     except (ClientError, ToolError) as error:

@@ -6,6 +6,7 @@ from os import PathLike, fspath
 
 from petcd.embedded.errors import ServerError
 from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.overload_flags import LIMIT_FLAGS
 from petcd.server.config.settings import ServerConfig, load_config
 
 Setting = str | int | float | bool | PathLike[str] | Sequence[str] | Mapping[str, str | int]
@@ -88,10 +89,14 @@ def loaded(arguments: Sequence[str]) -> ServerConfig:
 
 
 def as_flags(settings: Mapping[str, Setting]) -> list[str]:
-    """Convert keyword arguments to `etcd` flags. Raises ServerError."""
+    """Convert keyword arguments to `etcd` flags. Raises ServerError.
+
+    An empty dict of limits means no limits, whereas a blank flag would be a mistake.
+    """
     return [
         f"--{name.replace('_', '-')}={setting_text(name, value)}"
         for name, value in settings.items()
+        if not (name.replace("_", "-") in LIMIT_FLAGS and value in ({}, [], ()))
     ]
 
 

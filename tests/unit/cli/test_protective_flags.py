@@ -69,6 +69,9 @@ def test_a_mistake_in_a_flag_of_a_command_is_reported_before_the_command_runs(
         ran = run(program, *command, *words)
         assert ran.err.startswith("Error: " if flag.guard.is_strict else "Warning: "), words
         assert f"--{flag.name}" in ran.err and bool(started) != flag.guard.is_strict
+    if flag.guard.is_strict:
+        ran = run(program, *command, env={variable_of(flag.name): "true"})
+        assert ran.code and f"use --{flag.name}" in ran.err and not started
 
 
 @protective(ETCDCTL.flags)

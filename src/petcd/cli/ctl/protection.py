@@ -28,6 +28,15 @@ def check_variables(flags: FlagSet, inherited: Sequence[Flag], env: Mapping[str,
             flags.note_mistake(flag, problem)
 
 
+def check_unread_variables(flags: FlagSet, env: Mapping[str, str]) -> None:
+    """Record each variable that is named after a strict flag. Such flags have no variables."""
+    for flag in flags.flags.values():
+        if flag.guard is not None and flag.guard.is_strict and flag.name not in flags.given:
+            variable = variable_of(flag.name)
+            for name in env.keys() & {variable, variable.replace("CTL_", "UTL_", 1)}:
+                flags.note_mistake(flag, f"{name} has no effect; use --{flag.name}")
+
+
 def check_plaintext(flags: FlagSet, endpoints: Sequence[str], names: Sequence[str]) -> None:
     """Record a mistake if one of the flags `names` asks for TLS, but an endpoint is `http://`."""
     plain = [text for text in endpoints if text.strip().startswith("http://")]

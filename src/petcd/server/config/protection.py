@@ -49,6 +49,9 @@ def _check_lists(settings: Settings) -> None:
     for name in LIMIT_FLAGS:
         for text in filter(None, map(misread_name, read_limits(settings.value(name)))):
             settings.note_mistake(FLAGS[name], f"--{name}: {text}")
+        if settings.has_value(name) and settings.text("proxy") != "off":
+            text = f"--{name} has no effect with --proxy; set it on the members instead"
+            settings.note_mistake(FLAGS[name], text)
     for name, separators in _NAME_LISTS.items():
         items = [item.strip() for item in settings.text(name).split(",") if item.strip()]
         if any(re.search(separators, item) for item in items):

@@ -90,7 +90,7 @@ def test_requests_that_arrive_during_the_bootstrap_need_credentials(machines, se
 
     shutil.rmtree(c.stop().directory)
     with pytest.raises(ConfigError, match="root's current password"):
-        c.start(*flags, *secure("s3cret-2")).run.result(TIMEOUT_S)
+        c.start(*expecting(members), *secure("s3cret-2")).run.result(TIMEOUT_S)
     assert is_closed(c.start(*flags).ready()) and logs_in(c)
     for member in members:
         member.stop()

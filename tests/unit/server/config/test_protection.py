@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
+from petcd.embedded.options import as_flags
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
@@ -173,6 +174,7 @@ ERRORS = [
         )
     ),
     ("user-rate-limits", Input(variables={"ETCD_RATE_LIMIT": "ann=5"})),
+    ("user-rate-limits", Input(("--proxy=on", "--user-rate-limits=ann=5"))),
     ("backup-key-file", Input(file="backup:\n  key-file: one")),
     ("join-trusted-ca-file", Input((JOIN, "--join-trusted-ca-file=one"))),
     ("cert-file", Input(file="client-transport-security:\n- cert-file: one")),
@@ -194,6 +196,10 @@ def test_a_member_with_data_keeps_the_values_that_it_ran_with(directory):
     add_data(directory)
     config = load(Input(("--prefix-keys-limits=/a/=2 /b/=2", "--audit-log=a", "--audit-log=")))
     assert (config.prefix_keys_limits, config.audit_log) == ({"/a/=2 /b/": 2}, "")
+
+
+def test_an_empty_dict_of_limits_is_no_mistake_in_the_embedded_server():
+    assert as_flags({"prefix_keys_limits": {}, "audit_log": ""}) == ["--audit-log="]
 
 
 def service_links(*services):
