@@ -79,6 +79,15 @@ class DirectoryLock:
         os.ftruncate(fd, 0)
         os.pwrite(fd, b"%d\n" % os.getpid(), 0)
 
+    def release_moved(self, member_path: str) -> None:
+        """Unlock the former `member` directory, which has been renamed to `member_path`."""
+        for name in ("lock", "wal"):
+            with suppress(FileNotFoundError):
+                moved = os.stat(os.path.join(member_path, name))
+                for fd in [fd for fd in self._fds if os.path.samestat(os.fstat(fd), moved)]:
+                    self._fds.remove(fd)
+                    os.close(fd)
+
     @property
     def _member_lock(self) -> str:
         return os.path.join(self.path, "member", "lock")

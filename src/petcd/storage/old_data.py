@@ -34,6 +34,7 @@ def begin_setting_aside(data_dir: DataDir) -> None:
     os.rename(data_dir.member_path, os.path.join(unfinished, "member"))
     sync_directory(unfinished)
     sync_directory(data_dir.path)
+    data_dir.lock.release_moved(os.path.join(unfinished, "member"))
 
 
 def finish_setting_aside(data_dir: DataDir) -> str:
