@@ -223,7 +223,7 @@ def test_keys_are_read_anew_once_their_changes_are_watched_again(
             if (changes) done(changes[0].kv.key);
             else fetch("/v3/kv/put", { method: "POST", body });
           });
-          live.follow([{ start: "a", end: "b" }, { start: "c", end: "d" }], 1);
+          live.follow([{ start: "a", end: "b" }, { start: "c", end: "d" }], 1n);
           setTimeout(done, 5000, "nothing");
         }))"""
     )
@@ -235,7 +235,7 @@ def test_no_range_misses_changes_when_the_connection_breaks_between_two(
 ) -> None:
     written = [petcd_client.put(key, "1").revision for key in ("a", "c", "a", "c")]
     seen = page.run(
-        f"const before = {written[0] - 1};"
+        f"const before = {written[0] - 1}n;"
         """return import("/console/live.js").then(({ Live }) => new Promise((done) => {
           const live = new Live();
           const seen = [];
@@ -244,7 +244,7 @@ def test_no_range_misses_changes_when_the_connection_breaks_between_two(
               dispatchEvent(new PageTransitionEvent("pagehide"));
               dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true }));
             }
-            seen.push(...changes.map(({ kv }) => kv.revision));
+            seen.push(...changes.map(({ kv }) => Number(kv.revision)));
             if (seen.length === 4) done(seen.sort((a, b) => a - b));
           });
           live.follow([{ start: "a", end: "b" }, { start: "c", end: "d" }], before);

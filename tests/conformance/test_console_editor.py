@@ -3,12 +3,16 @@
 import base64
 import json
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from browser import Browser
 
 import petcd
+from petcd.cli import etcdutl
 from petcd.tools.keys import lines
+from testkit.ports import free_port
+from tests.support.commands import run
 
 VALUE = "textarea.value"
 BIG_LEASE = (1 << 62) + 1  # a JavaScript number would round this ID
@@ -521,3 +525,55 @@ def test_an_import_never_makes_a_leased_key_permanent(page: Browser, petcd_clien
         page.click("Close", "dialog button")
         assert stored(petcd_client) == expected | more
     assert petcd_client.leases.status(7).ttl == 500
+
+
+@pytest.fixture
+def bumped(petcd_client: Client, tmp_path: Path) -> Iterator[petcd.Server]:
+    """A member that was restored with the time in nanoseconds as its revision."""
+    petcd_client.maintenance.snapshot(tmp_path / "snapshot.db")
+    bump = ("--bump-revision", 1_798_000_000_000_000_000, "--mark-compacted")
+    restore = ("snapshot", "restore", tmp_path / "snapshot.db", "--data-dir", tmp_path / "data")
+    assert run(etcdutl, *restore, *bump).code == 0
+    with petcd.Server(
+        data_dir=tmp_path / "data",
+        listen_client_urls=f"http://127.0.0.1:{free_port()}",
+        listen_peer_urls=f"http://127.0.0.1:{free_port()}",
+        audit_log=tmp_path / "audit.log",
+    ) as server:
+        yield server
+
+
+def test_revisions_above_2_to_the_53_are_exact(browser: Browser, bumped: petcd.Server) -> None:
+    page, client = browser, bumped.client()
+    keys = [f"k/{number:04}" for number in range(1100)]
+    put_all(client, keys)
+    first = client.put("a", "first").revision
+    open_keys(page, bumped)
+    page.see("live", ".state")
+    open_key(page, "a")
+    page.see(f"mod revision {first:,}")
+    replace_text(page, "first", "second")
+    save(page)
+    page.see(f"Saved at revision {first + 1}.", ".note")
+    client["a"] = "third"
+    page.see(f"mod revision {first + 2:,}")
+    page.click("History")
+    page.see(f"{first:,}", ".history")
+    page.run("URL.createObjectURL = (file) => { window.file = file; return 'data:,' }")
+    folder_action(page, "k/", "Export")
+    header, *saved = map(json.loads, str(page.wait("window.file?.text()")).splitlines())
+    assert header["revision"] == first + 2 and [line.get("key") for line in saved[:-1]] == keys
+    page.run("location.hash = '#/audit'")
+    page.see(f"revision {first + 1:,}")
+    page.run("location.hash = '#/cluster'")
+    page.see(f"{first + 2:,}")
+    page.click("Compact history")
+    page.type("dialog input", "1")
+    page.click("Compact", "dialog button")
+    page.see("History compacted", ".note")
+    assert client.get("a", revision=first + 1).value == "second"
+    with pytest.raises(petcd.errors.Compacted):
+        client.get("a", revision=first)
+    client.close()
+    assert page.complaints() == []
+    page.go("about:blank")

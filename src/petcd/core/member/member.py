@@ -179,7 +179,7 @@ class Member:
         """
         return (
             self.is_primary
-            and (self.lessor.exists(lease_id) or lease_id >> 48 != LEASE_BASE >> 48)
+            and (self.lessor.exists(lease_id) or lease_id & LEASE_BASE != LEASE_BASE)
             and lease_id not in self.applier.v2.expiries
             and not self.unapplied_leases.may_be_committed(lease_id)
         )

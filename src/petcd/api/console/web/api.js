@@ -4,6 +4,7 @@
 // so users do not lose unsaved changes.
 
 import { endOf, fromBase64, toBase64 } from "./bytes.js";
+import { toJson } from "./integers.js";
 import { isChange, mode } from "./mode.js";
 import { may, setPermissions } from "./permissions.js";
 import { t } from "./words.js";
@@ -50,7 +51,7 @@ function send(path, body, signal) {
   const headers = { "content-type": "application/json" };
   if (session.token) headers.authorization = session.token;
   if (sessionStorage.getItem("key")) headers["x-console-key"] = sessionStorage.getItem("key");
-  return fetch(new URL(path, ROOT), { method: "POST", headers, body: [body].flat().map((one) => JSON.stringify(one)).join("\n"), signal });
+  return fetch(new URL(path, ROOT), { method: "POST", headers, body: [body].flat().map(toJson).join("\n"), signal });
 }
 
 async function reach(path, body, signal) {
@@ -148,13 +149,13 @@ export async function* lines(path, body, signal) {
 
 // -- keys -----------------------------------------------------------------------------------------
 
-/** Convert a KeyValue. Lease IDs stay strings because they exceed JavaScript's safe integers. */
+/** Convert a KeyValue. See integers.js for the types of its integers. */
 export const pair = (kv) => ({
   key: fromBase64(kv.key),
   value: fromBase64(kv.value),
-  created: Number(kv.create_revision ?? 0),
-  revision: Number(kv.mod_revision ?? 0),
-  version: Number(kv.version ?? 0),
+  created: BigInt(kv.create_revision ?? 0),
+  revision: BigInt(kv.mod_revision ?? 0),
+  version: BigInt(kv.version ?? 0),
   lease: kv.lease ?? "0",
 });
 
@@ -165,12 +166,12 @@ export async function read(key, end = "", more = {}, options = {}) {
   return {
     kvs: (response.kvs ?? []).map(pair),
     count: Number(response.count ?? 0),
-    revision: Number(response.header.revision),
+    revision: BigInt(response.header.revision),
   };
 }
 
 /** Return a key's current value, or its value at `revision`; null if it does not exist. */
-export const get = async (key, revision = 0) => (await read(key, "", { revision })).kvs[0] ?? null;
+export const get = async (key, revision = 0n) => (await read(key, "", { revision })).kvs[0] ?? null;
 
 const REVISION = { target: "MOD", result: "EQUAL" };
 
@@ -183,9 +184,9 @@ export async function write(key, value, { revision, lease = "0", keepLease = fal
     success: [{ request_put: put }],
     failure: [{ request_range: { key: toBase64(key) } }],
   });
-  if (response.succeeded) return { written: Number(response.header.revision) };
+  if (response.succeeded) return { written: BigInt(response.header.revision) };
   const there = response.responses[0].response_range?.kvs?.[0];
-  return { written: 0, there: there ? pair(there) : null };
+  return { written: 0n, there: there ? pair(there) : null };
 }
 
 /** Rename a key, or copy it if `keep` is true. Returns false if the name exists or the key changed. */
@@ -200,7 +201,7 @@ export async function rename(kv, name, keep) {
 }
 
 /** Yield all key-value pairs of a range in pages, read at a single revision. */
-export async function* pages(key, end, revision = 0, limit = 200) {
+export async function* pages(key, end, revision = 0n, limit = 200) {
   for (;;) {
     const page = await read(key, end, { revision, limit });
     revision ||= page.revision;
@@ -221,7 +222,7 @@ export async function children(node, limit = 200) {
     })),
     next: response.next_key ? fromBase64(response.next_key) : null,
     total: Number(response.count ?? 0),
-    revision: Number(response.header.revision),
+    revision: BigInt(response.header.revision),
   };
 }
 

@@ -3,6 +3,7 @@
 import { call } from "./api.js";
 import { bytesOf, fromBase64, show, toPath } from "./bytes.js";
 import { button, fill, h, select } from "./dom.js";
+import { parseJson } from "./integers.js";
 import { may } from "./permissions.js";
 import { rangeName } from "./users.js";
 import { language, t } from "./words.js";
@@ -55,7 +56,7 @@ export class AuditPage {
         if (asked !== this.#asked || !this.element.isConnected) return; // superseded, or the user left the page
         if (page.place !== "file") return this.#explain(page.place);
         const lines = page.lines ?? [];
-        this.#rows.append(...lines.map((line) => row(JSON.parse(line))));
+        this.#rows.append(...lines.map((line) => row(parseJson(line))));
         this.#shown += lines.length;
         before = Number(page.next ?? 0);
       } while (before && this.#shown < until);

@@ -68,10 +68,10 @@ export class ClusterPage {
     const rows = [
       [t("Name"), this.#name(header.member_id)],
       [t("Leader"), leader ? this.#name(leader) : t("none")],
-      [t("Revision"), Number(header.revision ?? 0).toLocaleString()],
+      [t("Revision"), BigInt(header.revision ?? 0).toLocaleString()],
       [t("On disk"), size(Number(dbSize))],
       [t("In use"), size(Number(dbSizeInUse))],
-      [t("Raft term"), Number(raftTerm ?? 0).toLocaleString()],
+      [t("Raft term"), BigInt(raftTerm ?? 0).toLocaleString()],
       [t("etcd version"), version],
     ];
     update(this.#facts, rows.map(([title, value]) => h("div", {}, h("dt", {}, title), h("dd", {}, value))));
@@ -116,7 +116,7 @@ export class ClusterPage {
 
   #maintenance() {
     return [
-      adminButton(t("Compact history"), () => attempt(async () => compact(Number((await call("v3/maintenance/status")).header.revision)))),
+      adminButton(t("Compact history"), () => attempt(async () => compact(BigInt((await call("v3/maintenance/status")).header.revision)))),
       adminButton(t("Defragment"), () => attempt(() => this.#defragment())),
     ];
   }

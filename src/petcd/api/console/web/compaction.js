@@ -14,7 +14,7 @@ export async function compact(revision) {
   /** Return the revision to compact at. Throws if the field does not allow a compaction. */
   function target() {
     if (!/^\d+$/.test(field.value)) throw new Error(t("Enter the number of revisions to keep, as a whole number."));
-    const first = revision - Number(field.value);
+    const first = revision - BigInt(field.value);
     if (first <= 1) throw new Error(t("There is nothing to discard: the cluster is only at revision {revision}. Enter a smaller number.", { revision: revision.toLocaleString() }));
     return first;
   }

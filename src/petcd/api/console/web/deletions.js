@@ -15,15 +15,15 @@ export async function findDeletions(ranges, take, signal) {
   const stop = AbortSignal.any([signal, idle.signal]);
   let timer;
   try {
-    for (let since = 1; since; ) {
+    for (let since = 1n; since; ) {
       const requests = ranges.map(({ start, end }) => ({
         create_request: { key: toBase64(start), range_end: toBase64(end), start_revision: since, filters: ["NOPUT"] },
       }));
-      since = 0;
+      since = 0n;
       for await (const response of lines("v3/watch", requests, stop)) {
         clearTimeout(timer);
         timer = setTimeout(() => idle.abort(), IDLE_MS);
-        since = Number(response.compact_revision ?? 0);
+        since = BigInt(response.compact_revision ?? 0);
         if (since || stop.aborted) break;
         if (response.canceled) throw new Error(response.cancel_reason);
         if (response.events) take(response.events.map(({ kv }) => pair(kv)));

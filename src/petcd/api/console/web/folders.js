@@ -37,7 +37,7 @@ function readPages(key, end, revision, take) {
   });
 }
 
-async function readAll(key, end, revision = 0) {
+async function readAll(key, end, revision = 0n) {
   const all = [];
   await readPages(key, end, revision, (kvs) => all.push(...kvs));
   return all;
@@ -47,7 +47,7 @@ async function readAll(key, end, revision = 0) {
 export async function exportFolder(prefix) {
   const [parts, leases] = [[], new Set(["0"])];
   let total = 0;
-  const revision = await readPages(prefix, endOf(prefix), 0, async (kvs) => {
+  const revision = await readPages(prefix, endOf(prefix), 0n, async (kvs) => {
     const fresh = [...new Set(kvs.map(({ lease }) => lease))].filter((lease) => !leases.has(lease));
     parts.push(...(await Promise.all(fresh.map(async (lease) => leaseLine(lease, await timeToLive(lease))))), ...kvs.map(keyLine));
     fresh.forEach((lease) => leases.add(lease));
@@ -96,9 +96,9 @@ async function transfer(from, to, options) {
 /** Delete a range in one transaction. With a `revision`, nothing is deleted if a key was written after it. */
 async function deleteRange(key, end, revision) {
   const range = { key: toBase64(key), range_end: toBase64(end) };
-  const compare = revision ? [{ ...range, target: "MOD", result: "LESS", mod_revision: revision + 1 }] : [];
+  const compare = revision ? [{ ...range, target: "MOD", result: "LESS", mod_revision: revision + 1n }] : [];
   const { succeeded, responses, header } = await call("v3/kv/txn", { compare, success: [{ request_delete_range: range }] }, { timeoutMs: DELETE_TIMEOUT_MS });
-  return succeeded && { deleted: Number(responses[0].response_delete_range.deleted ?? 0), before: Number(header.revision) - 1 };
+  return succeeded && { deleted: Number(responses[0].response_delete_range.deleted ?? 0), before: BigInt(header.revision) - 1n };
 }
 
 /** Delete a key, or a range if `end` is given, after a confirmation. Resolves to true if it was deleted. */
@@ -110,7 +110,7 @@ export async function confirmDeletion(key, end = "", isChanged = false) {
     isChanged && h("p", { class: "notice" }, t("Nothing was deleted, because another client wrote here after the dialog opened. If you confirm again, that client's changes are deleted too.")));
   // The second confirmation is unconditional. Otherwise, keys that change constantly could never be deleted.
   const gone = await ask(t("Delete {number}?", { number }), body, [
-    [t("Delete {number}", { number }), "danger", async () => (await deleteRange(key, end, isChanged ? 0 : seen.revision)) || "changed"],
+    [t("Delete {number}", { number }), "danger", async () => (await deleteRange(key, end, isChanged ? 0n : seen.revision)) || "changed"],
   ]);
   if (gone === "changed") return confirmDeletion(key, end, true);
   if (gone) note(t("{number} deleted.", { number: keyCount(gone.deleted) }), gone.deleted > 0 && undoAction(key, end, gone.before));

@@ -36,8 +36,8 @@ function versions(view, revision, earlier) {
       for (let read = 0; read < PAGE; read += 1) {
         const kv = revision === view.current?.revision ? view.current : await get(view.key, revision);
         list.append(entry(view, kv));
-        if (kv.version === 1) return fill(foot, quiet(t("The key was created at this revision.")), earlier(kv.revision));
-        revision = kv.revision - 1;
+        if (kv.version === 1n) return fill(foot, quiet(t("The key was created at this revision.")), earlier(kv.revision));
+        revision = kv.revision - 1n;
       }
       return fill(foot, button(t("Older"), more));
     } catch (error) {
@@ -59,7 +59,7 @@ function beforeDeletion(view) {
       const next = h("div", {}, button(t("Older"), () => fill(next, before(created))));
       return deletions[0] < created && next;
     };
-    return [h("h3", {}, t("Deleted at revision {revision}", { revision: revision.toLocaleString() })), versions(view, revision - 1, earlier)];
+    return [h("h3", {}, t("Deleted at revision {revision}", { revision: revision.toLocaleString() })), versions(view, revision - 1n, earlier)];
   };
   const take = (found) => {
     const known = deletions.length;

@@ -14,6 +14,7 @@ import { confirmDeletion } from "./folders.js";
 import { FORMATS, diffText, formatFor, formatsOf, syntaxWarning } from "./formats.js";
 import { highlighted } from "./highlight.js";
 import { showHistory } from "./history.js";
+import { largest, toJson } from "./integers.js";
 import { prettyPrint } from "./json_text.js";
 import { copyOrRename, setTimeToLive } from "./key_actions.js";
 import { endingNames, endingsLike } from "./line_endings.js";
@@ -24,7 +25,7 @@ import { count, t } from "./words.js";
 const CHECK_DELAY_MS = 150;
 
 /** Seconds by which a v2 key's lease outlives its TTL. 0 if the key was last written through the v3 API. */
-const graceOf = ({ lease, revision }) => (BigInt(lease) === (0x7632n << 48n) + BigInt(revision) ? 60 : 0);
+const graceOf = ({ lease, revision }) => (BigInt(lease) === ((0x7632n << 48n) | revision) ? 60 : 0);
 
 export class KeyPane {
   element = h("section", { class: "pane", "aria-label": t("Key") });
@@ -48,7 +49,7 @@ export class KeyPane {
 
   /** Open a key. `tab` is "value" or "history". */
   async open(key, tab = "value") {
-    Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, readAt: 0, missed: null });
+    Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, readAt: 0n, missed: null });
     let kv, revision;
     try {
       ({ kvs: [kv = null], revision } = await read(key));
@@ -76,13 +77,14 @@ export class KeyPane {
     const saved = JSON.parse(sessionStorage.getItem(`draft ${toBase64(this.key)}`) ?? "null");
     if (!saved) return;
     Object.assign(this, { draft: fromBase64(saved.value), lease: kv?.lease ?? saved.lease ?? "0" });
-    if (saved.revision === (kv?.revision ?? 0)) return;
-    const before = saved.revision ? await get(this.key, saved.revision).catch(() => null) : null;
-    this.base = before ?? { key: this.key, value: "", lease: "0", version: 0, created: 0, revision: saved.revision };
+    const revision = BigInt(saved.revision);
+    if (revision === (kv?.revision ?? 0n)) return;
+    const before = revision ? await get(this.key, revision).catch(() => null) : null;
+    this.base = before ?? { key: this.key, value: "", lease: "0", version: 0n, created: 0n, revision };
   }
 
   #savedDraft() {
-    return JSON.stringify({ revision: this.base?.revision ?? 0, value: toBase64(this.draft), lease: this.lease });
+    return toJson({ revision: this.base?.revision ?? 0n, value: toBase64(this.draft), lease: this.lease });
   }
 
   /** An invalid draft may no longer look like JSON or YAML, so fall back on the stored value's format. */
@@ -103,7 +105,7 @@ export class KeyPane {
 
   /** Apply a watch event if it concerns this key. */
   take({ kind, kv }) {
-    if (kv.key !== this.key || kv.revision <= Math.max(this.readAt, this.latest?.revision ?? 0)) return;
+    if (kv.key !== this.key || kv.revision <= largest([this.readAt, this.latest?.revision ?? 0n])) return;
     if (this.isReading) {
       this.missed = { kind, kv };
       return;
@@ -250,7 +252,7 @@ export class KeyPane {
 
   #drawNotice() {
     if (!this.notice) return;
-    const isChanged = (this.latest?.revision ?? 0) !== (this.base?.revision ?? 0);
+    const isChanged = (this.latest?.revision ?? 0n) !== (this.base?.revision ?? 0n);
     this.notice.hidden = !isChanged;
     if (!isChanged) return;
     const text = this.latest
@@ -300,7 +302,7 @@ export class KeyPane {
   /** Save the draft if the key still matches `base`. `lease` applies only to a new key. Returns "changed" on a conflict. */
   async #write(base, lease = "0") {
     const value = this.draft;
-    const outcome = await write(this.key, value, { revision: base?.revision ?? 0, lease, keepLease: Boolean(base) });
+    const outcome = await write(this.key, value, { revision: base?.revision ?? 0n, lease, keepLease: Boolean(base) });
     // If the stored value equals the draft, an earlier attempt succeeded and its response was lost.
     const isThere = outcome.written || outcome.there?.value === value;
     if (!isThere) {

@@ -24,7 +24,7 @@ export async function createKey(start, go) {
       warnedOf = bytes;
       throw new Error(t("{warning}. Choose Create again to save it anyway.", { warning }));
     }
-    const { written } = await write(name, bytes, { revision: 0, lease: await leaseFor(seconds) });
+    const { written } = await write(name, bytes, { revision: 0n, lease: await leaseFor(seconds) });
     if (!written) throw new Error(t("This key already exists. Choose another name, or edit the existing key."));
     go(name);
   };

@@ -2,6 +2,7 @@
 // `kubectl get -o yaml`. A field that kubernetes_fields.js does not know is shown by its number.
 
 import { textOf, toBase64, toHex } from "./bytes.js";
+import { parseJson } from "./integers.js";
 import { KINDS, MESSAGES } from "./kubernetes_fields.js";
 
 export const KUBERNETES = "k8s\0";
@@ -63,7 +64,7 @@ function time(fields, hasMicroseconds) {
 
 function embeddedJson(fields) {
   try {
-    return JSON.parse(text(first(fields, 1) ?? "null"), (_, part) => (part && typeof part === "object" && !Array.isArray(part) ? new Map(Object.entries(part)) : part));
+    return parseJson(text(first(fields, 1) ?? "null"), (part) => (part && typeof part === "object" && !Array.isArray(part) ? new Map(Object.entries(part)) : part));
   } catch {
     return undefined;
   }

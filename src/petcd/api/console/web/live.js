@@ -7,6 +7,7 @@
 
 import { lines, pair } from "./api.js";
 import { toBase64 } from "./bytes.js";
+import { largest, smallest } from "./integers.js";
 
 const CHANGES_MAX = 3000; // per second, not counting the largest response
 const PAUSE_MS = 4000;
@@ -19,13 +20,13 @@ export class Live {
   #isStopped = true;
   #skipping = null; // why the next watches start at the current revision: "start", "flood" or "compacted"
   #hidden = null;
-  #seen = { second: 0, total: 0, largest: 0 };
+  #seen = { second: 0, total: 0, biggest: 0 };
 
   ranges = [];
   /** For each range, the revision up to which its events were delivered or skipped. */
   revisions = [];
   /** The revision after which the first watches started, or 0 if they have not started yet. */
-  since = 0;
+  since = 0n;
   /** "on", "off" (disconnected), "busy" (more events than the page can show) or "none" (no ranges to watch). */
   state = "off";
   onstate = () => {};
@@ -51,8 +52,8 @@ export class Live {
     this.ranges = ranges;
     if (isSame) return this.resume(); // continue where the old watches stopped, so that there is no gap
     this.revisions = Array.isArray(revision) ? revision : ranges.map(() => revision);
-    this.#skipping = this.revisions.includes(0) ? "start" : null;
-    if (!this.#skipping && ranges.length) this.since ||= Math.min(...this.revisions);
+    this.#skipping = this.revisions.includes(0n) ? "start" : null;
+    if (!this.#skipping && ranges.length) this.since ||= smallest(this.revisions);
     return this.resume();
   }
 
@@ -95,7 +96,7 @@ export class Live {
   }
 
   async #reloadPermissions() {
-    const [before, after] = [JSON.stringify(this.ranges), Math.min(...this.revisions)];
+    const [before, after] = [JSON.stringify(this.ranges), smallest(this.revisions)];
     await this.ondenied();
     if (JSON.stringify(this.ranges) !== before) this.#observers.forEach((observer) => observer({ after, reason: "denied" }));
   }
@@ -107,7 +108,7 @@ export class Live {
       create_request: {
         key: toBase64(start),
         range_end: toBase64(end),
-        start_revision: this.#skipping ? 0 : this.revisions[at] + 1,
+        start_revision: this.#skipping ? 0n : this.revisions[at] + 1n,
         watch_id: at + 1,
       },
     }));
@@ -119,13 +120,13 @@ export class Live {
       if (response.canceled) return this.#canceled(response);
       if (response.created) {
         missing -= 1;
-        begun[at] = Number(response.header.revision);
+        begun[at] = BigInt(response.header.revision);
         if (this.#skipping && !missing) this.#skipTo(begun);
         this.#setState("on");
       }
       const changes = (response.events ?? []).map(({ type = "PUT", kv }) => {
         const now = pair(kv);
-        return { kind: type, kv: now, isNew: type === "PUT" && now.version === 1, range: ranges[at] };
+        return { kind: type, kv: now, isNew: type === "PUT" && now.version === 1n, range: ranges[at] };
       });
       if (!changes.length) continue;
       if (this.#skipping) {
@@ -143,18 +144,18 @@ export class Live {
   }
 
   #canceled({ cancel_reason: reason = "", compact_revision: revision = 0 }) {
-    if (!Number(revision)) throw new Error(reason);
+    if (!BigInt(revision)) throw new Error(reason);
     this.#skipping = "compacted";
-    if (this.wantsHistory) this.#skipTo(this.revisions.map((seen) => Math.max(seen, Number(revision))));
+    if (this.wantsHistory) this.#skipTo(this.revisions.map((seen) => largest([seen, BigInt(revision)])));
     return "compacted";
   }
 
   /** Continue after these revisions, and report the gap. */
   #skipTo(revisions) {
-    const gap = { after: Math.min(...this.revisions), until: Math.max(...revisions), reason: this.#skipping };
+    const gap = { after: smallest(this.revisions), until: largest(revisions), reason: this.#skipping };
     this.revisions = revisions;
     this.#skipping = null;
-    this.since ||= Math.min(...revisions);
+    this.since ||= smallest(revisions);
     if (gap.reason !== "start" && gap.until > gap.after) this.#observers.forEach((observer) => observer(gap));
     this.#listeners.forEach((listener) => listener(null));
   }
@@ -162,9 +163,9 @@ export class Live {
   /** Count a response's events. One large response, such as the deletion of a big prefix, is not a flood. */
   #isFlood(count) {
     const second = Math.floor(Date.now() / 1000);
-    const { total, largest } = this.#seen.second === second ? this.#seen : { total: 0, largest: 0 };
-    this.#seen = { second, total: total + count, largest: Math.max(largest, count) };
-    return this.#seen.total - this.#seen.largest > CHANGES_MAX;
+    const { total, biggest } = this.#seen.second === second ? this.#seen : { total: 0, biggest: 0 };
+    this.#seen = { second, total: total + count, biggest: Math.max(biggest, count) };
+    return this.#seen.total - this.#seen.biggest > CHANGES_MAX;
   }
 
   #setState(state) {

@@ -27,7 +27,7 @@ export async function planWrites(wanted, { overwrites = false, inheritsLease = f
     else if (current && !isSame && !overwrites) plan.report.skip("exists", kv);
     else if (current && current.lease !== "0" && lease === "0") plan.report.skip("leased", kv);
     else {
-      plan.steps.push({ ...kv, lease, revision: current?.revision ?? 0 });
+      plan.steps.push({ ...kv, lease, revision: current?.revision ?? 0n });
       plan[current ? "overwritten" : "created"] += 1;
     }
   }

@@ -10,6 +10,7 @@
 
 import { call, pages, read, search, timeToLive } from "./api.js";
 import { endOf, fromBase64, textOf } from "./bytes.js";
+import { parseJson } from "./integers.js";
 import { idOf } from "./leases.js";
 import { mapInTurns } from "./listing.js";
 import { may } from "./permissions.js";
@@ -90,7 +91,7 @@ export async function lockState({ name, isReadWrite }, shown) {
   }
   const writers = await under(`${name}/write/`, oldestFirst(0));
   const readers = await under(`${name}/read/`, oldestFirst(0, { revision: writers.revision }));
-  const all = [...writers.kvs, ...readers.kvs].sort((a, b) => a.created - b.created);
+  const all = [...writers.kvs, ...readers.kvs].sort((a, b) => Number(a.created - b.created));
   const held = writers.count ? all.indexOf(writers.kvs[0]) || 1 : all.length; // the readers before the first writer, or else that writer
   return { holders: all.slice(0, held), waiters: all.slice(held, held + shown), waiting: all.length - held };
 }
@@ -132,7 +133,7 @@ export async function queueState(name) {
 export async function findServices(signal) {
   const found = new Map();
   for (const { start, end } of may.readRangesUnder(SERVICES)) {
-    for await (const page of pages(start, end, 0, KEYS_PER_READ / 4)) {
+    for await (const page of pages(start, end, 0n, KEYS_PER_READ / 4)) {
       signal.throwIfAborted();
       for (const kv of page.kvs) {
         const { Addr: address, Metadata: metadata } = recordOf(kv.value);
@@ -148,7 +149,7 @@ export async function findServices(signal) {
 
 function recordOf(value) {
   try {
-    return JSON.parse(textOf(value)) ?? {};
+    return parseJson(textOf(value)) ?? {};
   } catch {
     return {};
   }

@@ -105,7 +105,7 @@ async function queueRow(name) {
 
 function serviceRow({ name, instances }) {
   const instance = ({ key, address, metadata }) => {
-    const details = metadata && Object.keys(metadata).length > 0 && show(bytesOf(JSON.stringify(metadata).slice(0, 120)));
+    const details = metadata && Object.keys(metadata).length > 0 && show(bytesOf(JSON.stringify(metadata, (_, part) => (typeof part === "bigint" ? JSON.rawJSON(part) : part)).slice(0, 120)));
     return h("div", {}, keyLink(key, show(bytesOf(address))), details && h("code", { class: "quiet" }, ` ${details}`));
   };
   const isComplete = mayReadAll(`services/${name}`, [""]);

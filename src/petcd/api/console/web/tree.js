@@ -21,7 +21,7 @@ export class Tree {
     const isAll = ranges.length === 1 && ranges[0].start === "\0";
     const root = { ...ranges[0], key: "", depth: -1, isBranch: true, open: true, children: null, next: null };
     this.root = root;
-    this.revision = 0;
+    this.revision = 0n;
     if (isAll) {
       await this.load(root);
     } else {
@@ -160,7 +160,7 @@ function childName(node, key) {
 
 /** Return the revision of the page of `node` that covers a key. */
 function revisionAt(node, key) {
-  return node.pages?.findLast(({ from }) => from <= key)?.revision ?? 0;
+  return node.pages?.findLast(({ from }) => from <= key)?.revision ?? 0n;
 }
 
 /** Return the index of a key in a sorted list of nodes, or its insertion point. */

@@ -7,6 +7,7 @@
 import { bytesOf, show, toPath } from "./bytes.js";
 import { button, fill, h, select } from "./dom.js";
 import { Feed } from "./feed.js";
+import { largest } from "./integers.js";
 import { Live, live } from "./live.js";
 import { partUnder } from "./permissions.js";
 import { count, language, t } from "./words.js";
@@ -23,8 +24,8 @@ export class WatchPage {
   #matching = null; // the feed of the page's own watch, or null without a prefix
   #own = new Live({ wantsHistory: true });
   #prefix = "";
-  #replayed = 0; // the own watch's events up to this revision happened at an unknown time
-  #clearedAt = 0;
+  #replayed = 0n; // the own watch's events up to this revision happened at an unknown time
+  #clearedAt = 0n;
   #pausedAt = null; // the number of matching events when the list was paused
   #opened = new Set(); // the revisions whose groups are expanded
   #redraw = null;
@@ -69,7 +70,7 @@ export class WatchPage {
 
   show() {
     if (this.#matching) {
-      this.#replayed = Math.max(...live.revisions);
+      this.#replayed = largest(live.revisions);
       this.#own.resume();
     }
     this.#draw();
@@ -83,7 +84,7 @@ export class WatchPage {
       const { isComplete } = this.#all;
       const parts = live.ranges.map((range, at) => [partUnder(this.#prefix, range), isComplete ? live.revisions[at] : this.#clearedAt || live.since]).filter(([part]) => part);
       this.#matching = isComplete ? this.#all.under(this.#prefix) : new Feed();
-      this.#replayed = Math.max(...live.revisions);
+      this.#replayed = largest(live.revisions);
       this.#own.follow(parts.map(([part]) => part), parts.map(([, revision]) => revision));
       if (!this.element.isConnected) this.#own.stop();
     }
@@ -91,7 +92,7 @@ export class WatchPage {
   }
 
   #clear() {
-    this.#clearedAt = Math.max(0, ...live.revisions, ...this.#own.revisions);
+    this.#clearedAt = largest([...live.revisions, ...this.#own.revisions]);
     this.#all = new Feed();
     if (this.#matching) this.#matching = new Feed();
     this.#setPaused(false);
@@ -151,8 +152,8 @@ function row(entry) {
   return h("li", { "data-key": kv.revision }, stamp(entry, word), link(kv.key), h("span", { class: "excerpt" }, show(kv.value)));
 }
 
-function gapRow({ after, until = 0, reason }) {
-  const span = { first: (after + 1).toLocaleString(), last: until.toLocaleString() };
+function gapRow({ after, until = 0n, reason }) {
+  const span = { first: (after + 1n).toLocaleString(), last: until.toLocaleString() };
   const texts = {
     flood: t("Gap: changes from revision {first} to {last} were skipped because they arrived too fast. Filter by a key prefix to find them.", span),
     compacted: t("Gap: changes from revision {first} to {last} may be missing because the history was compacted.", span),
