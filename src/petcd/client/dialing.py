@@ -24,7 +24,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
-from petcd.client.readiness import READ, WRITE, new_poll
+from petcd.client.readiness import READ, WRITE, new_poll, poll_timeout_ms
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -276,7 +276,7 @@ class _Race:
             times.append(now + WANTED_POLL_S)
         if self.waiting:
             times.append(self.next_start)
-        return max(min(times) - now, 0.0) * 1000 + 1 if times else None
+        return poll_timeout_ms(min(times) - now) if times else None
 
     def _try(self, step: Callable[[Any], _Attempt | None], what: Any) -> _Attempt | None:
         """Return `step(what)`. If that raises DialError, start the next attempt without delay."""

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import select
 
+from petcd.base.durations import SOCKET_WAIT_S_MAX
+
 READ: int = getattr(select, "POLLIN", 1)
 WRITE: int = getattr(select, "POLLOUT", 4)
 
@@ -40,6 +42,11 @@ class SelectorPoll:
         ready = self._selector.select(None if timeout_ms is None else timeout_ms / 1000)
         events = {mask: event for event, mask in self._masks.items()}
         return [(key.fd, events[mask]) for key, mask in ready]
+
+
+def poll_timeout_ms(left_s: float) -> float:
+    """Return the timeout of `poll` for a wait of `left_s`. A long wait needs several polls."""
+    return min(max(left_s, 0.0), SOCKET_WAIT_S_MAX) * 1000 + 1
 
 
 def new_poll() -> SelectorPoll | select.poll:

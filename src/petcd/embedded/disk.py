@@ -97,7 +97,7 @@ class SyncDelay:
     def wait(self) -> None:
         """Block for the delay, or until `end` is called."""
         if self.sync_s > 0:
-            self._ended.wait(self.sync_s)
+            self._ended.wait(min(self.sync_s, threading.TIMEOUT_MAX))
 
     def end(self) -> None:
         """Cancel current and future waits, because the member is stopping."""

@@ -1,7 +1,7 @@
 """Maintains one HTTP/2 connection to each member, shared by all calls to that member.
 
-A connection is opened on first use and replaced when it is lost or receives GOAWAY. The connection
-to a removed member stays open until its last call ends.
+A connection is opened on first use and replaced when it is lost, receives GOAWAY or has no stream
+IDs left. The connection to a removed member stays open until its last call ends.
 """
 
 from __future__ import annotations
@@ -100,8 +100,7 @@ class MemberConnections:
         self._leaving = [each for each in self._leaving if not _close_if_idle(each)]
 
     def _leave(self, connection: Connection) -> None:
-        if not _close_if_idle(connection):
-            self._leaving.append(connection)
+        self._leaving = [each for each in (*self._leaving, connection) if not _close_if_idle(each)]
 
     async def stop(self) -> None:
         """Cancel all connection attempts and close all connections."""

@@ -20,7 +20,7 @@ class Route:
     """The failover state of one forwarded call: the members to which the proxy has not yet tried to
     send it."""
 
-    __slots__ = ("_connections", "_left", "_tried", "_upstreams", "url")
+    __slots__ = ("_connection", "_connections", "_left", "_tried", "_upstreams", "url")
 
     def __init__(
         self,
@@ -38,19 +38,25 @@ class Route:
         self._connections = connections
         self._left = order[::-1]
         self._tried = 0
+        self._connection: Connection | None = None  # of the current attempt
         self.url = ""
         """The URL of the member that is being tried."""
 
     def next(self, found: Callable[[Connection], None], over: Callable[[str], None]) -> None:
         """Call `found` with a connection to the next reachable member. If no member is left, call
         `over` with an error message."""
+        previous, self._connection = self._connection, None
+        if previous is not None and previous.engine.is_exhausted:
+            # Other calls took the last stream IDs, so this member has not failed.
+            self._left.append(self.url)
+            self._tried -= 1
         if not self._left:
             none = "zero endpoints currently available"
             over(f"unable to get response from {self._tried} endpoint(s)" if self._tried else none)
             return
         url = self.url = self._left.pop()
         self._tried += 1
-        connection = self._connections.usable(url)
+        connection = self._connection = self._connections.usable(url)
         if connection is not None:
             found(connection)
             return
@@ -60,7 +66,8 @@ class Route:
                 return
             fault = dialing.exception()
             if fault is None:
-                found(dialing.result())
+                self._connection = dialing.result()
+                found(self._connection)
             else:
                 self._upstreams.failed(url, str(fault) or type(fault).__name__)
                 self.next(found, over)

@@ -267,7 +267,7 @@ class LoadDriver:
         call = client.call
         if call is not None and call.status is not None:
             self._ended(client, call, now)
-        if client.engine.closed or client.engine.goaway is not None:
+        if client.engine.closed or client.engine.goaway or client.engine.is_exhausted:
             self._drop(client, "the server is closing the connection")
         elif client.engine.out:
             self._send(client)

@@ -149,6 +149,7 @@ def format_timeout(seconds: float) -> bytes:
     times out early."""
     if seconds <= 0:
         return b"0n"
+    seconds = min(seconds, 99_999_999 * 3600.0)
     for unit, size in ((b"u", 1e-6), (b"m", 1e-3), (b"S", 1.0), (b"M", 60.0)):
         count = int(seconds / size)
         if count * size < seconds:

@@ -6,7 +6,8 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
+from petcd.base.durations import seconds_of
+from petcd.base.go_text.units import DurationFault, parse_duration
 from petcd.base.guards import LENIENT
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
@@ -48,7 +49,7 @@ def scratch_of(session: Session) -> str | None:
 def period_s(flags: FlagSet, name: str) -> float:
     """Return a duration flag that may also be in days or weeks. Raises UsageError."""
     try:
-        seconds = parse_duration(flags.string(name), days=True) / SECOND
+        seconds = seconds_of(parse_duration(flags.string(name), days=True))
     except DurationFault as error:
         raise UsageError(f"invalid --{name}: {error}; use a form such as 12h or 7d") from None
     if seconds < 0:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from petcd.base.durations import seconds_of
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
 from petcd.base.go_text.quoting import quote
 from petcd.base.go_text.units import DurationFault, format_duration, parse_duration
@@ -178,7 +179,7 @@ class FlagSet:
 
     def seconds(self, name: str) -> float:
         """Return the value of a duration flag in seconds."""
-        return self.integer(name) / 1e9
+        return seconds_of(self.integer(name))
 
     def strings(self, name: str) -> list[str]:
         value = self.get(name)

@@ -116,7 +116,8 @@ class Connection(asyncio.Protocol):
     @property
     def usable(self) -> bool:
         """Whether a new call can be made."""
-        return not self.engine.closed and self.engine.goaway is None and not self.is_left
+        engine = self.engine
+        return not (engine.closed or engine.goaway or self.is_left or engine.is_exhausted)
 
     # -- calls -------------------------------------------------------------------------------------
 

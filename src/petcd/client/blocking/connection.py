@@ -28,7 +28,7 @@ from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
 from petcd.client.liveness import UNRESPONSIVE, Liveness, unacknowledged_bytes
 from petcd.client.methods import Metadata
-from petcd.client.readiness import READ, WRITE, new_poll
+from petcd.client.readiness import READ, WRITE, new_poll, poll_timeout_ms
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
@@ -141,7 +141,7 @@ class Connection:
     def usable(self) -> bool:
         """Whether a new call can be made. First reads pending input without blocking, because a
         stopping server may have sent GOAWAY."""
-        if self.closed:
+        if self.closed or self.engine.is_exhausted:
             return False
         if self._nowait_flag and not self._poll.poll(0):  # cheaper than a failing read
             return True
@@ -251,7 +251,7 @@ class Connection:
         due = self._keepalive_due()
         if due is not None:
             times.append(due)
-        return max(min(times) - self.clock(), 0.0) * 1000 + 1 if times else None
+        return poll_timeout_ms(min(times) - self.clock()) if times else None
 
     def _write(self) -> None:
         if self.engine.closed and not self.engine.out and not self._unsent:

@@ -17,6 +17,7 @@ import os
 import time
 from collections.abc import Callable, Sequence
 
+from petcd.base.durations import DURATION_S_MAX
 from petcd.client.blocking.connection import Connection, hello
 from petcd.client.dialing import Clock, DialError, DialTimeout, connect_any
 from petcd.client.endpoint import Endpoint
@@ -95,7 +96,7 @@ class Io:
 
     def sleep(self, seconds: float) -> None:
         """Sleep for `seconds`. A negative duration counts as 0."""
-        time.sleep(max(seconds, 0.0))
+        time.sleep(min(max(seconds, 0.0), DURATION_S_MAX))
 
     def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]

@@ -11,6 +11,7 @@ import contextlib
 import time
 from collections.abc import Mapping
 
+from petcd.base.durations import SOCKET_WAIT_S_MAX
 from petcd.base.go_text.quoting import quote
 from petcd.client.dialing import error_text
 from petcd.client.v2.errors import EndpointFailure
@@ -150,7 +151,7 @@ class HttpConnection:
         left = until - time.monotonic()
         if left <= 0:
             raise TimeUp
-        self._sock.settimeout(left)
+        self._sock.settimeout(min(left, SOCKET_WAIT_S_MAX))
 
     def _receive(self, until: float | None) -> bytes:
         """Receive the next bytes, or empty bytes at the end of the connection."""

@@ -9,6 +9,7 @@ from threading import Event as Signal
 from threading import Thread, Timer
 from typing import Any
 
+from petcd.base.durations import DURATION_S_MAX
 from petcd.client import errors as e
 from petcd.client.blocking.watches import Watch, Watches
 from petcd.compat.etcd3.connecting import CONNECT_S, translating
@@ -115,7 +116,8 @@ class WatchTimeout:
     def __init__(self, watch: Watch[WatchResponse], seconds: float | None) -> None:
         self._watch = watch
         self._expired = Signal()
-        self._timer = None if seconds is None else Timer(max(seconds, 0.0), self._end)
+        is_endless = seconds is None or seconds > DURATION_S_MAX
+        self._timer = None if is_endless else Timer(max(seconds or 0.0, 0.0), self._end)
 
     @property
     def has_expired(self) -> bool:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from petcd.base.durations import seconds_of
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
 from petcd.base.go_text.redaction import redact_argument, redact_urls
 from petcd.base.go_text.units import DurationFault, parse_duration
@@ -119,7 +120,7 @@ _READERS: dict[Kind, Callable[[str], Any]] = {
     Kind.INT: lambda text: parse_int(text, 0),
     Kind.UINT: lambda text: parse_uint(text, 0),
     Kind.DURATION: read_duration_s,
-    Kind.PERIOD: lambda text: parse_duration(text, days=True) / 1e9,
+    Kind.PERIOD: lambda text: seconds_of(parse_duration(text, days=True)),
     Kind.URLS: read_urls,
     Kind.LIST: read_list,
 }

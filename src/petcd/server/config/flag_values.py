@@ -8,13 +8,14 @@ here raise ValueError with a message for the user.
 import ipaddress
 from urllib.parse import urlsplit
 
+from petcd.base.durations import seconds_of
 from petcd.base.go_text.numbers import NumberFault, parse_int
-from petcd.base.go_text.units import SECOND, parse_duration
+from petcd.base.go_text.units import parse_duration
 
 
 def read_duration_s(text: str) -> float:
     """Parse a Go duration such as 1h30m or 250ms into seconds. "0" needs no unit."""
-    return parse_duration(text) / SECOND
+    return seconds_of(parse_duration(text))
 
 
 def read_retention(mode: str, text: str) -> float:

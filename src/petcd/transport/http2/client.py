@@ -134,6 +134,14 @@ class Http2ClientEngine(CallSender):
         )
         self.out.append(f.window_update(f.CONNECTION, CONNECTION_WINDOW - DEFAULT_WINDOW))
 
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether every stream ID is used, or is reserved for a waiting call.
+
+        The open calls continue, and new calls need a new connection.
+        """
+        return self.next_id + 2 * len(self.waiting) > SID_MAX
+
     # -- calls -----------------------------------------------------------------------------------
 
     def unary(
@@ -180,7 +188,7 @@ class Http2ClientEngine(CallSender):
         """Start a call whose messages follow through `send`.
 
         Metadata names must be lower case, and `-bin` values are raw bytes. If the connection is
-        closed or has received GOAWAY, the call ends immediately with UNAVAILABLE.
+        closed, exhausted or has received GOAWAY, the call ends immediately with UNAVAILABLE.
         """
         call = ClientCall(self, self.request_headers.block(path, metadata, timeout_s))
         self._begin(call)
@@ -200,7 +208,7 @@ class Http2ClientEngine(CallSender):
         """
         if self.due_pong:
             self._send_pong()
-        if self.closed or self.goaway is not None:
+        if self.closed or self.goaway is not None or self.is_exhausted:
             self._never_sent(call)
         elif len(self.streams) >= self.max_streams or self.waiting:
             self.waiting.append(call)
@@ -208,10 +216,6 @@ class Http2ClientEngine(CallSender):
             self._start(call)
 
     def _start(self, call: ClientCall) -> None:
-        if self.next_id > SID_MAX:
-            self.goaway = (f.NO_ERROR, "stream IDs exhausted")
-            self._never_sent(call)
-            return
         sid = self._new_sid(call)
         sender = call.sender
         if sender is not None:
@@ -492,6 +496,8 @@ class Http2ClientEngine(CallSender):
         if self.goaway is not None:
             code, reason = self.goaway
             return f"the server is going away: {reason or f.ERROR_NAMES.get(code, str(code))}"
+        if self.is_exhausted and not self.closed:
+            return "the connection has no stream IDs left"
         return "the connection is closed" if self.error is None else str(self.error)
 
     def connection_lost(self, reason: str = "error reading from server: EOF") -> None:

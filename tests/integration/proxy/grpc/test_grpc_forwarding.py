@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from petcd.client.aio.connection import connect
 from petcd.proxy.grpc.rewriting import Rewriting
 from petcd.transport.grpc_status import (
     DEADLINE_EXCEEDED,
@@ -12,6 +13,7 @@ from petcd.transport.grpc_status import (
     UNAVAILABLE,
     UNIMPLEMENTED,
 )
+from petcd.transport.http2.client import SID_MAX
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, Method
 from petcd.wire.codec import DecodeError
@@ -417,4 +419,23 @@ def test_a_request_that_is_no_message_ends_the_call_and_reaches_no_member(world)
                 assert call.details == "grpc: error unmarshalling request: torn"
                 assert member.calls == []
 
+    world.run(main())
+
+
+def test_calls_continue_on_a_new_connection_when_the_stream_ids_run_out(world, monkeypatch):
+    async def nearly_exhausted(*arguments, **options):
+        connection = await connect(*arguments, **options)
+        connection.engine.next_id = SID_MAX - 2 * 2
+        return connection
+
+    async def main():
+        async with world.serving("a") as (member,):
+            echo(member)
+            async with world.forwarding(member, {}) as proxy, world.grpc_client(proxy) as engine:
+                for at_once in (1, 1, 1, 1, 20):
+                    calls = [engine.unary(UNARY_PATH, b"x") for _ in range(at_once)]
+                    assert [await ended(call) for call in calls] == [(0, [b"a x"])] * at_once
+                assert len(member.calls) == 24
+
+    monkeypatch.setattr("petcd.proxy.member_connections.connect", nearly_exhausted)
     world.run(main())
