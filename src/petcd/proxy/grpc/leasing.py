@@ -39,7 +39,7 @@ from petcd.client.aio.leases import AsyncLease
 from petcd.client.errors import ClientError
 from petcd.client.transactions import Delete
 from petcd.client.transactions import Key as When
-from petcd.proxy.grpc.range_cache import overlap
+from petcd.proxy.grpc.range_cache import KEY_BYTES_MAX, overlap
 from petcd.proxy.log import Log
 from petcd.transport.http2.call import Call
 from petcd.wire.header import ResponseHeader
@@ -257,7 +257,9 @@ class Leasing:
         """Handle a read if it is eligible for leasing. Return False if the caller must forward the
         read to a member."""
         plain = RangeRequest(key=request.key, keys_only=request.keys_only)
-        if request != plain or not request.key or request.key.startswith(self.prefix):
+        if request != plain or request.key.startswith(self.prefix):
+            return False
+        if not 0 < len(request.key) <= KEY_BYTES_MAX:
             return False
         lease, owned = self._lease, self.owned.get(request.key)
         if lease is None or lease.remaining() <= LEASE_MARGIN_S:

@@ -25,9 +25,13 @@ AGE_S = 1.0
 """The maximum age of a cache entry, in seconds. After a write that bypasses this proxy, the cache
 can return the old value for at most this long. etcd's proxy has no limit."""
 WRITES_KEPT = 1024
+KEY_BYTES_MAX = 4096
+"""The longest request or key that a proxy's caches retain. Callers choose this text, so a limit on
+the number of entries alone would allow gigabytes."""
 CLIENTS_MAX = 20_000
 """The maximum number of clients for which the cache tracks the highest revision seen. The value
 equals a listener's connection limit."""
+_ALL_KEYS = (b"\0", b"\0")
 
 
 class CacheKey(NamedTuple):
@@ -88,7 +92,10 @@ class RangeCache:
 
     def add(self, cache_key: CacheKey, response: CacheEntry, written: int) -> None:
         """Cache a response. `written` is the value of `self.written` when the read was sent."""
-        if len(response.message) > RESPONSE_BYTES_MAX or self._was_written(response, written):
+        is_large = len(cache_key.who) + len(cache_key.request) > KEY_BYTES_MAX
+        if is_large or len(response.message) > RESPONSE_BYTES_MAX:
+            return
+        if self._was_written(response, written):
             return
         self._drop(cache_key)
         self._drop_expired()
@@ -132,7 +139,8 @@ class RangeCache:
         """
         self.written += 1
         write = (key, range_end)
-        self._writes.append(write)
+        is_large = len(key) + len(range_end) > KEY_BYTES_MAX
+        self._writes.append(_ALL_KEYS if is_large else write)
         places = list(self._places) if range_end else [write, *self._ranges]
         for place in places:
             if place in self._places and overlap(place, write):

@@ -22,7 +22,8 @@ RESET_AFTER_S: Final = 300.0
 
 # The key under which failed logins are counted: (address, user name). A user name of None stands
 # for the address as a whole.
-_Key = tuple[str, str | None]
+# An address, and the hash of a user name. A caller can send a name of megabytes.
+_Key = tuple[str, int | None]
 
 
 class Failures:
@@ -41,7 +42,7 @@ class Failures:
     def add(self, address: str, user: str, now_s: float) -> tuple[float, float]:
         """Record a failed login. Returns the delays in seconds for the user and for the address."""
         self._expire(now_s)
-        count = self._count((address, user), now_s)
+        count = self._count((address, hash(user)), now_s)
         names = self._count((address, None), now_s) if count == 1 else 0
         return _wait_s(count), _wait_s(names - FREE_NAMES)
 
@@ -51,7 +52,7 @@ class Failures:
         The address's count of failed user names is not reset, because the success may have been one
         lucky guess among many.
         """
-        self._counts.pop((address, user), None)
+        self._counts.pop((address, hash(user)), None)
 
     def _count(self, key: _Key, now_s: float) -> int:
         count = self._counts.get(key, (0, 0.0))[0] + 1

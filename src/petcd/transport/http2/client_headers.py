@@ -1,7 +1,8 @@
 """Encodes a client's request headers, which are mostly identical between calls.
 
 A header block has three parts: the fixed headers of a path, the metadata, and the timeout. No part
-uses the HPACK dynamic table, so each part can be cached.
+uses the HPACK dynamic table, so each part can be cached. A proxy passes on the paths and metadata
+of its callers, so the number and the size of the cached parts are limited.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Sequence
 
 from petcd.transport.grpc_status import encode_binary, format_timeout
 from petcd.transport.hpack import Field, encode_block, encode_string
-from petcd.transport.limits import HEADER_CACHE_ENTRIES_MAX
+from petcd.transport.limits import HEADER_CACHE_BLOCK_BYTES_MAX, HEADER_CACHE_ENTRIES_MAX
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -65,7 +66,7 @@ class ClientHeaders:
         return b"".join((prefix, more, self.timeout_block))
 
     def _prefix(self, path: bytes) -> bytes:
-        prefix = self.prefixes[path] = encode_block(
+        prefix = encode_block(
             [
                 (b":method", b"POST"),
                 (b":scheme", self.scheme),
@@ -76,15 +77,21 @@ class ClientHeaders:
                 (b"te", b"trailers"),
             ]
         )
+        if len(self.prefixes) >= HEADER_CACHE_ENTRIES_MAX:
+            self.prefixes.clear()
+        if len(prefix) <= HEADER_CACHE_BLOCK_BYTES_MAX:
+            self.prefixes[path] = prefix
         return prefix
 
     def _metadata_block(self, metadata: tuple[Field, ...]) -> bytes:
         if len(self.metadata_blocks) >= HEADER_CACHE_ENTRIES_MAX:
             self.metadata_blocks.clear()
-        block = self.metadata_blocks[metadata] = encode_block(
+        block = encode_block(
             [
                 (name, encode_binary(value) if name[-4:] == b"-bin" else value)
                 for name, value in metadata
             ]
         )
+        if len(block) <= HEADER_CACHE_BLOCK_BYTES_MAX:
+            self.metadata_blocks[metadata] = block
         return block

@@ -344,3 +344,17 @@ def test_an_owned_key_is_not_served_when_the_lease_is_about_to_expire(world):
         assert not members.leasing.read(members, RangeRequest(key=b"k"))
 
     world.run(main())
+
+
+def test_a_long_key_is_read_from_a_member_and_is_not_remembered(world):
+    async def main():
+        async with (
+            petcd.Server() as server,
+            world.grpc_proxying([Reached(server.endpoint)], leasing_prefix=PREFIX) as proxy,
+            client_of(proxy) as client,
+        ):
+            await ready(world, proxy)
+            await client.put("k" * 5000, "v")
+            assert (await client.get("k" * 5000)).value == "v" and not owned_by(proxy)
+
+    world.run(main())

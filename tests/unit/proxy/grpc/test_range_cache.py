@@ -5,6 +5,7 @@ import pytest
 from petcd.proxy.grpc.range_cache import (
     AGE_S,
     ENTRIES_MAX,
+    KEY_BYTES_MAX,
     WRITES_KEPT,
     CacheEntry,
     CacheKey,
@@ -109,3 +110,11 @@ def test_the_revision_of_an_active_client_outlasts_many_short_connections(cache,
     for client in ("reader", "a", "b", "reader", "c"):
         cache.saw(client, 6)
     assert cache.get(A, "reader") is None
+
+
+def test_long_keys_are_not_retained_but_their_writes_still_count(cache):
+    long_key, written = b"k" * (KEY_BYTES_MAX + 1), cache.written
+    keep(cache, CacheKey(b"", long_key), key=long_key)
+    cache.wrote(b"a", b"z" + long_key)
+    keep(cache, written=written)
+    assert not len(cache) and sum(len(b"".join(write)) for write in cache._writes) < 10

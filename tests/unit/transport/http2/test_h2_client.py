@@ -12,9 +12,9 @@ from h2.settings import SettingCodes, Settings
 
 from petcd.transport.hpack import encode_block
 from petcd.transport.http2 import frame_format as f
-from petcd.transport.http2.client import PONG_PAUSE_S, Http2ClientEngine
+from petcd.transport.http2.client import PONG_PAUSE_S, SID_MAX, Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
-from petcd.transport.limits import CLIENT_STREAM_WINDOW, IDLE_FRAMES_MAX
+from petcd.transport.limits import CLIENT_STREAM_WINDOW, HEADER_CACHE_ENTRIES_MAX, IDLE_FRAMES_MAX
 
 PATH = b"/test.Echo/Unary"
 GOOD = [(":status", "200"), ("content-type", "application/grpc")]
@@ -521,3 +521,24 @@ def test_output_outside_receive_wakes_the_shell_once(make: Callable[[], Server])
     server.exchange()
     server.client.ping()
     assert woken == [1, 1]
+
+
+def test_waiting_calls_keep_the_last_stream_ids_and_a_later_call_is_never_sent() -> None:
+    client = Http2ClientEngine(authority=b"member")
+    client.next_id, client.max_streams = SID_MAX - 2, 1
+    first, waiting = client.open(PATH), client.open(PATH)
+    assert client.is_exhausted
+    late = client.unary(PATH, b"")
+    assert late.status == 14 and late.unprocessed
+    first.cancel()
+    assert waiting.status is None and waiting.sid == SID_MAX.to_bytes(4, "big")
+
+
+@pytest.mark.parametrize("padding", [0, 5_000])
+def test_the_paths_and_metadata_of_callers_are_not_kept_without_limit(padding: int) -> None:
+    client = Http2ClientEngine(authority=b"member")
+    for number in range(300):
+        text = b"%d" % number + b"~" * padding
+        client.open(b"/no.Service/" + text, [(b"name", text)]).cancel()
+    for cache in (client.request_headers.prefixes, client.request_headers.metadata_blocks):
+        assert len(cache) <= (0 if padding else HEADER_CACHE_ENTRIES_MAX)
