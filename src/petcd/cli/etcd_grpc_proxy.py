@@ -312,6 +312,7 @@ def settings_of(
         )
     verify = not flags.boolean("insecure-skip-tls-verify")
     ca, cert, key = map(flags.string, ("cacert", "cert", "key"))
+    ca = ca if verify else ""  # As in etcd, --insecure-skip-tls-verify overrides --cacert.
     return GrpcProxySettings(
         urls=urls,
         host=host,

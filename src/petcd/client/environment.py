@@ -1,4 +1,8 @@
-"""Reads a client's settings from etcdctl's `ETCDCTL_*` environment variables."""
+"""Reads a client's settings from etcdctl's `ETCDCTL_*` environment variables.
+
+A blank, misspelled or contradictory variable is an error if the client would otherwise connect to
+another endpoint, with less TLS or without a user. No message quotes a secret.
+"""
 
 from __future__ import annotations
 
@@ -7,20 +11,34 @@ from typing import Any
 
 from petcd.base.go_text.numbers import NumberFault, parse_bool
 from petcd.base.go_text.units import DurationFault, parse_duration
+from petcd.base.near_names import nearest
 from petcd.client.errors import invalid
-from petcd.client.settings import DEFAULT_ENDPOINT, SRV, Tls
+from petcd.client.protection import check_path
+from petcd.client.settings import DEFAULT_ENDPOINT, SRV, Tls, endpoints_of
+
+PREFIX = "ETCDCTL_"
+PROTECTIVE = (
+    *("ENDPOINTS", "DISCOVERY_SRV", "USER", "PASSWORD", "CACERT", "CERT", "KEY"),
+    *("INSECURE_TRANSPORT", "INSECURE_DISCOVERY"),
+)
+# The other variables that the client reads. Their defaults are safe, so a blank value is ignored.
+HARMLESS = ("INSECURE_SKIP_TLS_VERIFY", "DISCOVERY_SRV_NAME", "COMMAND_TIMEOUT")
+# Other names for the same settings, most of which etcdctl reads only for the v2 API.
+_OTHER_NAMES = {"CA": "CACERT", "CA_FILE": "CACERT", "USERNAME": "USER", "PEERS": "ENDPOINTS"}
 
 
 def client_arguments(environment: Mapping[str, str]) -> dict[str, Any]:
-    """Return the keyword arguments of a client. Raises InvalidArgument.
-
-    A variable that is empty counts as unset.
-    """
-    values = {
-        name.removeprefix("ETCDCTL_"): value
-        for name, value in environment.items()
-        if name.startswith("ETCDCTL_") and value
+    """Return the keyword arguments of a client. Raises InvalidArgument."""
+    _check_names(environment)
+    given = {
+        name: environment[PREFIX + name]
+        for name in (*PROTECTIVE, *HARMLESS)
+        if PREFIX + name in environment
     }
+    values = {name: value for name, value in given.items() if value.strip()}
+    for name in PROTECTIVE:
+        if name in given and name not in values:
+            raise invalid(f"{PREFIX}{name} is blank; give it a value, or unset it")
     user, password = values.get("USER", ""), values.get("PASSWORD", "")
     if not password:
         user, _, password = user.partition(":")
@@ -35,6 +53,20 @@ def client_arguments(environment: Mapping[str, str]) -> dict[str, Any]:
     return {**arguments, "tls": _tls(values, endpoints)}
 
 
+def _check_names(environment: Mapping[str, str]) -> None:
+    """Reject a variable that is nearly a protective one, unless the right one is set too."""
+    for name in environment:
+        suffix = name.removeprefix(PREFIX)
+        is_known = suffix != name and suffix in (*PROTECTIVE, *HARMLESS)
+        if is_known or not name.upper().replace("_", "").startswith("ETCDCTL"):
+            continue
+        suffix = name.upper().partition("CTL")[2].strip("_")
+        meant = _OTHER_NAMES.get(suffix) or nearest(suffix, PROTECTIVE)
+        is_replaced = meant == "PASSWORD" and ":" in environment.get(PREFIX + "USER", "")
+        if meant and PREFIX + meant not in environment and not is_replaced:
+            raise invalid(f"the client does not read {name}; set {PREFIX}{meant}, or unset {name}")
+
+
 def _endpoints(values: Mapping[str, str]) -> str:
     if "DISCOVERY_SRV" not in values:
         return values.get("ENDPOINTS", DEFAULT_ENDPOINT)
@@ -44,12 +76,29 @@ def _endpoints(values: Mapping[str, str]) -> str:
 
 
 def _tls(values: Mapping[str, str], endpoints: str) -> Tls | None:
-    ca, cert, key = (values.get(name, "") for name in ("CACERT", "CERT", "KEY"))
+    files = {name: values.get(name, "") for name in ("CACERT", "CERT", "KEY")}
+    for name, path in files.items():
+        check_path(PREFIX + name, path)
+    ca, cert, key = files.values()
     verify = not _boolean(values, "INSECURE_SKIP_TLS_VERIFY", default=False)
-    is_required = not _boolean(values, "INSECURE_TRANSPORT", default=True)
-    if ca or cert or key or is_required or endpoints.startswith(("https://", "unixs:")):
-        return Tls(ca=ca, cert=cert, key=key, verify=verify)
-    return None
+    if bool(cert) != bool(key):
+        raise invalid("ETCDCTL_CERT and ETCDCTL_KEY must be set together")
+    if ca and not verify:
+        raise invalid("ETCDCTL_INSECURE_SKIP_TLS_VERIFY would ignore ETCDCTL_CACERT; unset either")
+    requiring = [name for name, path in files.items() if path]
+    if not _boolean(values, "INSECURE_TRANSPORT", default=True):
+        requiring.append("INSECURE_TRANSPORT")
+    if not _boolean(values, "INSECURE_DISCOVERY", default=True) and endpoints.startswith(SRV):
+        requiring.append("INSECURE_DISCOVERY")
+    tls = Tls(ca=ca, cert=cert, key=key, verify=verify)
+    plain = [each.text for each in endpoints_of(endpoints, tls) if not each.tls]
+    if requiring and plain:
+        raise invalid(
+            f"{PREFIX}{requiring[0]} asks for TLS, but endpoint {plain[0]!r} is plaintext; "
+            "use https:// in ETCDCTL_ENDPOINTS, or unset the variable"
+        )
+    is_implied = not plain and endpoints.startswith(("https://", "unixs:"))
+    return tls if requiring or is_implied else None
 
 
 def _boolean(values: Mapping[str, str], name: str, *, default: bool) -> bool:

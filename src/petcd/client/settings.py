@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from os import PathLike, fspath
+from os import PathLike, fsdecode
 from typing import TYPE_CHECKING
 
 from petcd.client.endpoint import AddressError, Endpoint, parse_endpoint, split_host_port
@@ -32,7 +32,7 @@ class Tls:
         server_name: The name to verify in the server's certificate. By default, the endpoint's
             host.
         verify: Whether to verify the server's certificate. `False` is insecure; use it only in
-            tests.
+            tests. `False` cannot be combined with `ca`.
 
     Example:
         ```python
@@ -52,15 +52,23 @@ class Tls:
         server_name: str = "",
         verify: bool = True,
     ) -> None:
-        self.ca = fspath(ca)
-        self.cert = fspath(cert)
-        self.key = fspath(key)
+        self.ca = _path("ca", ca)
+        self.cert = _path("cert", cert)
+        self.key = _path("key", key)
         self.server_name = server_name
         self.verify = verify
 
     def __repr__(self) -> str:
-        shown = ", ".join(f"{name}={getattr(self, name)!r}" for name in self.__slots__)
-        return f"Tls({shown})"
+        values = {name: repr(getattr(self, name)) for name in self.__slots__}
+        # A private key that was passed instead of its path must not reach a log.
+        shown = (f"{name}={'...' if '-----' in text else text}" for name, text in values.items())
+        return f"Tls({', '.join(shown)})"
+
+
+def _path(name: str, file: File) -> str:
+    if not isinstance(file, str | bytes | PathLike):
+        raise invalid(f"tls: {name} must be a path, not {type(file).__name__}")
+    return fsdecode(file)
 
 
 def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:

@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar, overload
 
 from petcd.client.aio.client import AsyncClient
 from petcd.client.codecs import Codec
+from petcd.client.endpoint import parse_endpoint
 from petcd.client.settings import Tls
 from petcd.client.simulated_time import report_advance
 from petcd.embedded import proposals
@@ -243,16 +244,24 @@ class AsyncServer:
             tls: The client's TLS settings. By default, the client trusts `ca`.
             **options: The other arguments of `AsyncClient`: `codec`, `namespace` and `timeout`.
         """
-        user, password, tls = self._credentials(user, password, tls)
-        return AsyncClient(self.endpoints, user=user, password=password, tls=tls, **options)
+        return AsyncClient(**self._access(user, password, tls), **options)
 
-    def _credentials(
+    def _access(
         self, user: str, password: str | Callable[[], str], tls: Tls | None
-    ) -> tuple[str, str | Callable[[], str], Tls | None]:
-        """Fill in the defaults for the arguments of `client`."""
-        if not user:
+    ) -> dict[str, Any]:
+        """Return the client's endpoints, credentials and TLS, with the defaults of `client`.
+
+        A client with TLS accepts no plaintext endpoint. If the member has URLs of both kinds,
+        `tls` or else the first URL chooses the kind.
+        """
+        if not user and not password:
             user, password = self._options.root
-        return user, password, tls or (Tls(ca=self.ca) if self.ca else None)
+        secure = [url for url in self.endpoints if parse_endpoint(url).tls]
+        plain = [url for url in self.endpoints if url not in secure]
+        if tls is None and self.endpoints[0] in secure:
+            tls = Tls(ca=self.ca)
+        endpoints = plain if tls is None else secure or plain
+        return {"endpoints": endpoints, "user": user, "password": password, "tls": tls}
 
     @property
     def members(self) -> list[str]:

@@ -1,7 +1,7 @@
 """Validates the arguments of a test server, and converts settings to etcd flags."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from os import PathLike, fspath
 
 from petcd.embedded.errors import ServerError
@@ -38,9 +38,9 @@ class Options:
     port: int
     data_dir: str
     tls: bool
-    users: Mapping[str, str]
-    config: ServerConfig
-    arguments: Sequence[str]
+    users: Mapping[str, str] = field(repr=False)
+    config: ServerConfig = field(repr=False)
+    arguments: Sequence[str] = field(repr=False)
     """The settings as `etcd` command-line flags."""
 
     @property
@@ -63,8 +63,10 @@ def options(
         raise ServerError(f"members must be at least 1, got {members}")
     if not 0 <= port <= 65535:
         raise ServerError(f"port {port} is invalid: use 1 to 65535, or 0 for a free port")
-    if users and "root" not in users:
-        raise ServerError("users must include 'root', which authentication requires")
+    if not isinstance(tls, bool):
+        raise ServerError(f"tls must be True or False, not {type(tls).__name__}")
+    if users is not None:
+        _check_users(users)
     for name in settings.keys() & _REJECTED.keys():
         instead = f": use {_REJECTED[name]}=" if _REJECTED[name] else ""
         raise ServerError(f"{name} cannot be set for an embedded server{instead}")
@@ -78,6 +80,16 @@ def options(
         config=loaded(arguments),
         arguments=arguments,
     )
+
+
+def _check_users(users: object) -> None:
+    if not isinstance(users, Mapping):
+        raise ServerError(f"users must map names to passwords, not be a {type(users).__name__}")
+    if "root" not in users:
+        raise ServerError("users must include 'root', which authentication requires")
+    for text in (*users, *users.values()):
+        if not isinstance(text, str) or not text.strip():
+            raise ServerError("users has a name or password that is blank or is not a str")
 
 
 def loaded(arguments: Sequence[str]) -> ServerConfig:

@@ -7,7 +7,7 @@ and no in-memory data. The only addition is that each advertised URL defaults to
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from petcd.embedded.errors import ServerError
 from petcd.embedded.options import Setting, as_flags, loaded, setting_text
@@ -46,8 +46,8 @@ class ProductionOptions:
         start_timeout_s: How long the first start may take, or None for no limit.
     """
 
-    config: ServerConfig
-    arguments: tuple[str, ...]
+    config: ServerConfig = field(repr=False)
+    arguments: tuple[str, ...] = field(repr=False)
     directory: str
     process: bool
     start_timeout_s: float | None

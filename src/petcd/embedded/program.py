@@ -179,7 +179,7 @@ class EtcdProgram:
 
         By default, the client trusts `ca`, and logs in as `root` if the server has users.
         """
-        if not options.get("user"):
+        if not options.get("user") and not options.get("password"):
             options["user"], options["password"] = self._options.root
         options["tls"] = options.get("tls") or (Tls(ca=self.ca) if self.ca else None)
         return Client(self.endpoints, **options)

@@ -105,7 +105,8 @@ class Server:
     ) -> None:
         self.clock = Clock(self)
         if process is not None or PRODUCTION_SETTINGS & settings.keys():
-            given = {"members": members != 1, "port": port != 0, "tls": tls, "users": bool(users)}
+            given = {"members": members != 1, "port": port != 0}
+            given |= {"tls": tls is not False, "users": users is not None}
             member = production_options(
                 data_dir=data_dir,
                 process=process is None or process,
@@ -301,8 +302,7 @@ class Server:
         Returns:
             A client for `endpoints`, which the caller must close.
         """
-        user, password, tls = self._members_on_loop._credentials(user, password, tls)
-        return Client(self.endpoints, user=user, password=password, tls=tls, **options)
+        return Client(**self._members_on_loop._access(user, password, tls), **options)
 
     @property
     def members(self) -> list[str]:

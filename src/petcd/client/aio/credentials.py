@@ -46,12 +46,16 @@ class Credentials:
         if isinstance(self.password, str):
             return self.password
         try:
-            return self.password()
+            password = self.password()
         # The failure may be temporary, for example while a password file is being replaced. Only
         # this request fails: the next login calls the function again.
         except Exception as error:
-            failed = Unauthenticated(
-                f"the password function failed for user {self.user!r}: {error!r}"
-            )
-            failed.unprocessed = True
-            raise failed from error
+            # The error's own text may quote the secret that the function could not parse.
+            raise self._failure(f"it raised {type(error).__name__}") from error
+        if not isinstance(password, str) or not password:
+            raise self._failure("it must return a str that is not empty")
+        return password
+
+    def _failure(self, why: str) -> Unauthenticated:
+        message = f"the password function failed for user {self.user!r}: {why}"
+        return Unauthenticated(message, unprocessed=True)

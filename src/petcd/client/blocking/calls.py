@@ -120,5 +120,7 @@ class Calls:
         known = [each for each in channel.endpoints if each.text == endpoint]
         only = known[0] if known else endpoint_of(endpoint, channel.endpoints[0].tls)
         if (only.tls or only.network == "srv") and not channel.io.has_tls:
-            raise e.invalid(f"endpoint {endpoint!r}: this client has no TLS; create a new client")
+            raise e.invalid(f"endpoint {only.text!r}: this client has no TLS; create a new client")
+        if not only.tls and all(each.tls for each in channel.endpoints):
+            raise e.invalid(f"endpoint {only.text!r} is plaintext, but this client uses only TLS")
         return Calls(channel.child([only]), self.timeout_s)

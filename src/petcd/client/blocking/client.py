@@ -21,7 +21,8 @@ from petcd.client.blocking.monitor import Monitor
 from petcd.client.blocking.recipes.methods import Recipes
 from petcd.client.blocking.watches import Watch, Watches
 from petcd.client.codecs import TEXT, Codec
-from petcd.client.errors import ClientError, InvalidArgument, PermissionDenied
+from petcd.client.errors import ClientError, PermissionDenied
+from petcd.client.protection import check_namespace, checked_access
 from petcd.client.reports import ConnectionState
 from petcd.client.requests import kv, txn
 from petcd.client.requests.listing import Listing
@@ -37,7 +38,7 @@ from petcd.client.results import (
     PutResult,
     TransactionResult,
 )
-from petcd.client.settings import DEFAULT_ENDPOINT, Tls, client_tls, endpoints_of, url_credentials
+from petcd.client.settings import DEFAULT_ENDPOINT, Tls, client_tls
 from petcd.client.simulated_time import follow_server_clock
 from petcd.client.transactions import (
     Comparison,
@@ -87,14 +88,15 @@ class Client(Items[V], Recipes[V]):
             object with `encode` and `decode` methods.
         user: User name, if authentication is enabled. Expired tokens are refreshed automatically.
         password: The user's password, or a function that returns it and is called at each login.
-        tls: TLS settings. If given, endpoints without a scheme use TLS.
+        tls: TLS settings. If given, endpoints without a scheme use TLS, and `http://` and `unix://`
+            endpoints are rejected.
         namespace: A key prefix that confines the client. The prefix is added to keys in requests
             and removed from keys in responses.
         timeout: Default time limit for each request, in seconds. `math.inf` waits forever.
 
     Raises:
-        InvalidArgument: An endpoint is malformed, a TLS file is unusable, or `password` is given
-            without `user`.
+        InvalidArgument: An endpoint is malformed, a TLS file is unusable, or `tls`, `user`,
+            `password` or `namespace` is blank, malformed or contradicts another argument.
 
     Example:
         ```python
@@ -141,12 +143,8 @@ class Client(Items[V], Recipes[V]):
         namespace: Text = "",
         timeout: float = TIMEOUT_S,
     ) -> None:
-        members = endpoints_of(endpoints, tls)
-        if not user:
-            user, url_password = url_credentials(endpoints)
-            password = password or url_password
-        if password and not user:
-            raise InvalidArgument("a password was given without a user; pass user= as well")
+        members, user, password = checked_access(endpoints, tls=tls, user=user, password=password)
+        check_namespace(namespace)
         io = Io(tls=client_tls(members, tls), checks_liveness=True)
         credentials = Credentials(user=user, password=password, io=io) if user else None
         channel = Channel(endpoints=members, io=io, credentials=credentials, dial_timeout_s=inf)
@@ -178,8 +176,8 @@ class Client(Items[V], Recipes[V]):
         """Create a client from etcdctl's environment variables.
 
         The variables are `ETCDCTL_` followed by `ENDPOINTS`, `DISCOVERY_SRV`, `USER`, `PASSWORD`,
-        `CACERT`, `CERT`, `KEY`, `INSECURE_TRANSPORT`, `INSECURE_SKIP_TLS_VERIFY` and
-        `COMMAND_TIMEOUT`.
+        `CACERT`, `CERT`, `KEY`, `INSECURE_TRANSPORT`, `INSECURE_DISCOVERY`,
+        `INSECURE_SKIP_TLS_VERIFY` and `COMMAND_TIMEOUT`.
 
         Args:
             codec: Converts values to and from bytes.
@@ -188,7 +186,7 @@ class Client(Items[V], Recipes[V]):
                 `ETCDCTL_COMMAND_TIMEOUT`, or 5 seconds if that variable is not set.
 
         Raises:
-            InvalidArgument: A variable has an invalid value.
+            InvalidArgument: A variable is blank, invalid or misspelled, or contradicts another.
         """
         from petcd.client.environment import client_arguments  # Imported lazily: rarely needed.
 

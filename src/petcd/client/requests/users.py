@@ -55,8 +55,15 @@ def _enabled(response: bytes) -> bool:
 # -- users -----------------------------------------------------------------------------------------
 
 
+def _check_password(password: object) -> None:
+    if not isinstance(password, str) or not password.strip():
+        raise invalid("password must be a str that is not blank, or anyone could log in")
+
+
 def add_user(name: str, password: str | None) -> Call[None]:
     """Create a user. If `password` is None, the user can authenticate only by certificate."""
+    if password is not None:
+        _check_password(password)
     options = wire.UserAddOptions(no_password=password is None)
     request = wire.AuthUserAddRequest(name=name, password=password or "", options=options)
     return _write(methods.USER_ADD, request, f"add user {name!r}")
@@ -71,6 +78,7 @@ def delete_user(name: str) -> Call[None]:
 
 def set_password(name: str, password: str) -> Call[None]:
     """Change a user's password."""
+    _check_password(password)
     request = wire.AuthUserChangePasswordRequest(name=name, password=password)
     return _write(methods.USER_CHANGE_PASSWORD, request, f"change password of {name!r}")
 

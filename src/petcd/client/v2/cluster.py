@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
 REDIRECTS_MAX = 10
 HAS_NO_LEADER = (500, 503)
+_WITH_TLS = ("https", "unixs")
 _REASONS = {501: "Not Implemented", 502: "Bad Gateway", 504: "Gateway Timeout"}
 
 
@@ -176,6 +177,8 @@ def _redirected(url: Url, request: Request, location: str) -> tuple[Url, Request
     else:
         where = Url(location)
         where, target = Url(f"{where.scheme}://{where.host}"), where.path or "/"
+    if url.scheme in _WITH_TLS and where.scheme not in _WITH_TLS:
+        raise EndpointFailure(f"client: {url.shown} redirects to the plaintext URL {where.shown}")
     again = Request(request.method, target, request.body)
     again.headers = request.headers
     return where, again

@@ -21,7 +21,7 @@ _OF_A_PATH = _UNRESERVED | frozenset(b"$&+,/:;=@")
 class Url:
     """An endpoint URL.
 
-    `shown` is the whole URL as it appears in messages. `host` is the host and port for the Host
+    `shown` is the URL without credentials, for messages. `host` is the host and port for the Host
     header.
     """
 
@@ -31,6 +31,9 @@ class Url:
         scheme, found, rest = text.partition("://")
         if not found:
             scheme, rest = "http", text
+        if not scheme.startswith("unix"):  # As in etcd's client, credentials in a URL are ignored.
+            authority, slash, path = rest.partition("/")
+            rest = authority.rpartition("@")[2] + slash + path
         self.scheme = scheme
         self.host, slash, path = rest.partition("/")
         self.path = slash + path
@@ -42,7 +45,7 @@ class Url:
             return parse_endpoint(f"{self.scheme}://{self.host}{self.path}")
         if self.scheme not in PORTS:
             raise BadUrl(f'unsupported protocol scheme "{self.scheme}"')
-        host = self.host.rpartition("@")[2]
+        host = self.host
         if not host:
             raise BadUrl("http: no Host in request URL")
         if ":" not in host.rpartition("]")[2]:

@@ -11,7 +11,7 @@ from petcd.client.blocking.renewer import renew_once
 from petcd.client.errors import NotFound
 from petcd.client.settings import Tls
 from petcd.client.transactions import HasId
-from petcd.compat.etcd3.connecting import Transport, translating
+from petcd.compat.etcd3.connecting import Transport, check_optional, translating
 from petcd.compat.etcd3.events import Event, WatchResponse
 from petcd.compat.etcd3.exceptions import WatchTimedOut
 from petcd.compat.etcd3.leases import Lease
@@ -132,6 +132,10 @@ class Etcd3Client:
         *,
         endpoints: str | Sequence[str] | None = None,
     ) -> None:
+        check_optional(
+            {"ca_cert": ca_cert, "cert_key": cert_key, "cert_cert": cert_cert},
+            {"user": user, "password": password, "endpoints": endpoints},
+        )
         if (user is None) != (password is None):
             raise ValueError("user and password must be given together")
         if (cert_key is None) != (cert_cert is None) or (cert_cert and not ca_cert):

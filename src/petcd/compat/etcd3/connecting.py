@@ -6,9 +6,10 @@ and many set no timeout. petcd's own client would wait for a member to come back
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from math import inf
+from os import PathLike
 from typing import TypeVar
 
 from petcd.client import errors as e
@@ -20,8 +21,9 @@ from petcd.client.blocking.io import Io
 from petcd.client.blocking.watches import Watches
 from petcd.client.dialing import DialError
 from petcd.client.endpoint import Endpoint
+from petcd.client.protection import checked_access
 from petcd.client.requests.call import Call
-from petcd.client.settings import Tls, client_tls, endpoints_of
+from petcd.client.settings import Tls, client_tls
 from petcd.compat.etcd3.exceptions import translated
 from petcd.wire.codec import Message
 
@@ -53,6 +55,17 @@ class FailFastIo(Io):
             raise e.Unavailable(str(error), unprocessed=True) from None
 
 
+def check_optional(paths: Mapping[str, object], others: Mapping[str, object]) -> None:
+    """Raise ValueError for a protective argument that is neither None nor a usable value."""
+    for name, value in {**paths, **others}.items():
+        if value is not None and not (value.strip() if isinstance(value, str) else value):
+            raise ValueError(f"{name} is blank; give it a value, or pass None")
+        if name in paths and not (value is None or isinstance(value, str | bytes | PathLike)):
+            raise ValueError(f"{name} must be a path, not {type(value).__name__}")
+        if name in paths and "-----BEGIN" in str(value):
+            raise ValueError(f"{name} must be the path of a PEM file, not its content")
+
+
 class Transport:
     """Holds the gRPC channels that carry one client's requests and watches. The constructor raises
     ValueError if the connection settings are invalid."""
@@ -67,7 +80,7 @@ class Transport:
         timeout: float | None,
     ) -> None:
         try:
-            members = endpoints_of(endpoints, tls)
+            members, name, secret = checked_access(endpoints, tls=tls, user=user, password=password)
             context = client_tls(members, tls)
         except e.InvalidArgument as error:
             raise ValueError(str(error)) from None
@@ -75,9 +88,7 @@ class Transport:
         fails_over = len(members) > 1
         fail_fast = FailFastIo(tls=context, keepalive_s=KEEPALIVE_S, checks_liveness=fails_over)
         reconnecting = Io(tls=context, keepalive_s=KEEPALIVE_S, checks_liveness=fails_over)
-        credentials = None
-        if user is not None and password is not None:
-            credentials = Credentials(user=user, password=password, io=fail_fast)
+        credentials = Credentials(user=name, password=secret, io=fail_fast) if name else None
         self.calls = Calls(
             Channel(endpoints=members, io=fail_fast, credentials=credentials, dial_timeout_s=inf),
             inf if timeout is None else timeout,

@@ -107,7 +107,9 @@ class GrpcServices:
         client prefixes its keys with `--namespace`, as the proxy does for the requests that it
         forwards."""
         given = self._settings
-        client = AsyncClient(given.urls, codec=BYTES, tls=given.files, namespace=given.namespace)
+        # A client with TLS settings accepts no plaintext endpoint.
+        urls = [url for url in given.urls if given.files is None or url.startswith("https://")]
+        client = AsyncClient(urls, codec=BYTES, tls=given.files, namespace=given.namespace)
         self._clients.append(client)
         return client
 
