@@ -30,9 +30,12 @@ def read_password_file(source: str, path: str) -> str:
         return _only_line(f"{source} {path}", decode(data))
     except (OSError, UnreadableText) as error:
         why = error.strerror if isinstance(error, OSError) else error
-        # A value that leads to no directory may be the password itself.
-        is_path = os.path.exists(path) or os.path.isdir(os.path.dirname(path))
-        raise ConfigError(f"cannot read {source} {path if is_path else MASK}: {why}") from None
+        raise ConfigError(f"cannot read {source} {shown_path(path)}: {why}") from None
+
+
+def shown_path(path: str) -> str:
+    """Mask the path of a secret's file if it leads to no directory, and so may be the secret."""
+    return path if os.path.exists(path) or os.path.isdir(os.path.dirname(path)) else MASK
 
 
 def _only_line(source: str, text: str) -> str:

@@ -55,10 +55,7 @@ def notes_on_tls(settings: Settings) -> list[str]:
             for url in settings.value(listen)
             if given and not is_secure(url)
         ]
-        crl = "peer-crl-file" if role else "client-crl-file"
-        verifies = any(map(settings.value, (f"{role}trusted-ca-file", f"{role}client-cert-auth")))
-        if settings.text(crl) and not verifies:
-            notes.append(f"--{crl} keeps no caller out without --{role}trusted-ca-file")
+        notes += _notes_without_ca(settings, role)
         if settings.value(f"{role}auto-tls") and not makes_certificates(settings, role):
             notes.append(f"--{role}auto-tls has no effect: --{role}cert-file is given")
     given = [name for name in _DISCOVERY_TLS if settings.text(name)]
@@ -68,6 +65,16 @@ def notes_on_tls(settings: Settings) -> list[str]:
         if given and url.startswith("http://")
     ]
     return notes
+
+
+def _notes_without_ca(settings: Settings, role: str) -> list[str]:
+    ca, auth = f"{role}trusted-ca-file", f"{role}client-cert-auth"
+    crl = "peer-crl-file" if role else "client-crl-file"
+    if settings.text(ca):
+        return []
+    if settings.value(auth):
+        return [f"--{auth} without --{ca} accepts certificates from every CA of the system"]
+    return [f"--{crl} keeps no caller out without --{ca}"] if settings.text(crl) else []
 
 
 def check_tls(settings: Settings) -> None:

@@ -17,6 +17,7 @@ from jwt import PyJWS, PyJWTError
 
 from petcd.server.config.auth_token import JwtConfig
 from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.password_sources import shown_path
 
 _KEY_ERRORS: Final = (PyJWTError, ValueError, TypeError, UnsupportedAlgorithm, AttributeError)
 _PUBLIC: Final = pem.Encoding.DER, pem.PublicFormat.SubjectPublicKeyInfo
@@ -58,7 +59,7 @@ def _read(path: str) -> bytes:
             return file.read()
     except OSError as error:
         why = (error.strerror or str(error)).lower()
-        raise ConfigError(f"--auth-token: open {path}: {why}") from None
+        raise ConfigError(f"--auth-token: open {shown_path(path)}: {why}") from None
 
 
 def _load_private(path: str) -> Any:

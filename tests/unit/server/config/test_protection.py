@@ -239,6 +239,7 @@ def test_a_correct_configuration_has_no_warning(given):
         (Input(("--host-whitelist=a,*",)), "allows everything"),
         (Input(("--trusted-ca-file=one",)), "served without TLS"),
         (Input(("--peer-cert-allowed-cn=a",)), "served without TLS"),
+        (Input(("--client-cert-auth",)), "every CA of the system"),
         (Input(("--client-crl-file=one",)), "without --trusted-ca-file"),
     ],
 )

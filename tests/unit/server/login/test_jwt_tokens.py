@@ -14,8 +14,10 @@ from petcd.core.auth.errors import InvalidToken, LoginFailed
 from petcd.core.auth.store import Login
 from petcd.server.config.auth_token import SIGN_METHODS, JwtConfig
 from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import load_config
 from petcd.server.login.jwt_keys import read_keys
 from petcd.server.login.jwt_tokens import JwtProvider
+from petcd.server.login.logins import signed_tokens
 
 NOW_S = 1_800_000_000.0
 CURVES = {"ES256": ec.SECP256R1(), "ES384": ec.SECP384R1(), "ES512": ec.SECP521R1()}
@@ -153,3 +155,9 @@ def test_what_is_wrong_with_keys_is_one_line_that_names_the_file(
     with pytest.raises(ConfigError) as caught:
         kind(files, method, private, public)
     assert text in str(caught.value) and "\n" not in str(caught.value)
+
+
+def test_a_shared_secret_that_is_given_in_place_of_its_path_is_not_printed():
+    auth = load_config(["--auth-token=jwt,sign-method=HS256,priv-key=s3cret"], {}).auth
+    with pytest.raises(ConfigError, match="open xxxxx: no such file"):
+        signed_tokens(auth, lambda: 0.0)
