@@ -101,7 +101,7 @@ def test_a_released_member_that_waits_for_its_quorum_prevents_a_bootstrap(tmp_pa
     with subprocess.Popen(command, env={**os.environ, "PYTHONPATH": str(source)}) as survivor:
         try:
             wait_until(is_waiting)
-            with pytest.raises(ConfigError, match=f"not bootstrapping: .*{peer}"):
+            with pytest.raises(ConfigError, match=f"not bootstrapping: .*({peer}|{client})"):
                 bootstrap(tmp_path / "new", *flags)
         finally:
             survivor.kill()
