@@ -1,4 +1,4 @@
-"""The reference pages list exactly the RPCs, flags and commands that the code has.
+"""The reference pages list exactly the RPCs, routes, flags and commands that the code has.
 
 Their tables are generated from their declarations. To regenerate them:
 
@@ -18,6 +18,7 @@ from petcd.cli.petcd_commands import ROOT as PETCD
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.server.config.flag import Flag, Support
 from petcd.server.config.flag_table import SECTIONS
+from petcd.wire.routes import ANY_METHOD, ROUTES, V2_OTHER
 from petcd.wire.rpcs import RPCS
 
 REFERENCE = Path(__file__).resolve().parents[2] / "docs" / "reference"
@@ -84,7 +85,21 @@ def rpc_table() -> list[str]:
     return [f"| {' | '.join(row)} |" for row in rows]
 
 
+def route_table() -> list[str]:
+    rows = [["Paths", "Methods", "Ports", "Access", "Rate limit", "Audit", "While starting"]]
+    rows.append(["---"] * 7)
+    for route in ROUTES:
+        if route not in V2_OTHER:
+            paths = ", ".join(f"`{path}`" for path in route.paths)
+            methods = ", ".join(route.methods).replace(ANY_METHOD, "any")
+            ports = ", ".join(str(port.name).lower() for port in route.ports)
+            rules = (route.access, route.rate_limit, route.audit, route.startup)
+            rows.append([paths, methods, ports, *(rule.value for rule in rules)])
+    return [f"| {' | '.join(row)} |" for row in rows]
+
+
 GENERATED = {
+    "routes": ("compatibility.md", route_table()),
     "rpcs": ("compatibility.md", rpc_table()),
     "flags": ("flags.md", flag_tables()),
     "petcd": ("commands.md", command_table(PETCD)),
@@ -110,11 +125,3 @@ def test_a_generated_table_is_current(marker: str) -> None:
 
 def test_help_text_is_escaped_for_markdown() -> None:
     assert cell("<a>|* with --b-c, `--d`") == r"&lt;a>\|\* with `--b-c`, `--d`"
-
-
-def test_every_peer_route_of_petcd_is_listed() -> None:
-    sources = (REFERENCE.parents[1] / "src" / "petcd").rglob("*.py")
-    declared = re.compile(r'_PATH(?:: Final)? = "(/petcd/[\w/-]+)"')
-    routes = {route for source in sources for route in declared.findall(source.read_text())}
-    page = (REFERENCE / "compatibility.md").read_text()
-    assert routes == set(re.findall(r"`(/petcd/[\w/-]+)`", page))

@@ -12,48 +12,46 @@
     /console/...         the web console, if enabled
     /                    redirects a browser to the web console; other clients get etcd's 404
 
-Response bodies and status codes match etcd 3.5.
-
-A starting member serves the health endpoints, /metrics and /petcd/state. Its other requests wait
-until the member is ready, as in etcd.
+Response bodies and status codes match etcd 3.5. `wire.routes` says which port serves each route,
+to whom, and whether a request waits until the member is ready, as in etcd.
 """
 
 import json
-from collections.abc import Callable, Sequence
+import re
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import chain
 from typing import Protocol
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs
 
 from petcd.api.errors import status_of
+from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.api.service_host import Host
 from petcd.api.v2.endpoints import PREFIX as V2_PREFIX
-from petcd.api.v2.endpoints import ROUTES as V2_ROUTES
 from petcd.base.go_text.quoting import shorten
-from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.transport.http import (
+    CROSS_ORIGIN,
+    AuditHttp,
+    Header,
+    HttpHandler,
+    HttpRequest,
+    HttpResponder,
+)
 from petcd.version import PETCD_VERSION
+from petcd.wire import routes
 from petcd.wire.maintenance import AlarmType
+from petcd.wire.routes import CHECKS, LIVEZ, Port, Route, RouteTable, allowed_methods, row_for
 
-V3_PREFIXES = ("/v3/", "/v3beta/", "/openapi.json")
-CONSOLE_PREFIX = "/console"
 STATE_PATH = "/petcd/state"
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _JSON = (b"content-type", b"application/json")
 _NOSNIFF = (b"x-content-type-options", b"nosniff")
 _CONDITIONS: Header = (b"access-control-allow-headers", b"if-match, if-none-match")
 _METRICS = (b"content-type", b"text/plain; version=0.0.4; charset=utf-8")
-_TO_CONSOLE = [(b"location", CONSOLE_PREFIX.encode() + b"/"), (b"cache-control", b"no-store")]
-LIVEZ = ("serializable_read",)
-READYZ = ("data_corruption", "serializable_read", "linearizable_read", "non_learner")
-# The health checks that each path runs.
-CHECKS = {
-    "/livez": LIVEZ,
-    "/readyz": READYZ,
-    **{f"/livez/{name}": (name,) for name in LIVEZ},
-    **{f"/readyz/{name}": (name,) for name in READYZ},
-}
+_TO_CONSOLE = [(b"location", b"/console/"), (b"cache-control", b"no-store")]
+_NOT_FOUND = "404 page not found\n"
+_SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 
-_EARLY_PATHS = frozenset(("/health", "/metrics", STATE_PATH, *CHECKS))
 # The limit on the total size of the requests that wait for a starting member.
 WAITING_BYTES_MAX = 32 << 20
 
@@ -61,6 +59,8 @@ WAITING_BYTES_MAX = 32 << 20
 Verdict = Callable[[str | None], None]
 # The parsed query string of a request.
 Query = dict[str, list[str]]
+# Serves a request, and adds the given CORS headers to the response.
+Handler = Callable[[HttpRequest, HttpResponder, Sequence[Header]], None]
 
 
 # The response to a request whose Host header is not in --host-whitelist. Checking that header
@@ -68,6 +68,7 @@ Query = dict[str, list[str]]
 _BAD_HOST = (
     "host {!r} is not allowed: add it to --host-whitelist, or start etcd without that flag\n"
 )
+_HOST_AND_PORT = re.compile(r"(?:\[([^][]*)\]|([^][:]*)):[^][:]*")
 # Handlers split a URL in one step, so the number of its path segments and parameters is limited.
 TARGET_PARTS_MAX = 2048
 _TOO_MANY_PARTS = (
@@ -81,28 +82,6 @@ class Responder(Protocol):
     """The subset of HttpResponder that these endpoints use."""
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None: ...
-
-
-class PrefixHandler(Protocol):
-    """Handles all requests under one path prefix."""
-
-    def handle(
-        self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
-    ) -> None: ...
-
-
-class JsonHandler(PrefixHandler, Protocol):
-    """Handles requests whose path starts with one of V3_PREFIXES."""
-
-    def paths(self) -> list[str]: ...
-
-
-class ConsoleHandler(Protocol):
-    """Handles requests under /console, and rejects cross-origin requests."""
-
-    def handle(self, request: HttpRequest, respond: HttpResponder) -> None: ...
-
-    def paths(self) -> list[str]: ...
 
 
 class State(Protocol):
@@ -139,26 +118,29 @@ class HttpEndpoints:
         *,
         state: State,
         metrics: Callable[[], bytes],
-        origins: tuple[str, ...] = ("*",),
+        origins: "Origins | None" = None,
         hosts: tuple[str, ...] = ("*",),
     ) -> None:
-        """`origins` lists the allowed CORS origins and `hosts` the allowed Host headers."""
+        """`origins` enforces --cors, and `hosts` is the value of --host-whitelist."""
         self.host: Host | None = None
         self._state = state
         self._is_starting = True
         self._waiting: dict[HttpRequest, HttpResponder] = {}
         self._waiting_bytes = 0
         self._metrics = metrics
-        self._origins = Origins(origins)
+        self._origins = origins or Origins(())
         self._hosts = frozenset(hosts or ("*",))
         self._any_host = "*" in self._hosts
-        self._v2: PrefixHandler | None = None
-        self._v3: JsonHandler | None = None
-        self._console: ConsoleHandler | None = None
-        self._routes: dict[str, Callable[[str, Query, Responder], None]] = {
+        self._audit: AuditHttp | None = None
+        self._meter: HttpHandler | None = None
+        self._handlers: dict[Route, Handler] = dict.fromkeys(routes.MONITORING, self._monitor)
+        self._tables = {port: RouteTable(port, self._handlers) for port in Port}
+        self._client_table = self._tables[Port.CLIENT]
+        self._monitors: dict[str, Callable[[str, Query, Responder], None]] = {
             "/health": self._health,
             "/version": self._version,
             "/metrics": self._show_metrics,
+            "/members": self._list_members,
             STATE_PATH: lambda path, query, respond: send_state(state, query, respond),
             **dict.fromkeys(CHECKS, self._checks),
         }
@@ -172,15 +154,28 @@ class HttpEndpoints:
     def serve_clients(
         self,
         *,
-        v2: PrefixHandler | None = None,
-        v3: JsonHandler | None = None,
-        console: ConsoleHandler | None = None,
+        v2: Handler | None = None,
+        v3: Handler | None = None,
+        console: Handler | None = None,
+        audit: AuditHttp | None = None,
+        meter: HttpHandler | None = None,
     ) -> list[tuple[HttpRequest, HttpResponder]]:
-        """Serve all paths from now on. A handler is None if its feature is disabled.
+        """Serve all routes from now on. An argument is None if its feature is disabled.
 
-        Returns the requests that have waited, which the caller must pass to `resume`.
+        `meter` is called before each request of the v2 API. Returns the requests that have waited,
+        which the caller must pass to `resume`.
         """
-        self._v2, self._v3, self._console, self._is_starting = v2, v3, console, False
+        served: list[tuple[Sequence[Route], Handler | None]] = [
+            ([*routes.V2, *routes.V2_OTHER], v2),
+            (routes.GATEWAY, v3),
+            (routes.CONSOLE, console),
+            (routes.HOME, None if console is None else _redirect_to_console),
+        ]
+        for rows, handler in served:
+            if handler is not None:
+                self._handlers.update(dict.fromkeys(rows, handler))
+        self._client_table = RouteTable(Port.CLIENT, self._handlers)
+        self._audit, self._meter, self._is_starting = audit, meter, False
         waiting, self._waiting = self._waiting, {}
         for respond in waiting.values():
             respond.on_close = None
@@ -212,77 +207,89 @@ class HttpEndpoints:
     def _not_ready(self) -> str:
         return f"the member is not ready ({self._state.why_not_ready()})"
 
-    def routes(self) -> list[str]:
-        """Return the paths served on the client port. For the v2 API, only prefixes are listed."""
-        v2 = () if self._v2 is None else V2_ROUTES
-        others = [handler.paths() for handler in (self._v3, self._console) if handler is not None]
-        return [*self._routes, *v2, *chain(*others)]
-
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Handle one request on the client port. An unknown path gets "404 page not found"."""
-        if not (self._any_host or self._host_is_known(request)):
+        """Handle one request on the client port."""
+        self._handle_client(self._client_table, request, respond)
+
+    def handle_grpc_port(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Handle one request on a gRPC-only port."""
+        table = self._tables[Port.GRPC]
+        if table.rows(request.path()):
+            self._handle_client(table, request, respond)
+        else:
+            respond.send(404, [_TEXT], _NOT_FOUND.encode())
+
+    def handle_non_client(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Handle one request on the metrics port."""
+        rows = self._tables[Port.METRICS].rows(request.path())
+        if rows and self._must_wait(rows):
+            send_text(respond, 503, self._not_ready() + "\n")
+        elif rows and rows[0].access is routes.IF_NO_AUTH and self._has_authentication():
+            send_text(respond, 404, _NOT_FOUND)
+        else:
+            self._dispatch(row_for(request.method, rows), rows, request, respond, ())
+
+    def _has_authentication(self) -> bool:
+        return self._host.member.applier.users.enabled
+
+    def _must_wait(self, rows: Sequence[Route]) -> bool:
+        return self._is_starting and (not rows or rows[0].startup is routes.LATE)
+
+    def _handle_client(
+        self, table: RouteTable, request: HttpRequest, respond: HttpResponder
+    ) -> None:
+        # As in etcd, the whitelist does not apply with TLS: a browser rejects the member's
+        # certificate for the name of another site.
+        if not (self._any_host or request.is_tls or _host_of(request) in self._hosts):
             send_text(respond, 421, _BAD_HOST.format(shorten(_host_of(request))))
             return
         if len(request.target) > TARGET_PARTS_MAX and _has_too_many_parts(request.target):
             send_text(respond, 414, _TOO_MANY_PARTS)
             return
-        if self._is_starting and not _is_early(request):
+        rows = table.rows(request.path())
+        if self._must_wait(rows):
             self._wait(request, respond)
             return
-        if self._console is not None and request.target.startswith(CONSOLE_PREFIX):
-            self._console.handle(request, respond)
+        route, more = row_for(request.method, rows), self._origins.admit(request)
+        if request.method == "OPTIONS" and route not in routes.CONSOLE:
+            respond.send(200, more or [], b"")
             return
-        more = self._origins.headers(request)
-        if self._console is not None and request.target == "/" and _is_navigation(request):
-            respond.send(307, _TO_CONSOLE, b"")
-        elif request.method == "OPTIONS":
-            respond.send(200, more, b"")
-        elif self._v3 is not None and request.target.startswith(V3_PREFIXES):
-            self._v3.handle(request, respond, more)
-        elif self._v2 is not None and request.target.startswith(V2_PREFIX):
-            self._v2.handle(request, respond, more)
+        if self._meter is not None and request.target.startswith(V2_PREFIX):
+            self._meter(request, respond)
+        if self._audit is not None and rows and (route or rows[0]).audit is routes.AUDITED:
+            respond = self._audit(request, respond)
+        if more is None:
+            send_text(respond, 403, CROSS_ORIGIN + "\n")
         else:
-            self._route(request, WithHeaders(respond, more) if more else respond)
+            self._dispatch(route, rows, request, respond, more)
 
-    def handle_grpc_port(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Handle one request on a gRPC-only port, which may be a --join URL of other members."""
-        if request.target.partition("?")[0] == STATE_PATH:
-            self.handle(request, respond)
+    def _dispatch(
+        self,
+        route: Route | None,
+        rows: Sequence[Route],
+        request: HttpRequest,
+        respond: HttpResponder,
+        more: Sequence[Header],
+    ) -> None:
+        """Serve `route`, which is the row of the request's method among the `rows` of its path."""
+        if route is not None:
+            self._handlers[route](request, respond, more)
+        elif rows:
+            allow = (b"allow", allowed_methods(rows).encode())
+            send_text(respond, 405, "Method Not Allowed\n", allow, *more)
         else:
-            respond.send(404, [_TEXT], b"404 page not found\n")
+            send_text(respond, 404, _NOT_FOUND, *more)
 
-    def handle_non_client(self, request: HttpRequest, respond: Responder) -> None:
-        """Handle one request on a port that is not a client port.
+    def _monitor(
+        self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
+    ) -> None:
+        path, _, text = request.target.partition("?")
+        query = parse_qs(text[:_QUERY_CHARACTERS_MAX], keep_blank_values=True)
+        self._monitors[path](path, query, WithHeaders(respond, more) if more else respond)
 
-        Such a port serves the health, version and metrics endpoints. It also serves the member list
-        at /members, but only while authentication is disabled. Otherwise /members would expose a
-        list that the client port shows only to authenticated users.
-        """
-        path = urlsplit(request.target).path
-        if self._is_starting and path in ("/members", "/version"):
-            send_text(respond, 503, self._not_ready() + "\n")
-        elif path == "/members" and not self._host.member.applier.users.enabled:
-            members = [member.to_json() for member in self._host.member.membership.members()]
-            respond.send(200, [_JSON], b"[" + b",".join(members) + b"]\n")
-        else:
-            self._route(request, respond)
-
-    def _host_is_known(self, request: HttpRequest) -> bool:
-        return _host_of(request) in self._hosts
-
-    def _route(self, request: HttpRequest, respond: Responder) -> None:
-        parts = urlsplit(request.target)
-        route = self._routes.get(parts.path)
-        if route is None:
-            send_text(respond, 404, "404 page not found\n")
-        elif request.method != "GET" and parts.path != "/metrics":
-            send_text(respond, 405, "Method Not Allowed\n", (b"allow", b"GET"))
-        else:
-            route(
-                parts.path,
-                parse_qs(parts.query[:_QUERY_CHARACTERS_MAX], keep_blank_values=True),
-                respond,
-            )
+    def _list_members(self, path: str, query: Query, respond: Responder) -> None:
+        members = [member.to_json() for member in self._host.member.membership.members()]
+        respond.send(200, [_JSON], b"[" + b",".join(members) + b"]\n")
 
     def _show_metrics(self, path: str, query: Query, respond: Responder) -> None:
         respond.send(200, [_METRICS], self._metrics())
@@ -404,23 +411,35 @@ class WithHeaders:
 
 
 class Origins:
-    """The origins that may send cross-origin (CORS) requests. `*` allows every origin."""
+    """Enforces --cors: the `origins` whose pages may use this server. `*` allows every origin.
 
-    def __init__(self, origins: Sequence[str]) -> None:
+    A browser sends a form POST or a WebSocket handshake to any server without a preflight, so CORS
+    headers alone would let every page write. `hosts` are the names under which this server's own
+    pages, such as the console, are loaded.
+    """
+
+    def __init__(self, origins: Sequence[str], hosts: Iterable[str] = ()) -> None:
         self._origins = frozenset(origins or ("*",))
         self._for_any = cors_headers("*") if "*" in self._origins else None
+        self._policy = OriginPolicy(hosts=hosts)
 
-    def headers(self, request: HttpRequest) -> list[Header]:
-        """Return the CORS headers for a request, or an empty list if its origin is not allowed."""
-        if self._for_any is not None:
-            found = self._for_any
-        else:
+    def admit(self, request: HttpRequest) -> list[Header] | None:
+        """Return the CORS headers for the response, or None if the request must be rejected.
+
+        As in etcd, a read from an unlisted origin is served without CORS headers, so that the
+        browser hides the response from the page.
+        """
+        found = self._for_any
+        if found is None:
             origin = (request.header(b"origin") or b"").decode("latin-1")
-            found = cors_headers(origin) if origin in self._origins else []
+            if origin not in self._origins:
+                is_read = request.method in _SAFE_METHODS and request.header(b"upgrade") is None
+                return [] if is_read or not self._policy.is_cross_origin(request) else None
+            found = cors_headers(origin)
         # Requests to /v3/keys, a petcd extension, may also send the headers If-Match and
         # If-None-Match. To permit these two, add a second Access-Control-Allow-Headers header to
         # the response. Browsers merge it with the first one.
-        return [*found, _CONDITIONS] if found and request.target.startswith("/v3/keys") else found
+        return [*found, _CONDITIONS] if request.target.startswith("/v3/keys") else found
 
 
 def cors_headers(origin: str) -> list[Header]:
@@ -442,8 +461,13 @@ def send_state(state: State, query: Query, respond: Responder) -> None:
         respond.send(200, [_JSON], body.encode() + b"\n")
 
 
-def _is_early(request: HttpRequest) -> bool:
-    return request.target.partition("?")[0] in _EARLY_PATHS
+def _redirect_to_console(
+    request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
+) -> None:
+    if request.target == "/" and _is_navigation(request):
+        respond.send(307, _TO_CONSOLE, b"")
+    else:
+        send_text(respond, 404, _NOT_FOUND, *more)
 
 
 def _is_navigation(request: HttpRequest) -> bool:
@@ -465,9 +489,10 @@ def _has_too_many_parts(target: str) -> bool:
 
 
 def _host_of(request: HttpRequest) -> str:
-    """Return the Host header without its port."""
+    """Return the host of a `host:port` Host header, and any other header whole, as etcd does."""
     host = (request.header(b"host") or b"").decode("latin-1")
-    return urlsplit(f"//{host}").hostname or ""
+    parts = _HOST_AND_PORT.fullmatch(host)
+    return host if parts is None else parts[1] or parts[2] or ""
 
 
 def send_text(respond: Responder, status: int, text: str, *more: tuple[bytes, bytes]) -> None:

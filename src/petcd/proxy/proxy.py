@@ -32,7 +32,7 @@ from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.read_only import READ_ONLY_REJECTION, READING
 from petcd.proxy.tls import PLAIN, ProxyTls
 from petcd.proxy.upstreams import Upstreams
-from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.transport.http import CROSS_ORIGIN, Header, HttpRequest, HttpResponder
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
@@ -69,7 +69,8 @@ class ProxySettings:
 class Proxy:
     """The server for proxy mode (etcd's v2 proxy). Call `start` and `stop` once each.
 
-    The `cors` callback returns the CORS headers to add to the response to a request.
+    The `cors` callback returns the CORS headers to add to the response to a request, or None
+    if the request comes from a web page that may not send it.
     """
 
     def __init__(
@@ -78,7 +79,7 @@ class Proxy:
         settings: ProxySettings,
         peer_urls: Sequence[str],
         cluster_file: ClusterFile,
-        cors: Callable[[HttpRequest], list[Header]],
+        cors: Callable[[HttpRequest], list[Header] | None],
         log: Log,
         tls: ProxyTls = PLAIN,
     ) -> None:
@@ -200,7 +201,7 @@ class Proxy:
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Handle one HTTP request, locally or by forwarding it."""
-        path = urlsplit(request.target).path
+        path = request.path()
         if path == "/metrics":
             respond.send(200, [METRICS_TYPE], self._metrics.render())
             return
@@ -208,7 +209,9 @@ class Proxy:
             respond.send(501, [], b"")
             return
         more = self._cors(request)
-        if request.method == "OPTIONS":
+        if more is None:
+            respond.send(403, [_TEXT, _NOSNIFF], CROSS_ORIGIN.encode() + b"\n")
+        elif request.method == "OPTIONS":
             respond.send(200, more, b"")
         elif path == CONFIG_PATH:
             self._send_config(request, respond, more)

@@ -12,13 +12,13 @@ from petcd.api.console.audit_page import AuditPage
 from petcd.api.console.lookups import Lookups
 from petcd.api.console.members import OtherMembers, move_leader
 from petcd.api.console.samples import Samples
-from petcd.api.http import PrefixHandler
+from petcd.api.http import Handler
 from petcd.api.interceptors import Interceptor, intercepted
 from petcd.api.interceptors.leader_gate import Gate
 from petcd.api.interceptors.request_gate import gated
 from petcd.api.tenants.gate import TenantGate
 from petcd.api.tenants.limits import TenantLimits, TenantSettings
-from petcd.api.usage.metering import MeteredHandler, sampled
+from petcd.api.usage.metering import V2Meter, sampled
 from petcd.api.usage.storage import StorageUsage
 from petcd.api.usage.top import TOP_PATH, Respond, Top
 from petcd.api.v2.endpoints import V2Endpoints
@@ -36,7 +36,6 @@ from petcd.api.v3.observation import Observations
 from petcd.api.v3.watch import WatchService
 from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
-from petcd.server.audit.http_requests import AuditedHandler
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.login.guest_access import GuestAccess
@@ -52,6 +51,7 @@ from petcd.server.process.loop_and_clocks import Loop
 from petcd.server.tracing import Tracing
 from petcd.server.tracing.calls import traced
 from petcd.transport.call_meter import Sampler
+from petcd.transport.http import HttpHandler
 from petcd.transport.router import Router
 from petcd.wire import rpcs
 
@@ -105,15 +105,14 @@ class ClientServices:
         engine.peer_requests.report_traffic = self._top.serve_peer
         self.router = self._v3(watches, observations)
         self.after_cycle = [watches.refresh, observations.refresh, gate.refresh]
-        self.v2: PrefixHandler | None = None
+        self.v2: Handler | None = None
+        self.meter_v2: HttpHandler | None = None
         if config.enable_v2:
             guests = GuestAccess(engine.member.applier, config.v2_guest_access, log)
-            self.v2 = v2 = self._v2_endpoints(wall_ns, guests)
+            v2 = self._v2_endpoints(wall_ns, guests)
+            self.v2 = v2.handle
+            self.meter_v2 = None if sampler is None else V2Meter(sampler).begin
             self.after_cycle += [v2.refresh, guests.log_change]
-            if audit is not None:
-                self.v2 = AuditedHandler(self.v2, audit)
-            if sampler is not None:
-                self.v2 = MeteredHandler(self.v2, sampler)
         self._tick()
 
     def _v3(self, watches: WatchService, observations: Observations) -> Router:

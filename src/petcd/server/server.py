@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from petcd.api.console.routes import ConsoleRoutes
 from petcd.api.errors import status_of
-from petcd.api.http import STATE_PATH, HttpEndpoints
+from petcd.api.http import STATE_PATH, Handler, HttpEndpoints, Origins
 from petcd.api.json_gateway.calls import json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.origin_policy import OriginPolicy
@@ -33,6 +33,7 @@ from petcd.base.scheduler import URGENT, Scheduler
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member.errors import Stopped
 from petcd.server.audit import AuditLog
+from petcd.server.audit.http_requests import audit_http
 from petcd.server.audit.log import AuditFile
 from petcd.server.autopilot.joined_member import become_voter
 from petcd.server.client_services import ClientServices
@@ -150,6 +151,7 @@ class Server:
             executor=self._peer_worker,
             snap_directory=process.data.snap_path,
             tls=self._peer_tls,
+            audit=audit_http(self._audit),
             timeline=opened.member.applier.timeline,
         )
         network, calls = process.network(port)
@@ -376,12 +378,17 @@ class Server:
             if config.console:
                 pages = OriginPolicy(hosts=config.pages.hosts)
                 methods = services.start_console(self._doctor)
-                console = ConsoleRoutes(methods, loop, limits.max_message_bytes, pages)
+                console = ConsoleRoutes(methods, loop, limits.max_message_bytes, pages).handle
         observe_clients(self._metrics, engine, router, listener, endpoints, config.metrics)
         self._state.enter(Phase.READY)
         listener.serve_http2()
-        v3 = self._plain_mode(router)
-        for request, respond in endpoints.serve_clients(v2=services.v2, v3=v3, console=console):
+        for request, respond in endpoints.serve_clients(
+            v2=services.v2,
+            v3=self._plain_mode(router),
+            console=console,
+            audit=audit_http(self._audit),
+            meter=services.meter_v2,
+        ):
             listener.loop.call_soon(endpoints.resume, request, respond)
 
     async def _listen(
@@ -392,7 +399,7 @@ class Server:
         endpoints = self._endpoints = HttpEndpoints(
             state=self._state,
             metrics=self._render_metrics,
-            origins=config.cors,
+            origins=Origins(config.cors, config.pages.hosts),
             hosts=config.host_whitelist,
         )
         limits = replace(transport_limits(config), max_connections=self._connections_max)
@@ -412,13 +419,13 @@ class Server:
                 tls = self._tls if has_tls else None
                 await listener.start_on(bound, tls, offer, allow_plaintext=has_plaintext)
 
-    def _plain_mode(self, router: Router) -> PlainMode | None:
+    def _plain_mode(self, router: Router) -> Handler | None:
         """Return the handler for /v3/ paths, which wraps the JSON gateway; None if disabled."""
         if self._gateway is None:
             return None
         known = self.config.pages
         pages = OriginPolicy(origins=known.origins, hosts=known.hosts)
-        return PlainMode(self._gateway, router, pages)
+        return PlainMode(self._gateway, router, pages).handle
 
     def _log_eviction(self, why: str, peer: str) -> None:
         self._log.warn("evicted a stalled client connection", remote_addr=peer, error=why)

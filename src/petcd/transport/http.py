@@ -17,6 +17,7 @@ from petcd.base.scheduler import Share
 from petcd.transport.limits import HTTP_OUTPUT_PER_ITERATION, HTTP_REQUESTS_PER_ITERATION
 
 Header = tuple[bytes, bytes]
+CROSS_ORIGIN: Final = "cross-origin request denied: add the origin to --cors"
 _NAME_CHARACTERS_MAX: Final = 200
 _HIGH: Final = re.compile(rb"[\x80-\xff]")
 
@@ -36,10 +37,11 @@ def request_name(method: str, target: str) -> str:
 
 class HttpRequest:
     """An HTTP request. `target` is still percent-encoded, and header names are lower case.
-    `common_name` is the CN of the client's verified certificate, or empty. `identity` is the
-    caller's identity once the handler has authenticated the caller, and is otherwise None."""
+    `common_name` is the CN of the client's verified certificate, or empty. `is_tls` says whether
+    the connection uses TLS. `identity` is the caller's identity once the handler has authenticated
+    the caller, and is otherwise None."""
 
-    __slots__ = ("body", "common_name", "headers", "identity", "method", "peer", "target")
+    __slots__ = ("body", "common_name", "headers", "identity", "is_tls", "method", "peer", "target")
 
     def __init__(
         self,
@@ -49,6 +51,8 @@ class HttpRequest:
         body: bytes,
         peer: str,
         common_name: str = "",
+        *,
+        is_tls: bool = False,
     ) -> None:
         self.method = method
         self.target = target
@@ -56,7 +60,12 @@ class HttpRequest:
         self.body = body
         self.peer = peer
         self.common_name = common_name
+        self.is_tls = is_tls
         self.identity: Any = None
+
+    def path(self) -> str:
+        """Return the target without its query. A URL parser would read `//a/b` as a host."""
+        return self.target.partition("?")[0]
 
     def header(self, name: bytes) -> bytes | None:
         """Return the first value of the header with this lower-case name, or None."""
@@ -101,6 +110,8 @@ class HttpResponder(Protocol):
 
 
 HttpHandler = Callable[[HttpRequest, HttpResponder], None]
+AuditHttp = Callable[[HttpRequest, HttpResponder], HttpResponder]
+"""A function that wraps a responder, so that the audit log records the request and its outcome."""
 
 
 class RequestBudget:

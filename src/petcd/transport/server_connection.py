@@ -195,7 +195,7 @@ class ServerConnection(ScheduledConnection):
         fallback = None if isinstance(offer, ConnectionGroup) else offer.http1_handler
         handler = offer.http_handler or fallback or _no_http
         engine = Http1ServerEngine(handler, listener.limits, self.peer, listener.date)
-        engine.common_name = self._common_name()
+        engine.is_tls, engine.common_name = self._tls_peer()
         engine.on_output = self._output
         engine.on_failure = listener.failed
         engine.share, engine.buffers = self.share, self.buffers
@@ -207,7 +207,7 @@ class ServerConnection(ScheduledConnection):
         engine = Http2ServerEngine(
             self.offer.router, listener.limits, self.peer, self.offer.http_handler
         )
-        engine.common_name = self._common_name()
+        engine.is_tls, engine.common_name = self._tls_peer()
         engine.on_output = self._output
         engine.on_deadline = self._deadline
         engine.on_failure = listener.failed
@@ -216,11 +216,11 @@ class ServerConnection(ScheduledConnection):
         engine.clock = self.time
         return engine
 
-    def _common_name(self) -> str:
-        """The CN of the client's verified certificate, or empty."""
+    def _tls_peer(self) -> tuple[bool, str]:
+        """Return whether the client uses TLS, and the CN of its verified certificate if any."""
         assert self.transport is not None
         tls = self.transport.get_extra_info("ssl_object")
-        return "" if tls is None else str(tls.common_name())
+        return (False, "") if tls is None else (True, str(tls.common_name()))
 
     def _output(self) -> None:
         self.listener.schedule(self)

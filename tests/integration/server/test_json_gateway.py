@@ -282,7 +282,7 @@ def test_pages_of_other_sites_need_the_leave_of_cors(start, connect) -> None:
     for origin in (PAGE, "Origin: http://["):
         assert client.ask("/v3/watch", "", "GET", *SOCKET, origin) == 403
         client.file.read(int(client.headers["Content-Length"]))
-    assert client.ask("/v3/kv/range", '{"key":"Zm9v"}', "POST", PAGE) == 200
+    assert client.ask("/version", "", "GET", PAGE) == 200
     assert "Access-Control-Allow-Origin" not in client.headers
     client.answer()
     assert client.ask("/v3/kv/range", "", "OPTIONS", "Origin: http://good.example") == 200

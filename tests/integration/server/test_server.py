@@ -478,12 +478,6 @@ def test_metrics_have_etcds_names(start):
         assert f"\n{name}" in text, name
 
 
-def test_only_known_hosts_and_origins_are_answered(start):
-    member = start(host_whitelist=("good",), cors=("http://page",))
-    assert member.http("GET /version HTTP/1.1\r\nHost: evil:2379")[0] == 421
-    assert member.http("GET /version HTTP/1.1\r\nHost: good:2379")[0] == 200
-
-
 def test_the_log_tells_what_others_wait_for(start):
     member = start()
     with open(member.log_path) as file:

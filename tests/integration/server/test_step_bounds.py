@@ -30,7 +30,7 @@ from petcd.server.server import Server
 from petcd.transport.http1.web_socket import CLOSE, TEXT
 from petcd.transport.router import UNARY
 from petcd.wire import auth as a
-from petcd.wire import console, kv, lease
+from petcd.wire import console, kv, lease, routes
 from petcd.wire.codec import Message
 from petcd.wire.doctor import DoctorRequest
 from petcd.wire.election import LeaderRequest
@@ -266,7 +266,7 @@ class Metered:
             self.faults.append(f"{name}: an error of {size} bytes")
 
     def methods(self) -> list[Any]:
-        return list(self.server._endpoints._v3._router.methods())
+        return list(self.server._services.router.methods())
 
 
 @pytest.fixture(scope="module")
@@ -294,13 +294,18 @@ def assert_no_faults(member: Metered) -> None:
 
 def test_every_rpc_and_route_has_a_case(member: Metered) -> None:
     assert {method.name for method in member.methods()} == {*ON_THE_STORE, *GENERATED_ONLY}
-    assert set(member.server._endpoints.routes()) == {*GATEWAY, *CONSOLE, *ROUTES}
+    served = {*GATEWAY, *CONSOLE, *ROUTES}
+    assert {*CONSOLE, "/console/api/defragment"} == set(json_routes("/console"))
+    for row in routes.ROUTES:
+        if routes.CLIENT in row.ports:
+            path = row.paths[0].removesuffix("*")
+            assert any(case.startswith(path) or path.startswith(case) for case in served), row
 
 
 def test_no_http_request_makes_a_long_step(member: Metered) -> None:
     random = Random(SEED)
     kinds = {path: rpc.request for path, rpc in GATEWAY.items()} | CONSOLE
-    for route in member.server._endpoints.routes():
+    for route in {**GATEWAY, **CONSOLE, **ROUTES}:
         if route in kinds:
             for name, body in json_cases(kinds[route], random, REQUEST_BYTES):
                 member.http("POST", route, body, name)

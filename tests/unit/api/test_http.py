@@ -7,6 +7,7 @@ import pytest
 from petcd.api.http import WAITING_BYTES_MAX, HttpEndpoints
 from petcd.server.observability.member_state import MemberState
 from petcd.transport.http import HttpRequest
+from petcd.wire.routes import CLIENT, EARLY, ROUTES
 
 
 class Answers:
@@ -66,3 +67,10 @@ def test_the_requests_that_wait_for_a_starting_member_are_bounded():
     left.on_close()
     endpoints.handle(HttpRequest("POST", "/v3/kv/put", [], body, "peer"), waiting)
     assert [respond for _, respond in endpoints.serve_clients()] == [waiting]
+
+
+@pytest.mark.parametrize("row", [row for row in ROUTES if CLIENT in row.ports])
+def test_a_starting_member_serves_only_the_early_routes(row):
+    endpoints, answers = HttpEndpoints(state=MemberState(), metrics=lambda: b""), Answers()
+    endpoints.handle(HttpRequest(row.methods[0], row.paths[0], [], b"", "peer"), answers)
+    assert hasattr(answers, "last") == (row.startup is EARLY)

@@ -11,6 +11,7 @@ this server by one of its own host names (`json_gateway.origin_policy`).
 from __future__ import annotations
 
 from asyncio import AbstractEventLoop
+from collections.abc import Sequence
 from typing import Final
 
 from petcd.api.console.files import INDEX, PROTECTION, READ_ONLY_INDEX, files
@@ -19,7 +20,7 @@ from petcd.api.json_gateway.origin_policy import OriginError, OriginPolicy
 from petcd.api.json_gateway.responses import JSON, error_body, send_status
 from petcd.api.json_gateway.routes import routes_to
 from petcd.transport.grpc_status import PERMISSION_DENIED
-from petcd.transport.http import HttpRequest, HttpResponder
+from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import Router
 
@@ -50,13 +51,11 @@ class ConsoleRoutes:
         self._message_bytes_max = message_bytes_max
         self._routes = routes_to(router, False, prefix=PREFIX)
 
-    def paths(self) -> list[str]:
-        """Return the paths that are served, except for the static files."""
-        return [_PAGE, *self._routes]
-
-    def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Handle one request."""
-        path = request.target.partition("?")[0]
+    def handle(
+        self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header] = ()
+    ) -> None:
+        """Handle one request. The response omits the CORS headers in `more`."""
+        path = request.path()
         route = self._routes.get(path)
         try:
             self._pages.admit(request, ())

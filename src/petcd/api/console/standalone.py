@@ -26,7 +26,7 @@ from petcd.api.console.routes import PREFIX, ConsoleRoutes
 from petcd.api.interceptors import intercepted
 from petcd.api.json_gateway.calls import json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
-from petcd.api.json_gateway.origin_policy import OriginPolicy, is_same_origin
+from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.api.json_gateway.plain_mode import PlainMode
 from petcd.api.json_gateway.responses import JSON, error_body, send_status
 from petcd.client.endpoint import Endpoint
@@ -95,7 +95,7 @@ class Standalone:
         router.serve(rpcs.CONSOLE, Doctor=remote_doctor(self._endpoints, self._tls).handle)
         router = intercepted(router, [reading_only if self._is_read_only else None])
         self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
-        pages = OriginPolicy(hosts=(self._host,))
+        pages = self._pages = OriginPolicy(hosts=(self._host,))
         self._plain = PlainMode(self._gateway, router, pages)
         self._routes = ConsoleRoutes(
             router, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
@@ -119,14 +119,14 @@ class Standalone:
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Handle one request. Static files are public; other requests need the access key."""
-        path = urlsplit(request.target).path
+        path = request.path()
         if not self._has_trusted_host(request):
             send_status(respond, 421, PROTECTION)
         elif request.method == "GET" and path == "/":
             respond.send(307, [*PROTECTION, (b"location", PREFIX.encode() + b"/")], b"")
         elif request.method == "GET" and path.startswith(PREFIX):
             self._routes.handle(request, respond)
-        elif not is_same_origin(request) or not self._has_key(request):
+        elif self._pages.is_cross_origin(request) or not self._has_key(request):
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, NO_KEY))
         elif path.startswith(PREFIX):
             self._routes.handle(request, respond)

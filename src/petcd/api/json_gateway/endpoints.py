@@ -56,10 +56,6 @@ class JsonGateway:
         self._message_bytes_max = message_bytes_max
         self._streams: set[StreamCall] = set()
 
-    def paths(self) -> list[str]:
-        """Return all served paths."""
-        return list(self._routes)
-
     def handle(
         self,
         request: HttpRequest,

@@ -16,9 +16,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final
-from urllib.parse import urlsplit
 
-from petcd.transport.http import Header, HttpRequest
+from petcd.base.go_text.quoting import shorten
+from petcd.transport.http import CROSS_ORIGIN, Header, HttpRequest
 
 ANY: Final = "*"
 # Matches the Host names that an attacker cannot use for DNS rebinding: IP addresses, single-label
@@ -63,34 +63,40 @@ class OriginPolicy:
         if host and not self._is_ours(host):
             raise OriginError(
                 421,
-                f"host {host!r} is not allowed (DNS rebinding protection):"
-                " use an IP address or add the host to --host-whitelist",
+                f"host {shorten(host)!r} is not allowed (DNS rebinding protection):"
+                " use an IP address, or add the host to --host-whitelist,"
+                " which must then list every host that clients use without TLS",
             )
         if ANY in self._origins:
             return [*more, *_MORE]
-        own = [field for field in more if not field[0].startswith(b"access-control-")]
         origin = request.header(b"origin")
-        if origin is not None:
-            if is_same_origin(request):
-                return own
-            if origin.decode("latin-1") in self._origins:
-                return [*more, *_MORE]
-        elif (
-            request.header(b"sec-fetch-site") not in _OTHER_SITES
-            or request.header(b"sec-fetch-mode") == b"navigate"  # page cannot read the response
-        ):
-            return own
-        raise OriginError(403, "cross-origin request denied: add the origin to --cors")
+        is_navigation = origin is None and request.header(b"sec-fetch-mode") == b"navigate"
+        if is_navigation or not self.is_cross_origin(request):  # no page reads a navigation
+            return [field for field in more if not field[0].startswith(b"access-control-")]
+        if origin is not None and origin.decode("latin-1") in self._origins:
+            return [*more, *_MORE]
+        raise OriginError(403, CROSS_ORIGIN)
+
+    def is_cross_origin(self, request: HttpRequest) -> bool:
+        """Return whether a browser sent the request for a page that this server did not serve.
+
+        Browsers send Sec-Fetch-Site only to https and loopback URLs, and a page cannot set that
+        header, so `same-origin` holds even if a reverse proxy has replaced the Host header.
+        Otherwise the origin must name the host that the browser connected to. Another origin
+        cannot add X-Forwarded-Host, because the preflight response does not allow that header.
+        After DNS rebinding, a foreign origin equals the host, so the name must be this server's.
+        """
+        origin, site = request.header(b"origin"), request.header(b"sec-fetch-site")
+        if origin is None or site == b"same-origin":
+            return site in _OTHER_SITES
+        address = origin.partition(b"://")[2]
+        forwarded = (request.header(b"x-forwarded-host") or b"").partition(b",")[0]
+        return not (
+            address
+            and address in (request.header(b"host"), forwarded)
+            and self._is_ours(address.decode("latin-1"))
+        )
 
     def _is_ours(self, host: str) -> bool:
         name = _PORT.sub("", host.lower())
         return bool(_OWN_HOST.fullmatch(name)) or name in self._hosts or ANY in self._hosts
-
-
-def is_same_origin(request: HttpRequest) -> bool:
-    """Return whether a request is same-origin or has no Origin header."""
-    origin, host = request.header(b"origin"), request.header(b"host")
-    try:
-        return origin is None or urlsplit(origin).netloc == host
-    except ValueError:  # malformed Origin
-        return False

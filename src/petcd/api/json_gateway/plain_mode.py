@@ -57,10 +57,6 @@ class PlainMode:
         self._origin_policy = origin_policy
         self._description = b""
 
-    def paths(self) -> list[str]:
-        """Return all served paths."""
-        return [PATH, OPEN_API, *self._gateway.paths()]
-
     def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
         """Handle one HTTP request. `more` lists the CORS headers to add to the response."""
         target = request.target

@@ -7,7 +7,7 @@
 
 Each client message must contain complete JSON values. Browsers cannot set `Authorization` on a
 WebSocket, so they pass the token as a subprotocol: `new WebSocket(url, ["Bearer", token])`.
-Cross-origin connections are accepted if `--cors` allows them. Source: RFC 6455, etcd's gateway.
+`api.http.Origins` rejects cross-origin handshakes. Source: RFC 6455, etcd's gateway.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from functools import partial
 from typing import Any, Final
 
 from petcd.api.json_gateway.calls import JsonCall, json_bytes_max
-from petcd.api.json_gateway.origin_policy import is_same_origin
 from petcd.api.json_gateway.responses import error_body, error_line, send_status
 from petcd.api.json_gateway.routes import Route
 from petcd.api.json_gateway.streams import JsonStream
@@ -59,16 +58,12 @@ def open_socket(
 ) -> JsonStream | None:
     """Perform the WebSocket handshake and start serving `route` on the connection.
 
-    `more` lists the CORS headers for the request. If it is empty, only same-origin requests are
-    accepted. Return the streaming call, or None if the method is unary or the handshake is
-    rejected.
+    `more` lists the CORS headers for the request. Return the streaming call, or None if the method
+    is unary or the handshake is rejected.
     """
     key = request.header(b"sec-websocket-key")
     if request.method != "GET" or not key or request.header(b"sec-websocket-version") != _VERSION:
         send_status(respond, 400, more)
-        return None
-    if not more and not is_same_origin(request):
-        send_status(respond, 403, more)
         return None
     headers = [
         (b"upgrade", b"websocket"),

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
-from petcd.api.http import PrefixHandler
 from petcd.api.usage import request_keys
 from petcd.transport.call_meter import HEAD_BYTES, CallMeter, Describe, MeteredRequest, Sampler
-from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.http2.exchange import Http2Exchange
 from petcd.transport.router import Method
@@ -36,19 +34,18 @@ def sampled(sampler: Sampler, method: Method) -> Method:
     return method
 
 
-class MeteredHandler:
-    """Wraps the handler of the v2 API, and reports its requests."""
+class V2Meter:
+    """Reports the requests of the v2 API."""
 
-    def __init__(self, handler: PrefixHandler, sampler: Sampler) -> None:
-        self._handler = handler
+    def __init__(self, sampler: Sampler) -> None:
         self._read = CallMeter(sampler, "v2 GET", request_keys.v2_read, False)
         self._writes = {
             name: CallMeter(sampler, f"v2 {name}", request_keys.v2_write, False)
             for name in ("PUT", "POST", "DELETE")
         }
 
-    def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
-        """Handle a request. Its responder reports to the sampler when the response begins."""
+    def begin(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Make a request's responder report to the sampler when the response begins."""
         target = request.target
         meter = self._read if request.method == "GET" else self._writes.get(request.method)
         head = (target if len(target) <= HEAD_BYTES else target[:HEAD_BYTES]).encode()
@@ -56,4 +53,3 @@ class MeteredHandler:
         metered = MeteredRequest(meter or self._read, request, head, size_bytes)
         if isinstance(respond, (Http1Responder, Http2Exchange)):
             respond.metered = metered
-        self._handler.handle(request, respond, more)

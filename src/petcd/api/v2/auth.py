@@ -1,23 +1,20 @@
 """/v2/auth: v2 access control, backed by the users and roles of the v3 API.
 
-    /v2/auth/enable                        enables or disables authentication; anyone may GET it
+    /v2/auth/enable                        enables or disables authentication
     /v2/auth/users, /v2/auth/users/NAME    handled by the `auth_users` module
     /v2/auth/roles, /v2/auth/roles/NAME    handled by the `auth_roles` module
 
-While authentication is enabled, every request except GET /v2/auth/enable requires the root role.
-Every request first waits for a linearizable read.
+Every request waits for a linearizable read before its caller is checked.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from petcd.api.service_host import Host
 from petcd.api.v2 import auth_roles, auth_users
 from petcd.api.v2.auth_exchange import Exchange, Failure
-from petcd.api.v2.callers import V2Callers
-from petcd.api.v2.responses import send_message, send_not_allowed, send_not_found
+from petcd.api.v2.responses import send_message
 from petcd.core.auth import Identity
-from petcd.core.auth.identity import NOBODY
 from petcd.core.auth.store import GUEST, NAME_BYTES_MAX, ROOT
 from petcd.core.member import user_requests as log_fields
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -25,30 +22,29 @@ from petcd.wire import auth as a
 from petcd.wire.walking import text_bytes
 
 PREFIX = "/v2/auth"
-_METHODS = ("GET", "PUT", "DELETE")
 
 
 class AuthHandler:
     """Handles requests under /v2/auth."""
 
-    def __init__(self, host: Host, callers: V2Callers) -> None:
+    def __init__(self, host: Host) -> None:
         self._host = host
-        self._callers = callers
 
     def handle(
-        self, rest: str, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
+        self,
+        rest: str,
+        request: HttpRequest,
+        respond: HttpResponder,
+        more: Sequence[Header],
+        admit: Callable[[Callable[[Identity], None]], None],
     ) -> None:
-        """Handle a request. `rest` is the part of the path after /v2/auth."""
+        """Handle a request. `rest` is the part of the path after /v2/auth.
+
+        `admit` calls its argument if the caller may use the route, and responds otherwise.
+        """
         what, *names = rest.strip("/").split("/")
-        if what not in ("enable", "users", "roles") or (what == "enable" and rest != "/enable"):
-            send_not_found(respond, more)
-            return
         if len(names) > 1:
             send_message(respond, 400, "Invalid path", more)
-            return
-        methods = _METHODS if names or what == "enable" else ("GET",)
-        if request.method not in methods:
-            send_not_allowed(respond, ",".join(methods), more)
             return
 
         def admitted(who: Identity) -> None:
@@ -57,10 +53,8 @@ class AuthHandler:
         def read(context: None, failure: object) -> None:
             if isinstance(failure, Exception):
                 Exchange(self._host, request, respond, more).fail(failure)
-            elif what == "enable" and request.method == "GET":
-                admitted(NOBODY)
             else:
-                self._callers.admit_root(request, respond, more, admitted)
+                admit(admitted)
 
         self._host.read(read, None)
 

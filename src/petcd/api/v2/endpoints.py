@@ -10,9 +10,7 @@ Paths are percent-decoded as in Go: `+` stays literal, and an invalid escape is 
 path with empty, `.` or `..` segments gets a 301 redirect to the equivalent path without them. In
 etcd, Go's HTTP router sends this redirect.
 
-While authentication is enabled, the `keys` module checks permissions for each key request. Requests
-about users and roles, and requests that change the membership, require the root role. As in etcd,
-anyone may read the member list and the statistics.
+`wire.routes` lists the paths, their methods and who may call them.
 """
 
 from collections.abc import Callable, Sequence
@@ -30,17 +28,19 @@ from petcd.api.v2.form import BadEscape, unescape_path
 from petcd.api.v2.keys import KeysHandler
 from petcd.api.v2.listings import Listings
 from petcd.api.v2.members import MembersHandler
-from petcd.api.v2.responses import send_not_found
+from petcd.api.v2.responses import send_not_allowed, send_not_found
 from petcd.api.v2.stats import AppendStats, StatsHandler
 from petcd.base.go_text.json_strings import replace_surrogates
+from petcd.core.auth import Identity
+from petcd.core.auth.identity import NOBODY
 from petcd.core.member.v2 import paths
 from petcd.core.member.v2.access import V2Access, always
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.wire.routes import ROOT, V2, Port, Route, RouteTable, allowed_methods, row_for
 
 PREFIX: Final = "/v2/"
-# The prefixes that are served. Any other path gets a 404 response.
-ROUTES: Final = (keys.PREFIX, members.PREFIX, members.MACHINES, stats.PREFIX, auth.PREFIX)
+_TABLE: Final = RouteTable(Port.CLIENT, V2)
 _HTML: Header = (b"content-type", b"text/html; charset=utf-8")
 _TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 # The characters that Go does not escape in a URL path.
@@ -81,7 +81,7 @@ class V2Endpoints:
             tenants=tenants,
         )
         self.refresh = PermissionChanges(host, self._keys.recheck_permissions).refresh
-        self._auth = AuthHandler(host, self._callers)
+        self._auth = AuthHandler(host)
         self._members = MembersHandler(host)
         self._stats = StatsHandler(host, clock_ns, appends)
 
@@ -111,28 +111,50 @@ class V2Endpoints:
         respond: HttpResponder,
         more: Sequence[Header],
     ) -> None:
-        text = paths.text_of(path)
-        if not text.startswith(ROUTES):
+        text = replace_surrogates(paths.text_of(path))
+        rows = _TABLE.rows(text)
+        route = row_for(request.method, rows)
+        if not rows:
             send_not_found(respond, more)
-        elif text == keys.PREFIX or text.startswith(keys.PREFIX + "/"):
-            rest = path[len(keys.PREFIX) :]
-            self._keys.handle(rest, query, request, respond, more)
-        elif text == members.PREFIX or text.startswith(members.PREFIX + "/"):
-            name = text[len(members.PREFIX) :]
-            handle = partial(self._members.handle, name, request, respond, more)
-            if request.method in members.CHANGES:
-                self._callers.admit_root(request, respond, more, lambda who: handle())
-            else:
-                handle()
-        elif text == members.MACHINES:
-            self._members.machines(request, respond, more)
-        elif text.startswith(stats.PREFIX):
-            self._stats.handle(text[len(stats.PREFIX) :], request, respond, more)
-        elif text.startswith(auth.PREFIX + "/"):
-            what = replace_surrogates(text[len(auth.PREFIX) :])
-            self._auth.handle(what, request, respond, more)
+        elif route is None:
+            send_not_allowed(respond, allowed_methods(rows), more)
+        elif text.startswith(keys.PREFIX):
+            self._keys.handle(path[len(keys.PREFIX) :], query, request, respond, more)
+        elif text.startswith(auth.PREFIX):
+            admit = partial(self._admit, route, request, respond, more)
+            self._auth.handle(text[len(auth.PREFIX) :], request, respond, more, admit)
         else:
-            send_not_found(respond, more)
+            serve = partial(self._serve_cluster, text, request, respond, more)
+            self._admit(route, request, respond, more, serve)
+
+    def _admit(
+        self,
+        route: Route,
+        request: HttpRequest,
+        respond: HttpResponder,
+        more: Sequence[Header],
+        proceed: Callable[[Identity], None],
+    ) -> None:
+        """Call `proceed` if the caller may use `route`, and send an error response otherwise."""
+        if route.access is ROOT:
+            self._callers.admit_root(request, respond, more, proceed)
+        else:
+            proceed(NOBODY)
+
+    def _serve_cluster(
+        self,
+        path: str,
+        request: HttpRequest,
+        respond: HttpResponder,
+        more: Sequence[Header],
+        who: Identity,
+    ) -> None:
+        if path.startswith(members.PREFIX):
+            self._members.handle(path[len(members.PREFIX) :], request, respond, more)
+        elif path == members.MACHINES:
+            self._members.machines(respond, more)
+        else:
+            self._stats.handle(path[len(stats.PREFIX) :], respond, more)
 
 
 def _redirect(

@@ -36,7 +36,7 @@ from petcd.api.v2.go_json import LONG_BYTES, event_json, event_steps, file_json,
 from petcd.api.v2.keys_request import PARAMETERS, KeysRequest
 from petcd.api.v2.listing import Listing
 from petcd.api.v2.listings import Listings
-from petcd.api.v2.responses import Responses, send_not_allowed
+from petcd.api.v2.responses import Responses
 from petcd.api.v2.watching import Watching
 from petcd.base.scheduler import Steps, Wakeup
 from petcd.base.task_start import run_for
@@ -57,7 +57,6 @@ from petcd.wire.fast.hot import decode_kv, internal_request
 from petcd.wire.fast.v2hot import plain_set
 
 PREFIX: Final = "/v2/keys"
-_METHODS: Final = ("HEAD", "GET", "PUT", "POST", "DELETE")
 # Matches a request URL that has no query and whose path needs neither decoding nor cleaning.
 _plain_target: Final = re.compile(r"/v2/keys((?:/[^/.%?#][^/%?#]*)+)").fullmatch
 # A path of at most this many bytes cannot have more than `paths.PARTS_MAX` segments.
@@ -244,9 +243,7 @@ class KeysHandler:
 
         `path` is the percent-decoded part of the URL path after /v2/keys.
         """
-        if request.method not in _METHODS:
-            send_not_allowed(respond, ",".join(_METHODS), more)
-        elif len(request.body) + len(query) <= CHUNK_BYTES:
+        if len(request.body) + len(query) <= CHUNK_BYTES:
             self._serve((path, request, respond, more), form_of(request, query))
         else:
             steps = form_steps(request, query, PARAMETERS)

@@ -24,8 +24,6 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 PREFIX = "/v2/members"
 MACHINES = "/v2/machines"
-_METHODS = "GET,POST,DELETE,PUT"
-CHANGES = ("POST", "DELETE", "PUT")
 # Go's error messages for JSON values of the wrong type.
 _UNFIT_DOCUMENT = (
     "json: cannot unmarshal {} into Go value of type "
@@ -42,13 +40,8 @@ class MembersHandler:
         self._membership = host.member.membership
         self._fixed = [cluster_header(host)]
 
-    def machines(
-        self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
-    ) -> None:
+    def machines(self, respond: HttpResponder, more: Sequence[Header]) -> None:
         """Respond with the client URLs of all members, separated by ", "."""
-        if request.method not in ("GET", "HEAD"):
-            send_not_allowed(respond, "GET,HEAD", more)
-            return
         members = self._membership.members()
         urls = sorted(url for member in members for url in member.client_urls)
         respond.send(200, [TEXT, *more], ", ".join(urls).encode())
@@ -64,13 +57,10 @@ class MembersHandler:
             self._get(name, respond, headers)
         elif method == "POST":
             self._add(request, respond, headers)
-        elif method in ("DELETE", "PUT"):
-            if name:
-                self._change(name, request, respond, headers)
-            else:
-                send_not_allowed(respond, "", headers)
+        elif name:
+            self._change(name, request, respond, headers)
         else:
-            send_not_allowed(respond, _METHODS, more)
+            send_not_allowed(respond, "", headers)
 
     def _get(self, name: str, respond: HttpResponder, headers: list[Header]) -> None:
         if not name:

@@ -6,10 +6,10 @@ from typing import Protocol
 
 from petcd.api.service_host import Host
 from petcd.api.v2.go_json import time_text
-from petcd.api.v2.responses import JSON, send_not_allowed, send_not_found
+from petcd.api.v2.responses import JSON
 from petcd.base.go_text.units import format_duration
 from petcd.core.cluster import format_id
-from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.transport.http import Header, HttpResponder
 
 PREFIX = "/v2/stats/"
 
@@ -40,16 +40,10 @@ class StatsHandler:
         self._start_ns = clock_ns()
         self._leader_seen = (0, self._start_ns)  # (leader ID, time first seen)
 
-    def handle(
-        self, name: str, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
-    ) -> None:
+    def handle(self, name: str, respond: HttpResponder, more: Sequence[Header]) -> None:
         """Handle a request for /v2/stats/`name`."""
-        make = {"self": self._self, "leader": self._leader, "store": self._store}.get(name)
-        if make is None:
-            send_not_found(respond, more)
-        elif request.method != "GET":
-            send_not_allowed(respond, "GET", more)
-        elif name == "leader" and not self._member.is_leader:
+        make = {"self": self._self, "leader": self._leader, "store": self._store}[name]
+        if name == "leader" and not self._member.is_leader:
             respond.send(403, [JSON, *more], b'{"message":"not current leader"}')
         else:
             body = json.dumps(make(), separators=(",", ":")).encode()

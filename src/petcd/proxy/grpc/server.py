@@ -85,7 +85,7 @@ class GrpcProxy:
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Handle one HTTP request."""
-        path = urlsplit(request.target).path
+        path = request.path()
         if path == "/proxy/metrics":
             respond.send(200, [METRICS_TYPE], self._metrics.render(self._services.families()))
         elif path in ("/metrics", "/health"):

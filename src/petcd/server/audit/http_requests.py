@@ -1,4 +1,4 @@
-"""Records v2 API requests for the audit log, with a handler that wraps the /v2/ handler.
+"""Records the HTTP requests that `wire.routes` marks as audited, by wrapping their responders.
 
     {"ts":"...","user":"ann","remote":"10.0.0.7:4711","call":"PUT /v2/keys",
      "keys":[{"op":"put","key":"/app/a"}],"outcome":"201","revision_before":41,"revision_after":42}
@@ -11,15 +11,15 @@ client sent, even if its password was wrong; `outcome` shows whether the passwor
 import json
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
-from petcd.api.http import PrefixHandler
 from petcd.api.v2 import keys
 from petcd.api.v2.callers import basic_credentials
 from petcd.api.v2.form import URLENCODED, BadEscape, Form, unescape_path
 from petcd.server.audit.lines import Fields, line_start, name_key, rest_of_line
 from petcd.server.audit.log import AuditLog
-from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.transport.http import AuditHttp, Header, HttpRequest, HttpResponder
 
 _READS: Final = ("GET", "HEAD")
 _OPERATIONS: Final = {"GET": "get", "HEAD": "get", "DELETE": "delete", "POST": "create"}
@@ -101,22 +101,15 @@ def named_user(request: HttpRequest) -> str:
     return "" if found is None else found[0]
 
 
-class AuditedHandler:
-    """Wraps an HTTP handler and records its requests in the audit log."""
-
-    def __init__(self, handler: PrefixHandler, log: AuditLog) -> None:
-        self._handler = handler
-        self._log = log
-
-    def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
-        """Handle a request, and record it when the response starts."""
-        self._handler.handle(request, _AuditedResponder(request, respond, self._log), more)
+def audit_http(log: AuditLog | None) -> AuditHttp | None:
+    """Return the function that records a request in `log`, or None if there is no audit log."""
+    return None if log is None else partial(_AuditedResponder, log)
 
 
 class _AuditedResponder:
-    """Wraps a `petcd.transport.http.HttpResponder` and records the response."""
+    """Wraps a `petcd.transport.http.HttpResponder`, and records the response when it starts."""
 
-    def __init__(self, request: HttpRequest, respond: HttpResponder, log: AuditLog) -> None:
+    def __init__(self, log: AuditLog, request: HttpRequest, respond: HttpResponder) -> None:
         self._request = request
         self._respond = respond
         self._log = log

@@ -14,7 +14,7 @@ from petcd.base.task_start import created_later
 from petcd.core.cluster import format_id
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.store import Store
-from petcd.server.peers.rafthttp.http_errors import send_error, send_method_not_allowed
+from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
 
 _COMPACTED = "mvcc: required revision has been compacted"
@@ -27,9 +27,6 @@ def hash_kv_handler(cluster_id: int, store: Store, scheduler: Scheduler) -> Http
     headers: list[Header] = [(b"x-etcd-cluster-id", format_id(cluster_id).encode()), _JSON]
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "GET":
-            send_method_not_allowed(respond, "GET")
-            return
         revision = asked_revision(request.body)
         if revision is None:
             send_error(respond, 400, "error unmarshalling request")

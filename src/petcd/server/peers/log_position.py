@@ -7,7 +7,6 @@ current term and the commit index, which do not show which member has the most r
 import json
 
 from petcd.core.member import Member
-from petcd.server.peers.rafthttp.http_errors import send_method_not_allowed
 from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder
 
 LOG_POSITION_PATH = "/petcd/log-position"
@@ -17,9 +16,6 @@ def log_position_handler(member: Member) -> HttpHandler:
     """Return the handler, which responds with JSON such as `{"term": 7, "index": 5120}`."""
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "GET":
-            send_method_not_allowed(respond, "GET")
-            return
         log = member.node.raft.log
         body = json.dumps({"term": log.last_term(), "index": log.last_index()})
         respond.send(200, [(b"content-type", b"application/json")], body.encode())

@@ -30,7 +30,7 @@ from petcd.server.observability.log import LogLines, rejections
 from petcd.server.peers.log_position import LOG_POSITION_PATH, log_position_handler
 from petcd.server.peers.peer_requests import PATHS
 from petcd.server.peers.rafthttp.context import Timeouts
-from petcd.server.peers.rafthttp.http_errors import ERROR_HEADERS, send_method_not_allowed
+from petcd.server.peers.rafthttp.http_errors import ERROR_HEADERS
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.peers.rafthttp.port_handler import (
@@ -42,13 +42,14 @@ from petcd.server.peers.rafthttp.port_handler import (
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
 from petcd.server.process.certificates import PeerTls
 from petcd.server.start.repair import HASH_TIMEOUT_S, STATE_PATH
-from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
+from petcd.transport.http import AuditHttp, Header, HttpHandler, HttpRequest, HttpResponder
 from petcd.transport.http1.client import IDLE_CONNECTIONS_MAX, Response
 from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.internal import Metadata
+from petcd.wire.routes import PEERS
 
 _JSON: Header = (b"content-type", b"application/json")
 _PROTOBUF: Header = (b"content-type", b"application/protobuf")
@@ -92,6 +93,7 @@ class PeerPort:
         executor: Executor,
         snap_directory: str,
         tls: PeerTls,
+        audit: AuditHttp | None = None,
         timeline: Timeline | None = None,
     ) -> None:
         self._log = log
@@ -102,6 +104,7 @@ class PeerPort:
         # For each member ID, a semaphore that limits the concurrent requests to that member (see
         # `_ask`).
         self._request_limits: dict[int, asyncio.Semaphore] = {}
+        self._audit = audit
         self._engine: Engine | None = None
         self._listener: Listener | None = None
         self.reports: dict[str, Callable[[], bytes]] = {}
@@ -146,7 +149,7 @@ class PeerPort:
         """Start serving on `sockets`, one for each URL of `--listen-peer-urls`."""
         engine = self._engine
         assert engine is not None
-        port_handler = PortHandler(self.network, self._snap_directory)
+        port_handler = PortHandler(self.network, self._snap_directory, audit=self._audit)
         membership = engine.member.membership
         port_handler.routes["/members"] = members_handler(membership.cluster_id, membership.members)
         port_handler.routes["/version"] = version_handler(
@@ -161,6 +164,8 @@ class PeerPort:
         port_handler.routes.update(self.routes)
         for path in (*PATHS, *self.reports):
             port_handler.routes[path] = self._answer
+        rowless = set(port_handler.routes) - {row.paths[0].removesuffix("*") for row in PEERS}
+        assert not rowless, f"wire/routes.py has no row for {rowless}"
         timeouts = self.network.context.timeouts
         listener = self._listener = Listener(
             Router(),
@@ -176,9 +181,6 @@ class PeerPort:
             await listener.start_on(bound, self._tls if is_secure(url) else None)
 
     def _answer(self, request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "POST":
-            send_method_not_allowed(respond, "POST")
-            return
         assert self._engine is not None
         path = path_of(request)
         kind = _JSON if path.startswith("/members") else _PROTOBUF
@@ -324,9 +326,6 @@ def version_handler(
     """Return the handler for `/version`. Its `petcd` field lets peers tell petcd from etcd."""
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "GET":
-            send_method_not_allowed(respond, "GET")
-            return
         versions = {
             "etcdserver": server(),
             "etcdcluster": cluster() or "not_decided",
@@ -345,9 +344,6 @@ def downgrade_handler(membership: Membership) -> HttpHandler:
     ]
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "GET":
-            send_method_not_allowed(respond, "GET")
-        else:
-            respond.send(200, headers, b"true" if membership.downgrade.enabled else b"false")
+        respond.send(200, headers, b"true" if membership.downgrade.enabled else b"false")
 
     return handle

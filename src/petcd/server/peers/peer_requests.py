@@ -39,6 +39,7 @@ PATHS = (
     *(PROMOTE_PATH, RENEW_PATH, TIME_TO_LIVE_PATH),
     *(STATUS_PATH, LEADERSHIP_PATH, LINKS_PATH, REPLACE_PATH, TOP_PATH),
 )
+_ID_DIGITS_MAX = 20  # of a 64-bit member ID
 _BAD_REQUEST = (400, b"error unmarshalling request\n")
 
 
@@ -118,7 +119,7 @@ class PeerRequests:
         self._leases.answer_time_to_live(request.ID, request.keys, respond)
 
     def _promote(self, name: str, respond: Respond) -> None:
-        if not name.isascii() or not name.isdigit():
+        if not name.isascii() or not name.isdigit() or len(name) > _ID_DIGITS_MAX:
             respond(404, f"member {name} not found in cluster\n".encode())
             return
         self._member_changes.promote_as_leader(

@@ -43,12 +43,12 @@ class ProxyServer:
         tls = proxy_tls_for(config, log)
         cluster_file.make_directory()
         peer_urls = await self._peer_urls(cluster_file)
-        origins = Origins(config.cors)
+        origins = Origins(config.cors, config.pages.hosts)
         self._proxy = Proxy(
             settings=settings_of(config),
             peer_urls=peer_urls,
             cluster_file=cluster_file,
-            cors=origins.headers,
+            cors=origins.admit,
             log=log,
             tls=tls,
         )

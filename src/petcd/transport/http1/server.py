@@ -86,6 +86,7 @@ class Http1ServerEngine(Http1Output):
         "buffers",
         "common_name",
         "draining",
+        "is_tls",
         "kept_bytes",
         "limits",
         "lingers",
@@ -108,6 +109,7 @@ class Http1ServerEngine(Http1Output):
         self.limits = limits
         self.peer = peer
         self.common_name = ""
+        self.is_tls = False
         self.on_failure: Callable[[str, Exception], None] = lambda what, error: None
         self.open_sink: SinkOpener | None = None
         self.buffers: BufferBudget | None = None
@@ -350,7 +352,9 @@ class Http1ServerEngine(Http1Output):
 
     def _request(self, line: RequestLine, section: HeaderSection, body: bytes) -> HttpRequest:
         fields = list(section.fields)
-        return HttpRequest(line.method, line.target, fields, body, self.peer, self.common_name)
+        return HttpRequest(
+            line.method, line.target, fields, body, self.peer, self.common_name, is_tls=self.is_tls
+        )
 
     def _serve(self, body: bytes) -> None:
         line, section = self._line, self._section

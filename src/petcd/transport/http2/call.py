@@ -332,6 +332,7 @@ class Http2Dispatcher(Http2Responses):
         "held",
         "http_date",
         "http_handler",
+        "is_tls",
         "last_head",
         "limits",
         "message_bytes_received",
@@ -348,6 +349,7 @@ class Http2Dispatcher(Http2Responses):
         self.held: OrderedDict[bytes, Call] = OrderedDict()
         self.http_date: Callable[[], bytes] = no_date
         self.http_handler = http_handler
+        self.is_tls = False
         self.limits = limits
         self.message_bytes_received = 0
         self.on_failure: Callable[[str, Exception], None] = no_log

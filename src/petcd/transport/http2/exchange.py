@@ -125,7 +125,9 @@ class Http2Exchange(Stream):
         if self.receiver is not None:
             self.engine.recount(self, self.receiver)
         engine = self.engine
-        return HttpRequest(method, target, headers, body, engine.peer, engine.common_name)
+        return HttpRequest(
+            method, target, headers, body, engine.peer, engine.common_name, is_tls=engine.is_tls
+        )
 
     def aborted(self, code: int) -> None:
         self.cancelled = True

@@ -16,9 +16,9 @@ of the checks match etcd.
 All other requests may omit the cluster ID, as etcd members and older petcd members do. A request
 with another cluster's ID or a conflicting timeline is rejected with 412.
 
-Other packages register their paths (members, leases, hashes) in `routes`, which maps a path to its
-handler. A path that ends with `/` matches everything under it. Source: etcd's rafthttp/http.go and
-etcdhttp/peer.go.
+`wire.routes` has a row for each route, and other packages register their handlers in `routes`,
+under the row's path without `*`. No member sends an Origin header, so a request with that header
+comes from a web page and is rejected. Source: etcd's rafthttp/http.go and etcdhttp/peer.go.
 """
 
 from __future__ import annotations
@@ -56,8 +56,25 @@ from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.peers.rafthttp.snapshot_sink import SnapshotSink
 from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
 from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX
-from petcd.transport.http import BodySink, Header, HttpHandler, HttpRequest, HttpResponder
+from petcd.transport.http import (
+    AuditHttp,
+    BodySink,
+    Header,
+    HttpHandler,
+    HttpRequest,
+    HttpResponder,
+)
 from petcd.transport.options import TransportLimits
+from petcd.wire.routes import (
+    AUDITED,
+    OWN_PEER,
+    PEERS,
+    Port,
+    Route,
+    RouteTable,
+    allowed_methods,
+    row_for,
+)
 
 SNAPSHOTS_MAX = 4
 """The maximum number of snapshots that this member receives at the same time. A leader sends each
@@ -66,6 +83,8 @@ _JSON: Header = (b"content-type", b"application/json")
 _TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 _RAFT = "/raft"
 _STREAMS = "/raft/stream/"
+_SNAPSHOT = "/raft/snapshot"
+_TABLE = RouteTable(Port.PEER, PEERS)
 
 
 def peer_limits(timeouts: Timeouts = DEFAULT_TIMEOUTS) -> TransportLimits:
@@ -88,7 +107,9 @@ class PortHandler:
         network: PeerNetwork,
         snap_directory: Path,
         wall: Callable[[], float] = time.time,
+        audit: AuditHttp | None = None,
     ) -> None:
+        self._audit = audit
         self._network = network
         self._context = network.context
         self._snap_directory = snap_directory
@@ -98,35 +119,35 @@ class PortHandler:
         self._cluster: Header = (b"x-etcd-cluster-id", cluster_id)
         self.routes: dict[str, HttpHandler] = {
             _RAFT: self._pipeline,
-            "/raft/snapshot": lambda request, respond: send_method_not_allowed(respond, "POST"),
+            _SNAPSHOT: lambda request, respond: send_method_not_allowed(respond, "POST"),
             "/raft/probing": self._probing,
             _STREAMS: self._stream,
         }
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Dispatch a request to the handler with the longest matching path."""
-        path = path_of(request)
-        handler = self.routes.get(path)
-        if handler is None:
-            parent = path
-            while handler is None and parent:
-                parent = parent[: parent.rstrip("/").rfind("/") + 1]
-                handler = self.routes.get(parent)
-        identity = self._context.identity
-        own_claim = identity.timeline.claim() if identity.timeline else ""
+        """Check a request against its row of the route table, and pass it to its handler."""
+        rows = _TABLE.rows(path_of(request))
+        route = row_for(request.method, rows)
+        handler = self.routes.get(rows[0].paths[0].removesuffix("*")) if rows else None
         if handler is None:
             send_not_found(respond)
-        elif not _is_raft_path(path) and names_other_cluster(request, identity.cluster_id):
-            send_error(respond, 412, str(ClusterIdMismatch()), [self._cluster])
-        elif not _is_raft_path(path) and are_conflicting(own_claim, claim_of(request)):
-            send_error(respond, 412, str(TimelineMismatch()), [self._cluster])
-        else:
+            return
+        if route is None:
+            send_method_not_allowed(respond, allowed_methods(rows))
+            return
+        if route.audit is AUDITED and self._audit is not None:
+            respond = self._audit(request, respond)
+        rejection = self._rejection(route, request)
+        if rejection is None:
             handler(request, respond)
+        else:
+            headers = self._stream_headers() if handler == self._stream else [self._cluster]
+            send_error(respond, *rejection, headers)
 
     def open_sink(self, request: HttpRequest, respond: HttpResponder) -> BodySink | None:
         """Return a body sink for a snapshot request, or None for any other request. This method is
         the listener's `open_sink` callback."""
-        if request.method != "POST" or path_of(request) != "/raft/snapshot":
+        if request.method != "POST" or path_of(request) != _SNAPSHOT:
             return None
         sink = SnapshotSink(
             context=self._context,
@@ -138,8 +159,8 @@ class PortHandler:
             on_end=self._snapshot_ended,
         )
         self._snapshots += 1
-        if (why := self._incompatible(request)) is not None:
-            sink.reject(412, why)
+        if (rejection := self._rejection(_TABLE.rows(_SNAPSHOT)[0], request)) is not None:
+            sink.reject(*rejection)
         elif self._snapshots > SNAPSHOTS_MAX:
             sink.reject(503, "too many concurrent snapshots")
         else:
@@ -150,6 +171,21 @@ class PortHandler:
         self._snapshots -= 1
 
     # -- checks ------------------------------------------------------------------------------------
+
+    def _rejection(self, route: Route, request: HttpRequest) -> tuple[int, str] | None:
+        """Return the status and the error text if the caller may not use `route`."""
+        identity = self._context.identity
+        own_claim = identity.timeline.claim() if identity.timeline else ""
+        if request.header(b"origin") is not None:
+            return 403, "the peer port does not serve web pages: use a client URL"
+        if route.access is OWN_PEER:
+            why = self._incompatible(request)
+            return None if why is None else (412, why)
+        if names_other_cluster(request, identity.cluster_id):
+            return 412, str(ClusterIdMismatch())
+        if are_conflicting(own_claim, claim_of(request)):
+            return 412, str(TimelineMismatch())
+        return None
 
     def _incompatible(self, request: HttpRequest) -> str | None:
         """Return the reason why the sender is incompatible with this member, or None."""
@@ -178,14 +214,7 @@ class PortHandler:
     # -- requests ----------------------------------------------------------------------------------
 
     def _pipeline(self, request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "POST":
-            send_method_not_allowed(respond, "POST")
-            return
         headers = [self._cluster]
-        why = self._incompatible(request)
-        if why is not None:
-            send_error(respond, 412, why, headers)
-            return
         self._record_sender(request)
         try:
             message = decode_message(request.body)
@@ -203,16 +232,11 @@ class PortHandler:
                 peer.counters.received_bytes += len(request.body)
             respond.send(204, headers, b"")
 
+    def _stream_headers(self) -> list[Header]:
+        return [(b"x-server-version", self._context.identity.version().encode()), self._cluster]
+
     def _stream(self, request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "GET":
-            send_method_not_allowed(respond, "GET")
-            return
-        version = self._context.identity.version().encode()
-        headers: list[Header] = [(b"x-server-version", version), self._cluster]
-        why = self._incompatible(request)
-        if why is not None:
-            send_error(respond, 412, why, headers)
-            return
+        headers = self._stream_headers()
         parent, _, name = path_of(request).rpartition("/")
         kind = {APPEND.path: APPEND, MESSAGE.path: MESSAGE}.get(parent)
         sender = parse_member_id(name)
@@ -243,18 +267,9 @@ class PortHandler:
         respond.send(200, [_TEXT], b'{"OK":true,"Now":"%s"}\n' % now.encode())
 
 
-def _is_raft_path(path: str) -> bool:
-    """Return whether the handler of `path` checks the cluster ID itself.
-
-    This is true of the handlers for Raft messages, snapshots and streams. They run their checks in
-    etcd's order, so that a request that fails several checks gets the error that etcd would return.
-    """
-    return path == "/raft" or path.startswith(("/raft/snapshot", _STREAMS))
-
-
 def path_of(request: HttpRequest) -> str:
     """Return the percent-decoded path of a request, without the query string."""
-    return unquote(request.target.partition("?")[0])
+    return unquote(request.path())
 
 
 def members_handler(cluster_id: int, members: Callable[[], Iterable[MemberInfo]]) -> HttpHandler:
@@ -262,9 +277,6 @@ def members_handler(cluster_id: int, members: Callable[[], Iterable[MemberInfo]]
     headers = [(b"x-etcd-cluster-id", format_id(cluster_id).encode()), _JSON]
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
-        if request.method != "GET":
-            send_method_not_allowed(respond, "GET")
-            return
         listed = sorted(members(), key=lambda member: member.peer_urls)
         body = b"[" + b",".join([member.to_json() for member in listed]) + b"]\n"
         respond.send(200, headers, body)

@@ -174,6 +174,19 @@ def test_a_question_of_another_cluster_is_refused(rig: Rig) -> None:
                 assert respond.headers[b"x-etcd-cluster-id"] == f"{CLUSTER_ID:x}".encode()
 
 
+def test_a_handler_without_a_row_is_not_served(rig: Rig) -> None:
+    rig.port_handler.routes["/petcd/new"] = lambda request, respond: respond.send(200, [], b"")
+    assert rig.ask("GET", "/petcd/new").status == 404
+
+
+def test_a_web_page_cannot_use_the_peer_port(rig: Rig) -> None:
+    asked: list[object] = []
+    rig.port_handler.routes["/members/promote/"] = lambda request, respond: asked.append(request)
+    respond, headers = FakeResponder(), [(b"origin", b"http://page.example")]
+    rig.port_handler.handle(HttpRequest("POST", "/members/promote/1", headers, b"", ""), respond)
+    assert (respond.status, asked) == (403, [])
+
+
 def test_routes_with_a_slash_serve_what_is_below(rig: Rig) -> None:
     asked: list[str] = []
     rig.port_handler.routes["/members/promote/"] = lambda request, respond: asked.append(
