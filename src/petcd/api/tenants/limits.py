@@ -94,16 +94,20 @@ class TenantLimits:
         """Whether no limit applies to `user`, which is empty for an anonymous request."""
         return bool(user) and self._users.is_root(user)
 
+    def rate_of(self, user: str) -> int:
+        """Return how many requests per second `user` may send, or 0 if there is no limit."""
+        rates = self.settings.rates
+        if not user or self.is_exempt(user):
+            return 0
+        return rates.get(user) or rates.get(ANY_USER, 0)
+
     def count_request(self, user: str) -> LimitExceeded | None:
         """Count one request of `user`. Return the error if the request exceeds the user's rate."""
-        if self.is_exempt(user):
+        per_s = self.rate_of(user)
+        if not per_s:
             return None
         bucket, now_s = self._requests.get(user), self._loop.time()
         if bucket is None:
-            rates = self.settings.rates
-            per_s = rates.get(user) or rates.get(ANY_USER)
-            if not user or not per_s:
-                return None
             bucket = self._requests[user] = _Bucket(per_s, now_s)
         if bucket.take(now_s):
             return None

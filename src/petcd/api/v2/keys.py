@@ -12,6 +12,10 @@ While authentication is enabled, the handler checks permissions (`petcd.core.mem
 immediately before it returns data, starts a watch or proposes a write. The member checks a write
 again when it applies the Raft entry. If the write fails then because users or roles changed after
 the first check, the handler retries the write.
+
+A request counts towards its user's rate before it reads or proposes anything. Watches, deletes and
+TTL refreshes are exempt. A delete or refresh whose comparison fails has only read the key, so it
+counts afterwards.
 """
 
 import re
@@ -49,14 +53,18 @@ from petcd.core.member.errors import NoSpace, V2NotWritable
 from petcd.core.member.quota import PUT_OVERHEAD_BYTES
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.member.v2.access import V2Access
-from petcd.core.member.v2.errors import V2Rejected
+from petcd.core.member.v2.errors import CompareFailed, V2Rejected
 from petcd.core.member.v2.nodes import Event
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.wire.fast.hot import decode_kv, internal_request
 from petcd.wire.fast.v2hot import plain_set
+from petcd.wire.routes import LIMITED, V2_KEYS
 
 PREFIX: Final = "/v2/keys"
+_LIMITED_METHODS: Final = frozenset(
+    [method for row in V2_KEYS if row.rate_limit is LIMITED for method in row.methods]
+)
 # Matches a request URL that has no query and whose path needs neither decoding nor cleaning.
 _plain_target: Final = re.compile(r"/v2/keys((?:/[^/.%?#][^/%?#]*)+)").fullmatch
 # A path of at most this many bytes cannot have more than `paths.PARTS_MAX` segments.
@@ -73,11 +81,13 @@ class Signed(NamedTuple):
     """The authentication details of a write.
 
     `who` is the user who sent the write. `again` is a callback that retries the write if it failed
-    because users or roles changed.
+    because users or roles changed. `is_counted` says whether the write has counted towards the
+    user's rate.
     """
 
     who: Identity
     again: Callable[[], None]
+    is_counted: bool
 
 
 # What is needed to respond to a proposed write: the responder, extra response headers, whether to
@@ -96,6 +106,14 @@ class Reading(NamedTuple):
     respond: HttpResponder
     more: Sequence[Header]
     who: Identity = NOBODY
+
+
+def _is_counted(method: str, parsed: KeysRequest) -> bool:
+    """Return whether a request counts towards its user's rate before the request is served."""
+    is_watch = parsed.wait and not parsed.quorum
+    # With POST or prevExist=false, a request creates a node even if it has the refresh parameter.
+    is_refresh = bool(parsed.refresh) and method == "PUT" and parsed.prev_exist is not False
+    return method in _LIMITED_METHODS and not is_watch and not is_refresh
 
 
 class KeysHandler:
@@ -257,12 +275,42 @@ class KeysHandler:
             self._fail(respond, form, more)
             return
         assert isinstance(form, Form), form
-        method = request.method
         try:
             parsed = KeysRequest(request, paths.clean(path), b"", form)
         except KeysError as error:
             self._responses.fail(respond, error, more)
             return
+        if self._tenants is None or not _is_counted(request.method, parsed):
+            self._serve_parsed(parsed, request, respond, more)
+            return
+        proceed = partial(self._serve_parsed, parsed, request, respond, more)
+        charge = partial(self._charge, respond, more, proceed)
+        reject = partial(self._fail, respond, more=more)
+        self._callers.admit(request, respond, lambda who: None, charge, reject)
+
+    def _charge(
+        self,
+        respond: HttpResponder,
+        more: Sequence[Header],
+        proceed: Callable[[], None],
+        who: Identity,
+    ) -> None:
+        """Count a request. Call `proceed` within the user's rate, and reject it over the rate."""
+        limits = self._tenants
+        rejection = None if limits is None else limits.count_request(who.user)
+        if limits is None or rejection is None:
+            proceed()
+        else:
+            limits.reject(rejection, partial(self._fail, respond, more=more))
+
+    def _serve_parsed(
+        self,
+        parsed: KeysRequest,
+        request: HttpRequest,
+        respond: HttpResponder,
+        more: Sequence[Header],
+    ) -> None:
+        method = request.method
         if method not in ("GET", "HEAD"):
             self._write(parsed, request, respond, more)
             return
@@ -304,24 +352,12 @@ class KeysHandler:
         body: bytes,
         who: Identity | None,
     ) -> None:
-        """Propose a write unless it exceeds a limit. `who` is None without authentication."""
+        """Propose a write. `who` is None without authentication."""
         signed: Signed | None = None
         if who is not None:
-            is_exempt = request.method == "DELETE" or parsed.refresh
-            if not is_exempt and self._exceeds_rate(who, respond, more):
-                return
-            signed = Signed(who, partial(self._write, parsed, request, respond, more))
+            again = partial(self._write, parsed, request, respond, more)
+            signed = Signed(who, again, _is_counted(request.method, parsed))
         self._propose(request_id, body, (respond, more, parsed.no_value, signed))
-
-    def _exceeds_rate(self, who: Identity, respond: HttpResponder, more: Sequence[Header]) -> bool:
-        """Count a request, and reject it if it exceeds its user's rate."""
-        limits = self._tenants
-        if limits is None:
-            return False
-        rejection = limits.count_request(who.user)
-        if rejection is not None:
-            limits.reject(rejection, partial(self._fail, respond, more=more))
-        return rejection is not None
 
     def _propose(self, request_id: int, body: bytes, context: Context) -> None:
         host = self._host
@@ -367,6 +403,9 @@ class KeysHandler:
         if signed is not None:
             if type(outcome) is OldRevision:
                 signed.again()
+                return
+            if type(outcome) is CompareFailed and not signed.is_counted:
+                self._charge(respond, more, partial(self._fail, respond, outcome, more), signed.who)
                 return
             if type(outcome) is Event:
                 outcome = self._access.as_writer(signed.who, outcome)
@@ -438,12 +477,8 @@ class KeysHandler:
             self._fail(reading.respond, rejection, reading.more)
         elif self._users.enabled:
             path = reading.parsed.path
-            self._admit(reading, lambda who: self._access.check_read(who, path), self._show_user)
+            self._admit(reading, lambda who: self._access.check_read(who, path), self._show)
         else:
-            self._show(reading)
-
-    def _show_user(self, reading: Reading) -> None:
-        if not self._exceeds_rate(reading.who, reading.respond, reading.more):
             self._show(reading)
 
     def _show_in_turn(self, reading: Reading) -> Steps:

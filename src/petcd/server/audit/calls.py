@@ -14,7 +14,6 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from petcd.api.errors import INTERNAL, OK
-from petcd.server.audit.large_responses import outline
 from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditLog
 from petcd.transport.grpc_status import CANCELLED, status_message
@@ -23,6 +22,7 @@ from petcd.transport.router import UNARY, Method
 from petcd.wire.auth import AuthenticateRequest
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseRevokeRequest
+from petcd.wire.outlines import outline
 from petcd.wire.rpcs import CHANGES, RPCS, UNAUDITED
 from petcd.wire.watch import WatchRequest, WatchResponse
 

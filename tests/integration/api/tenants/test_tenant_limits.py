@@ -253,7 +253,9 @@ async def stream_ranges(server, token):
         connection.close()
 
 
-def test_a_user_over_the_rate_can_still_delete_and_root_is_exempt():
+@pytest.fixture(scope="module")
+def limited():
+    """A member on which alice may use every key, and send one request per second."""
     with petcd.Server(users={"root": "secret"}, user_rate_limits="*=1") as server:
         root = token_of(server, "root")
         everything = {"permType": "READWRITE", "key": "AA==", "range_end": "AA=="}
@@ -266,29 +268,86 @@ def test_a_user_over_the_rate_can_still_delete_and_root_is_exempt():
             assert (
                 http(server, "POST", f"/v3/auth/{path}", json.dumps(body).encode(), root)[0] == 200
             )
-        alice, key = token_of(server, "alice"), {"key": b64(b"a")}
-        responses = [txn(server, {"request_put": key}, alice) for _ in range(10)]
-        assert responses[0][0] == 200
-        assert any(
-            status == 429 and "limit of 1 requests per second" in text for status, text in responses
-        )
-        basic = {"authorization": f"Basic {b64(b'alice:secret')}"}
-        assert 429 in [http(server, "GET", "/v2/keys/a", None, basic)[0] for _ in range(5)]
-        delete, read_all = {"request_delete_range": key}, {**key, "range_end": "AA=="}
-        for request in (
-            gateway("kv/range", key),
-            gateway("kv/txn", {"success": [{"request_range": read_all}], "failure": [delete]}),
-            gateway("election/leader", {"name": key["key"]}),
-        ):
-            assert any(http(server, *request, alice)[0] == 429 for _ in range(50)), request
-        with pytest.raises(GrpcError, match="limit of 1 requests"):
-            asyncio.run(stream_ranges(server, alice["authorization"]))
-        conditional = gateway("kv/txn", {"success": [delete], "failure": [{"request_range": key}]})
-        for _ in range(10):
-            assert http(server, *conditional, alice)[0] == 200
-            assert http(server, "DELETE", "/v2/keys/a", None, basic)[0] == 404
-            assert txn(server, {"request_delete_range": key}, alice)[0] == 200
-            assert txn(server, {"request_put": key}, root)[0] == 200
+        yield server
+
+
+def test_a_user_over_the_rate_can_still_delete_and_root_is_exempt(limited):
+    server, root = limited, token_of(limited, "root")
+    alice, key = token_of(server, "alice"), {"key": b64(b"a")}
+    responses = [txn(server, {"request_put": key}, alice) for _ in range(10)]
+    assert responses[0][0] == 200
+    assert any(
+        status == 429 and "limit of 1 requests per second" in text for status, text in responses
+    )
+    assert 429 in [http(server, "GET", "/v2/keys/a", None, BASIC)[0] for _ in range(5)]
+    delete, read_all = {"request_delete_range": key}, {**key, "range_end": "AA=="}
+    for request in (
+        gateway("kv/range", key),
+        gateway("kv/txn", {"success": [{"request_range": read_all}], "failure": [delete]}),
+        gateway("election/leader", {"name": key["key"]}),
+    ):
+        assert any(http(server, *request, alice)[0] == 429 for _ in range(50)), request
+    with pytest.raises(GrpcError, match="limit of 1 requests"):
+        asyncio.run(stream_ranges(server, alice["authorization"]))
+    conditional = gateway("kv/txn", {"success": [delete], "failure": [{"request_range": key}]})
+    for _ in range(10):
+        assert http(server, *conditional, alice)[0] == 200
+        assert http(server, "DELETE", "/v2/keys/a", None, BASIC)[0] == 404
+        assert txn(server, {"request_delete_range": key}, alice)[0] == 200
+        assert txn(server, {"request_put": key}, root)[0] == 200
+
+
+KEY = {"key": b64(b"/k")}
+READ, DELETE = {"request_range": KEY}, {"request_delete_range": KEY}
+NEVER = [{**KEY, "target": "VALUE", "value": b64(b"other")}]
+READ_ON_FAILURE = {"compare": NEVER, "success": [DELETE], "failure": [READ]}
+EMPTY_RANGE = {"request_delete_range": {**KEY, "range_end": b64(b"/a")}}
+BASIC = {"authorization": f"Basic {b64(b'alice:secret')}"}
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body"),
+    [
+        ("POST", "/v3/kv/txn", READ_ON_FAILURE),
+        ("POST", "/v3/kv/txn", {"success": [READ], "failure": [DELETE]}),
+        ("POST", "/v3/kv/txn", {"success": [{"request_txn": READ_ON_FAILURE}]}),
+        ("POST", "/v3/kv/txn", {"success": [{"request_txn": {**READ_ON_FAILURE, "failure": []}}]}),
+        ("POST", "/v3/kv/txn", {"success": [EMPTY_RANGE, READ]}),
+        ("POST", "/v3/lock/lock", {"name": b64(b"lock"), "lease": 404}),
+        ("POST", "/v3/election/campaign", {"name": b64(b"lock"), "lease": 404}),
+        ("DELETE", "/v3/keys?key=/k", None),
+        ("DELETE", "/v2/keys/k?prevValue=other", None),
+        ("PUT", "/v2/keys/k?refresh=true&ttl=600&prevIndex=1", None),
+        ("PUT", "/v2/keys/k?refresh=true&ttl=600&prevExist=false", None),
+        ("POST", "/v2/keys/queue?refresh=true&ttl=600", None),
+        ("GET", "/v2/keys/k?wait=true&quorum=true", None),
+    ],
+)
+def test_a_request_that_frees_nothing_counts_whichever_branch_ran(limited, method, path, body):
+    root = token_of(limited, "root")
+    assert txn(limited, {"request_put": KEY}, root)[0] == 200
+    headers = (
+        BASIC if path.startswith("/v2/") else {**token_of(limited, "alice"), "if-match": '"1"'}
+    )
+    data = None if body is None else json.dumps(body).encode()
+    assert any(http(limited, method, path, data, headers)[0] == 429 for _ in range(50))
+    assert KEY["key"] in txn(limited, READ, root)[1]
+
+
+def test_a_conditional_delete_that_deletes_is_not_counted(limited, monkeypatch):
+    alice, root, counted = token_of(limited, "alice"), token_of(limited, "root"), []
+    monkeypatch.setattr(TenantLimits, "count_request", lambda limits, user: counted.append(user))
+    on_failure = {"compare": NEVER, "success": [READ], "failure": [DELETE]}
+    for request, headers in (
+        (gateway("kv/txn", on_failure), alice),
+        (gateway("kv/txn", {"success": [{"request_txn": on_failure}]}), alice),
+        (("DELETE", "/v2/keys/k?prevValue=1", None), BASIC),
+        (("PUT", "/v2/keys/k?refresh=true&ttl=600", None), BASIC),
+    ):
+        assert txn(limited, {"request_put": {**KEY, "value": b64(b"1")}}, root)[0] == 200
+        assert http(limited, *request, headers)[0] == 200
+    assert "alice" not in counted
+    assert http(limited, "GET", "/v2/keys/k", None, BASIC)[0] == 200 and "alice" in counted
 
 
 @pytest.mark.parametrize("text", ["/a/", "/a/=0", "=5", "/a/=1GB", "/a/=1,/a/=2"])

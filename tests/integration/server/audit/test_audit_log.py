@@ -13,7 +13,6 @@ from petcd.client.errors import ClientError
 from petcd.server.audit import AuditLog
 from petcd.server.audit import lines as lines_module
 from petcd.server.audit import log as log_module
-from petcd.server.audit.large_responses import outline
 from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditFile
 from petcd.wire import auth as a
@@ -28,6 +27,7 @@ from petcd.wire.lease import (
     LeaseRevokeResponse,
 )
 from petcd.wire.maintenance import SnapshotRequest
+from petcd.wire.outlines import outline
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 SECRET = "s3cret"

@@ -1,7 +1,7 @@
 """Strips the key-value pairs from large write responses, which can be as large as the store.
 
-The audit log keeps the stripped response, which still shows the revision, which branch of a
-transaction ran, and how many keys were deleted.
+The stripped response still shows the revision, which branch of a transaction ran, and how many keys
+were deleted. The audit log and the tenant limits read it.
 """
 
 from collections import deque
@@ -77,6 +77,19 @@ def outline(name: str, parts: Sequence[bytes]) -> bytes:
     return _delete(read, read.size).encode() if name == "DeleteRange" else b""
 
 
+def deleted_keys(parts: Sequence[bytes]) -> int:
+    """Return how many keys a transaction deleted. `parts` are the chunks of its response."""
+    read = _Parts(parts)
+    pending, count = [_txn(read, read.size)], 0
+    while pending:
+        for op in pending.pop().responses:
+            if op.response_txn is not None:
+                pending.append(op.response_txn)
+            elif op.response_delete_range is not None:
+                count += op.response_delete_range.deleted
+    return count
+
+
 def _txn(read: _Parts, end: int) -> TxnResponse:
     found = TxnResponse()
     while read.at < end:
@@ -112,6 +125,6 @@ def _delete(read: _Parts, end: int) -> DeleteRangeResponse:
             found.header = ResponseHeader.decode(read.take())
         elif field == 2:
             found.deleted = read.number()
-        else:
-            read.skip(read.end() - read.at)
+        else:  # members encode the previous key-value pairs last
+            read.skip(end - read.at)
     return found
