@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from petcd.base.go_text.units import SECOND
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
@@ -82,7 +83,7 @@ class _Warnings:
 
     def warn(self, message: str, **fields: object) -> None:
         details = ", ".join(f"{name}: {value}" for name, value in fields.items())
-        self._console.error_line(f"{message} ({details})" if details else message)
+        self._console.error_line(escaped(f"{message} ({details})" if details else message))
 
 
 def _serve(server: NameServer, zones: str, console: Console) -> None:

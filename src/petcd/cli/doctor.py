@@ -22,6 +22,7 @@ from petcd.api.doctor.client_source import ClientSource, Timeouts
 from petcd.api.doctor.examination import examine
 from petcd.api.doctor.survey import HEALTHY
 from petcd.base.go_text.units import SECOND, format_size
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.exits import CommandError, Ended
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
@@ -58,7 +59,7 @@ def run(session: Session) -> None:
         if error.message in STALE_TOKEN:
             advice = "Authentication is enabled: pass --user, or a client certificate of a user"
         text = f"cannot check the cluster: {error.message}. {advice}"
-        raise CommandError(EXIT_CODES[CRITICAL], _printable(text)) from None
+        raise CommandError(EXIT_CODES[CRITICAL], escaped(text)) from None
     except CommandError as error:
         raise CommandError(EXIT_CODES[CRITICAL], str(error)) from None
     for line in [json.dumps(_described(report))] if output == "json" else _lines(report):
@@ -149,11 +150,6 @@ def _role(member: MemberHealth) -> str:
     return "leader" if member.is_leader else "learner" if member.is_learner else "voter"
 
 
-def _printable(text: str) -> str:
-    """Escape control characters, so that a member's name or error cannot control the terminal."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
-
-
 def _lines(report: DoctorResponse) -> Iterator[str]:
     yield from _member_table(report.members)
     yield ""
@@ -192,12 +188,12 @@ def _member_table(members: list[MemberHealth]) -> Iterator[str]:
         etcd = member.etcd_version and f"etcd {member.etcd_version}"
         rows.append(
             (
-                _printable(member.name),
+                escaped(member.name),
                 f"{member.ID:x}" if member.ID else "",
                 _role(member),
                 member.health.replace("_", " "),
                 str(member.lag) if member.lag >= 0 else "",
-                _printable(f"petcd {member.petcd_version}" if member.petcd_version else etcd),
+                escaped(f"petcd {member.petcd_version}" if member.petcd_version else etcd),
                 format_size(member.db_bytes) if member.db_bytes else "",
                 f"{member.sync_us / 1000:.1f}ms" if member.sync_us else "",
                 f"{member.backup.age_ms / 1000:.1f}s" if member.backup else "",
@@ -218,7 +214,7 @@ def _wrapped(label: str, text: str) -> str:
         break_long_words=False,
         break_on_hyphens=False,
     )
-    return wrapper.fill(_printable(text))
+    return wrapper.fill(escaped(text))
 
 
 def _counted(count: int, noun: str) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import aclosing
 
 from petcd.base.go_text.units import format_size
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
@@ -111,8 +112,8 @@ def _print_members(session: Session, survey: Survey) -> None:
         role = "leader" if each.status.leader == each.member.ID else "follower"
         program = "petcd" if each.is_petcd else f"etcd {each.status.version}"
         session.console.line(
-            f"  {each.name}  {each.member.ID:016x}  {each.url}  {program}  "
-            f"{format_size(each.status.dbSize)}  {'learner' if each.member.isLearner else role}"
+            escaped(f"  {each.name}  {each.member.ID:016x}  {each.url}  {program}  ")
+            + f"{format_size(each.status.dbSize)}  {'learner' if each.member.isLearner else role}"
         )
 
 
@@ -129,14 +130,14 @@ def _print_steps(session: Session, title: str, listed: Iterable[Step]) -> None:
     for number, step in enumerate(listed, 1):
         _print_wrapped(session, f"{number:>3}. ", step.text)
         for command in step.commands:
-            session.console.line(f"       $ {command}")
+            session.console.line(f"       $ {escaped(command)}")
 
 
 def _print_wrapped(session: Session, label: str, text: str) -> None:
     wrapper = textwrap.TextWrapper(
         WIDTH, label, " " * len(label), break_long_words=False, break_on_hyphens=False
     )
-    session.console.line(wrapper.fill(text))
+    session.console.line(wrapper.fill(escaped(text)))
 
 
 CHECK = Command(

@@ -2,11 +2,16 @@
 
 Output to stdout is buffered. The buffer is flushed before a line is written to stderr, so that
 lines appear in the order in which they were written.
+
+In a line, `str` is text for a person, and its control characters are escaped, because the text may
+contain names and errors from other users and hosts. `bytes` is stored data, which scripts read, and
+is written unchanged.
 """
 
 from __future__ import annotations
 
 from petcd.base.go_text.json_strings import replace_surrogates
+from petcd.base.terminal_text import escaped_lines
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -29,7 +34,7 @@ class Console:
 
     def line(self, *parts: str | bytes | int) -> None:
         """Write a line to stdout, with the parts separated by spaces."""
-        self._out.write(b" ".join([encoded(part) for part in parts]) + b"\n")
+        self._out.write(b" ".join([_shown(part) for part in parts]) + b"\n")
 
     def error_line(self, text: str) -> None:
         """Flush stdout, then write a line to stderr. The passwords of URLs are masked."""
@@ -38,7 +43,7 @@ class Console:
 
             text = redact_urls(text)
         self._out.flush()
-        self._err.write(encoded(text) + b"\n")
+        self._err.write(_shown(text) + b"\n")
         self._err.flush()
 
     def write_error(self, data: bytes) -> None:
@@ -49,6 +54,10 @@ class Console:
     def flush(self) -> None:
         """Flush stdout."""
         self._out.flush()
+
+
+def _shown(part: str | bytes | int) -> bytes:
+    return encoded(escaped_lines(part) if isinstance(part, str) else part)
 
 
 def encoded(part: str | bytes | int) -> bytes:

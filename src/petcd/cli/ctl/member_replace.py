@@ -18,6 +18,7 @@ import time
 from contextlib import closing
 from typing import TypeVar
 
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.endpoint import probe_all
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.member import id_argument, member_list, print_environment
@@ -68,7 +69,8 @@ def _replace(session: Session, old: Member, moves: list[tuple[str, str]]) -> Non
     write_line = session.console.line
     if session.flags.boolean("dry-run"):
         write_line(
-            f"would remove member {member_id:x} and re-add {old.name} {','.join(old.peerURLs)}"
+            f"would remove member {member_id:x} and re-add {escaped(old.name)} "
+            f"{','.join(old.peerURLs)}"
         )
         for source, target in moves:
             write_line(f"would move {source} to {target}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from petcd.base.go_text.quoting import quote
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.framework.commands import Command
@@ -24,13 +25,13 @@ def run_list(session: Session) -> None:
     with plain_errors("Failed to get leader:  "):
         leader = members.member_leader(cluster, until)
     for member in found:
-        peer_urls = ",".join(member.peer_urls)
+        peer_urls = escaped(",".join(member.peer_urls))
         if not member.name:
             session.console.line(f"{member.id}[unstarted]: peerURLs={peer_urls}")
             continue
         session.console.line(
-            f"{member.id}: name={member.name} peerURLs={peer_urls} "
-            f"clientURLs={','.join(member.client_urls)} "
+            f"{member.id}: name={escaped(member.name)} peerURLs={peer_urls} "
+            f"clientURLs={escaped(','.join(member.client_urls))} "
             f"isLeader={'true' if member.id == leader.id else 'false'}"
         )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from petcd.cli.ctl.console import Console
+from petcd.cli.ctl.console import Console, encoded
 from petcd.client.v2.keys import Event
 
 
@@ -11,12 +11,12 @@ def show_event(console: Console, event: Event, output: str) -> None:
 
     If the format is unknown, print an error to stderr instead, without failing the command.
     """
-    previous = "" if event.previous is None else event.previous.value
+    previous = b"" if event.previous is None else encoded(event.previous.value)
     if output == "simple":
         if event.action == "delete":
             console.line("PrevNode.Value:", previous)
         else:
-            console.line(event.node.value)
+            console.line(encoded(event.node.value))
     elif output == "extended":
         console.line("Key:", event.node.key)
         console.line("Created-Index:", event.node.created_index)
@@ -27,8 +27,8 @@ def show_event(console: Console, event: Event, output: str) -> None:
         console.line("Index:", event.index)
         if event.action != "delete":
             console.line()
-            console.line(event.node.value)
+            console.line(encoded(event.node.value))
     elif output == "json":
-        console.line(event.json())
+        console.line(encoded(event.json()))
     else:
         console.error_line(f"Unsupported output format: {output}")

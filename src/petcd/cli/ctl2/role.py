@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.framework.commands import Command
@@ -47,7 +48,7 @@ def run_list(session: Session) -> None:
     session.check_no_arguments()
     with plain_errors():
         for name in session.auth().roles():
-            session.console.line(name)
+            session.console.line(escaped(name))
 
 
 def run_remove(session: Session) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.framework.commands import Command
@@ -25,14 +26,14 @@ def run_get(session: Session) -> None:
         roles = session.auth().roles_of(name)
     session.console.line(f"User: {name}")
     # etcd's etcdctl prints one extra space per role before the list of roles. Match that output.
-    session.console.line(f"Roles: {' ' * len(roles)}{' '.join(roles)}")
+    session.console.line(f"Roles: {' ' * len(roles)}{escaped(' '.join(roles))}")
 
 
 def run_list(session: Session) -> None:
     session.check_no_arguments()
     with plain_errors():
         for name in session.auth().users():
-            session.console.line(name)
+            session.console.line(escaped(name))
 
 
 def run_remove(session: Session) -> None:

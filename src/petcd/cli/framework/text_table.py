@@ -13,13 +13,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from petcd.base.terminal_text import escaped_lines
+
 WRAP_COLUMNS = 30
 """Cells longer than this are wrapped at word boundaries."""
 
 
 def render(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Return the table as text that ends with a newline."""
-    wrapped = [[wrap(cell) for cell in row] for row in rows]
+    wrapped = [[wrap(escaped_lines(cell)) for cell in row] for row in rows]
     widths = [
         max([len(title), *[_width(row[column]) for row in wrapped]])
         for column, title in enumerate(header)

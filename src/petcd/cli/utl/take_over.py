@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from petcd.base.go_text.units import format_size
 from petcd.base.guards import LENIENT
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
@@ -136,7 +137,7 @@ def _progress(session: Session) -> Callable[[int], None]:
 def _print_plan(session: Session, done: Plan, data_dir: str, tls_lines: list[str]) -> None:
     about = describe_plan(done, data_dir)
     member, kept = os.path.join(data_dir, "member"), about["kept"]
-    names = ", ".join(about["members"])
+    names = escaped(", ".join(about["members"]))
     for name, text in (
         ("member", f"{about['member_id']} of cluster {about['cluster_id']}, with {names}"),
         ("version", f"{about['cluster_version']} (of the cluster)"),

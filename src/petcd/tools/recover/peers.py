@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 
+from petcd.base.terminal_text import escaped
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.server.peers.log_position import LOG_POSITION_PATH
 from petcd.server.peers.rafthttp.remote_requests import parse_members
@@ -55,7 +56,7 @@ class Peer:
 
 def name_of(member: MemberInfo) -> str:
     """Return the member's name, or its ID if the member has never started."""
-    return member.name or format_id(member.id)
+    return escaped(member.name) or format_id(member.id)
 
 
 async def query_peers(

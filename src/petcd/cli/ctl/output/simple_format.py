@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.output import rows
 from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
 from petcd.wire.kv import EventType, KeyValue
@@ -177,16 +178,16 @@ class SimplePrinter(Printer):
 
     def user_get(self, name: str, response: AuthUserGetResponse) -> None:
         self.console.line(f"User: {name}")
-        self.console.line(" ".join(["Roles:", *response.roles]))
+        self.console.line(escaped(" ".join(["Roles:", *response.roles])))
 
     def user_list(self, response: AuthUserListResponse) -> None:
         for name in response.users:
-            self.console.line(name)
+            self.console.line(escaped(name))
 
     def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
         from petcd.wire.auth import PermissionType
 
-        self.console.line(f"Role {name}")
+        self.console.line(f"Role {escaped(name)}")
         for title, kind in (("Read", PermissionType.READ), ("Write", PermissionType.WRITE)):
             self.console.line(f"KV {title}:")
             for permission in response.perm:
@@ -195,11 +196,11 @@ class SimplePrinter(Printer):
 
     def role_list(self, response: AuthRoleListResponse) -> None:
         for name in response.roles:
-            self.console.line(name)
+            self.console.line(escaped(name))
 
     def _rows(self, lines: Sequence[Sequence[str]]) -> None:
         for line in lines:
-            self.console.line(", ".join(line))
+            self.console.line(escaped(", ".join(line)))
 
 
 def event_type(kind: int) -> str:
