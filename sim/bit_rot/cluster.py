@@ -1,7 +1,8 @@
 """Three real members with peer TLS. Each seed corrupts one database until its member repairs it.
 
-Odd seeds choose the leader. Every response must match a model, and in the end all members must have
-the same hash. The campaign restarts a member only if LMDB crashed it, as a supervisor would. A seed
+Odd seeds choose the leader. In every third seed another member is down until the repair, so the
+donor has no quorum. Every response must match a model, and in the end all members must have the
+same hash. The campaign restarts a member only if LMDB crashed it, as a supervisor would. A seed
 fixes the choices, but the page layout also depends on the timing of commits.
 """
 
@@ -30,6 +31,7 @@ class _Campaign:
         self._cluster = cluster
         self._model: dict[bytes, bytes] = {}
         self._crashes = 0
+        self._down: Server | None = None
         self._until_s = 0.0
 
     async def run(self, seed: int) -> str:
@@ -40,6 +42,9 @@ class _Campaign:
         victim = await (cluster.leader() if seed % 2 else cluster.follower())
         snap = victim.folder / "data/member/snap"
         # Corruption of a free page or of unused space has no effect, so it is repeated.
+        if is_degraded := seed % 3 == 0:
+            self._down = random.choice([each for each in cluster.members if each is not victim])
+            self._down.stop()
         while not (kept := list(snap.glob("db.damaged-*"))):
             if is_stopped:
                 victim.stop()
@@ -50,10 +55,17 @@ class _Campaign:
             await asyncio.sleep(SCRUB_S)
             await self._write(random, 1)
             await self._check_values()
+        if self._down is not None:
+            self._down.spawn()
+            self._down = None
         await self._check_hashes()
         kept[0].unlink()
         role, state = "leader" if seed % 2 else "follower", "stopped" if is_stopped else "running"
-        return f"{state} {role}: repaired" + (" after a crash in LMDB" if self._crashes else "")
+        outcome = f"{state} {role}: repaired" + (" without a quorum" if is_degraded else "")
+        return outcome + (" after a crash in LMDB" if self._crashes else "")
+
+    def _up(self) -> list[Server]:
+        return [member for member in self._cluster.members if member is not self._down]
 
     async def _call(self, member: Server, path: str, body: bytes) -> bytes:
         while True:
@@ -72,11 +84,11 @@ class _Campaign:
         for _ in range(count):
             key = b"/key/%d" % len(self._model)
             value = self._model[key] = random.randbytes(random.choice((20, 300, 900, 5000)))
-            member = random.choice(self._cluster.members)
+            member = random.choice(self._up())
             await self._call(member, PUT, PutRequest(key=key, value=value).encode())
 
     async def _check_values(self) -> None:
-        for member in self._cluster.members:
+        for member in self._up():
             kvs = RangeResponse.decode(await self._call(member, RANGE, _LIST)).kvs
             assert {kv.key: kv.value for kv in kvs} == self._model, f"wrong data: {member.name}"
 

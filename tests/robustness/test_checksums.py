@@ -64,7 +64,7 @@ def server() -> Iterator[Server]:
         yield server
 
 
-@pytest.mark.parametrize("flags", ["--seeds 40", "--cluster --seeds 1"])
+@pytest.mark.parametrize("flags", ["--seeds 40", "--cluster --first-seed 9 --seeds 1"])
 def test_a_short_bit_rot_campaign_passes(flags: str) -> None:
     done = run("sim.bit_rot", *flags.split())
     assert done.returncode == 0, done

@@ -61,6 +61,8 @@ EXTENDED = {
         "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
         "conformance/test_article.py::test_on_three_members[flags",
         "robustness/test_colliding_ids.py",
+        "robustness/test_repair_with_older_release.py::test_a_mixed_cluster_repairs_or_says_why_it"
+        "_cannot[http]",
         "robustness/test_migration.py::test_petcd_takes_over_killed_members_and_exchanges_snapshot"
         "_files[3.6",
     ),

@@ -15,6 +15,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.member_state import MemberState
+from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls
 from petcd.server.process.host_process import Data
 from petcd.server.process.loop_and_clocks import WalWorker
@@ -48,7 +49,7 @@ class DataInMemory:
         self._disk = disk
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState, listen: Listen
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Bootstrap a new member on the first start, or recover from the WAL on a restart."""
         config, disk = self._config, self._disk
@@ -134,10 +135,10 @@ class DelayedData:
         return self._data.snap_path
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState, listen: Listen
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Open the wrapped `Data`, and wrap its WAL in a `DelayedWal`."""
-        config, opened, hosts = await self._data.open(tls, progress, state)
+        config, opened, hosts = await self._data.open(tls, progress, state, listen)
         return config, replace(opened, wal=DelayedWal(opened.wal, self.delay)), hosts
 
     def close(self) -> None:

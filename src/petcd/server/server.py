@@ -54,6 +54,7 @@ from petcd.server.observability.member_facts import OwnFacts
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_port import PeerPort
+from petcd.server.peers.peer_sockets import PeerSockets
 from petcd.server.process.certificates import check_own_certificates, peer_tls_for, tls_for
 from petcd.server.process.host_process import HostProcess, OwnProcess
 from petcd.server.process.listen_sockets import ClientPort, Sockets, address_of
@@ -123,7 +124,7 @@ class Server:
         process = self._process
         self._connections_max = min(TransportLimits().max_connections, process.connections_max())
         sockets = self._sockets.bind_client_ports(config.listen_client_urls)
-        peer_sockets = self._sockets.bind(config.listen_peer_urls)
+        peer_sockets = PeerSockets(self._sockets, config)
         http_sockets = self._sockets.bind_client_ports(config.listen_client_http_urls)
         metrics_sockets = self._sockets.bind(config.listen_metrics_urls)
         self._tls, self._peer_tls = tls_for(config, log), peer_tls_for(config, log)
@@ -136,7 +137,10 @@ class Server:
         scheduler = Scheduler(timed_loop, time.perf_counter)
         await self._listen(scheduler, sockets, http_sockets)
         await self._listen_for_metrics(scheduler, metrics_sockets)
-        config, opened, hosts = await process.data.open(self._peer_tls, progress, self._state)
+        listen = partial(peer_sockets.serving, self._peer_tls.port)
+        config, opened, hosts = await process.data.open(
+            self._peer_tls, progress, self._state, listen
+        )
         self.config = config
         process.loaded()
         self.removed: asyncio.Future[None] = loop.create_future()
@@ -178,7 +182,7 @@ class Server:
         self._doctor = Doctor(engine.runtime, facts, port, calls)
         self._checks.append(self._doctor)
         port.connect(engine, self._removed)
-        await port.start(peer_sockets)
+        await port.start(peer_sockets.bound)
         self._start_backup(engine, environment)
         await self._run_until_ready(engine, port, hosts)
         services = self._services = self._client_services(engine, port, calls)

@@ -22,6 +22,7 @@ from petcd.core.member.apply import ALARM, PUT
 from petcd.core.member.meta import load_applied
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
+from petcd.server.integrity.intact_rows import timeline_in
 from petcd.server.start.opening import wal_start
 from petcd.storage.backup.records import ORIGIN_KEY, Mark, Origin
 from petcd.storage.backup.timeline_names import member_stem
@@ -29,6 +30,7 @@ from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.datadir import RECOVERING, DataDir
 from petcd.storage.errors import DataDirUnusable
 from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.memory import MemoryBackend
 from petcd.storage.wal.log import Wal
 from petcd.tools.recover import peers
 from petcd.tools.recover.survivor import REVISION_BUMP
@@ -369,5 +371,7 @@ def test_a_frozen_member_is_not_assumed_lost(scheme, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         member = MemberInfo(2, (f"{scheme}://127.0.0.1:{frozen.getsockname()[1]}",))
         tls = ClientTls(TlsSettings(), print, verify=False)
-        [peer] = asyncio.run(peers.query_peers([member], local_id=1, cluster_id=3, tls=tls))
+        timeline = timeline_in(MemoryBackend(), cluster_id=3, member_id=1)
+        query = peers.query_peers([member], local_id=1, cluster_id=3, timeline=timeline, tls=tls)
+        [peer] = asyncio.run(query)
     assert peer.state is peers.State.UNKNOWN and "accepts connections" in peer.problem

@@ -75,6 +75,7 @@ _SURVIVOR = re.compile(r"(.+?) *= *([0-9]{1,20})/([0-9]{1,20})")
 _STATES = {
     State.UNREACHABLE: "unreachable, assumed lost",
     State.RUNNING: "running",
+    State.REPAIRING: "waiting to repair its database",
     State.STOPPED: "stopped",
     State.UNKNOWN: "unknown",
 }
@@ -145,9 +146,14 @@ def _member_config(session: Session) -> ServerConfig:
 
 def _query(config: ServerConfig, survivor: Survivor) -> list[Peer]:
     tls = ClientTls(config.peer_client_tls, lambda fault: None, verify=not config.peer_auto_tls)
-    cluster_id = survivor.member.membership.cluster_id
     return asyncio.run(
-        query_peers(survivor.others, local_id=survivor.local.id, cluster_id=cluster_id, tls=tls)
+        query_peers(
+            survivor.others,
+            local_id=survivor.local.id,
+            cluster_id=survivor.member.membership.cluster_id,
+            timeline=survivor.member.applier.timeline,
+            tls=tls,
+        )
     )
 
 

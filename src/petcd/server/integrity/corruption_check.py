@@ -31,7 +31,7 @@ from petcd.core.mvcc.hashing import HashKV
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.repair import HASH_TIMEOUT_S
+from petcd.server.start.repair_donors import HASH_TIMEOUT_S
 from petcd.storage.errors import BackendCorrupt, StorageError
 from petcd.transport.http1.client import HttpClient
 from petcd.wire.codec import DecodeError

@@ -9,12 +9,12 @@ take the wrong branch on incomplete data.
 import os
 from collections.abc import Iterator
 from contextlib import closing, suppress
-from typing import Final, NamedTuple
+from typing import Final
 
 from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.base.steps import take_rows
-from petcd.core.cluster import MemberInfo
-from petcd.core.member.meta import CONSISTENT_INDEX, META
+from petcd.core.member.meta import META
+from petcd.server.integrity.intact_rows import applied_index_in
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import BUCKETS, KEY
 from petcd.storage.datadir import stopped_member
@@ -27,21 +27,6 @@ from petcd.wire.varint import read_varint
 # Limits that keep an error message on one readable line.
 LOSSES_SHOWN_MAX: Final = 10
 NAME_BYTES_MAX: Final = 200
-
-
-class Hints(NamedTuple):
-    """The intact rows that a repair needs. `applied_index` is 0 if unknown."""
-
-    members: list[MemberInfo]
-    applied_index: int
-
-
-def read_hints(path: str) -> Hints:
-    """Return whatever the database at `path` still says about its cluster and its position."""
-    with suppress(BackendCorrupt, OSError, ValueError), closing(CorruptFile(path)) as file:
-        members = [MemberInfo.from_json(value) for _, value in file.rows(file.remains(b"members"))]
-        return Hints(members, _applied_index(file))
-    return Hints([], 0)
 
 
 def with_losses(error: BackendCorrupt) -> BackendCorrupt:
@@ -70,11 +55,7 @@ def salvage(data_dir: str, wal_dir: str, path: str) -> list[str]:
             ((each.bucket, _exported(file, each)) for each in buckets), path, replace=False
         )
         losses = [text for each in buckets for text in _losses(each)]
-        return losses + _unapplied(directory.wal_path, _applied_index(file))
-
-
-def _applied_index(file: CorruptFile) -> int:
-    return int.from_bytes(dict(file.rows(file.remains(META))).get(CONSISTENT_INDEX, b""), "big")
+        return losses + _unapplied(directory.wal_path, applied_index_in(file))
 
 
 def _unapplied(wal_dir: str, applied_index: int) -> list[str]:

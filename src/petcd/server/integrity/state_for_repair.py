@@ -1,27 +1,57 @@
 """`GET /members/state` on the peer port: sends the database to a member with a corrupt database.
 
-    leadership confirmed --> bbolt file, as for `snapshot save` --> followed by its SHA-256
+    caller confirmed --> bbolt file, as for `snapshot save` --> its SHA-256 --> this member's term
 
-Only cluster members may download the database. The request headers must contain the cluster ID and
-the requester's member ID, and the Host header must match one of this member's peer URLs. The Host
-check also blocks DNS rebinding attacks from browsers.
+Only a member gets the database. Unless the peer port requires client certificates, this member
+sends the request's nonce to the registered peer URL of the member that the request names, and
+continues only if that member confirms the nonce. Until then a caller causes no export, and delays
+no other caller. `state_download` describes the protocol.
 
-Only the leader responds, after a quorum has confirmed its leadership. The file therefore reflects
-every committed entry, including entries whose quorum counted the requester, which may since have
-lost them. The leader serves one requester at a time, so that corruption caused by a petcd bug is
-not copied to all members simultaneously.
+petcd 0.3.0 and earlier send no nonce, and get the database only if the peer port requires client
+certificates. They also take no term from the donor, so only a confirmed leader serves them: the
+last entry that such a leader has applied is of its current term.
 
-`server.start.repair` decides whether the requesting member may use the file.
+One transfer runs at a time, and each transfer is logged. `server.start.repair` decides whether the
+requesting member may use the file.
 """
 
-from urllib.parse import urlsplit
+from collections.abc import Callable
+from functools import partial
+from typing import Final
 
 from petcd.api.export_reader import ExportReader
 from petcd.api.service_host import Export, Host
 from petcd.core.cluster import format_id
-from petcd.server.peers.rafthttp.http_errors import send_error, send_method_not_allowed
+from petcd.core.member import Member
+from petcd.core.raft.types import EntryType
+from petcd.server.integrity.state_download import (
+    CALLBACK_PATH,
+    COMMIT,
+    ENTRY,
+    NONCE,
+    REMOVED_STATUS,
+    TERM_BYTES,
+    callback_body,
+    fingerprint,
+)
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.network import PeerCalls
+from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID, parse_member_id
 from petcd.transport.http import Header, HttpRequest, HttpResponder
+
+# Shorter than the time that the repairing member waits for the response headers.
+CALLBACK_TIMEOUT_S: Final = 30.0
+# How many entries are searched for one with a request. Each election adds one empty entry.
+ENTRIES_SEARCHED_MAX: Final = 100
+_UNCONFIRMED: Final = (
+    "the member did not confirm this request at its registered peer URL; check that it listens "
+    "there, or run `etcdctl member update`"
+)
+_NO_NONCE: Final = (
+    "without --peer-trusted-ca-file, only a member that confirms its request may fetch the state, "
+    "which petcd 0.3.0 and earlier cannot do; upgrade the corrupt member to repair it"
+)
 
 
 class StateForRepair:
@@ -30,93 +60,121 @@ class StateForRepair:
     All methods run on the event loop thread.
     """
 
-    def __init__(self, host: Host) -> None:
+    def __init__(
+        self, host: Host, calls: PeerCalls, log: LogLines, *, authenticates_peers: bool
+    ) -> None:
+        """`authenticates_peers` is whether every caller has presented a trusted certificate."""
         self._host = host
-        cluster_id = format_id(host.member.membership.cluster_id).encode()
-        self._headers: list[Header] = [
-            (b"x-etcd-cluster-id", cluster_id),
-            (b"content-type", b"application/octet-stream"),
-        ]
+        self._calls = calls
+        self._log = log
+        self._authenticates_peers = authenticates_peers
+        self._cluster: Header = (CLUSTER_ID, format_id(host.member.membership.cluster_id).encode())
         self._sending: _Sending | None = None
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Handle one request."""
-        if request.method != "GET":
-            send_method_not_allowed(respond, "GET")
-        elif not self._is_for_member(request):
-            send_error(respond, 403, "only cluster members may fetch the state", self._headers[:1])
-        elif not self._host.member.is_leader:
-            send_error(respond, 503, "not the leader", self._headers[:1])
-        elif self._sending is not None and not self._sending.ended:
-            send_error(respond, 503, "another member is being repaired", self._headers[:1])
-        else:
-            self._sending = _Sending(self._host, respond, self._headers)
-            self._host.read(self._sending.confirmed, None)
+        """Handle one GET request."""
+        member, nonce = self._host.member, request.header(NONCE)
+        sender = parse_member_id((request.header(b"x-server-from") or b"").decode("latin-1")) or 0
+        fields = {"remote_peer_id": format_id(sender), "remote_addr": request.peer}
+        names_cluster = request.header(CLUSTER_ID) == self._cluster[1]
 
-    def _is_for_member(self, request: HttpRequest) -> bool:
-        membership = self._host.member.membership
-        sender = parse_member_id((request.header(b"x-server-from") or b"").decode("latin-1"))
-        host = (request.header(b"host") or b"").decode("latin-1")
-        return (
-            request.header(CLUSTER_ID) == self._headers[0][1]
-            and sender is not None
-            and membership.get(sender) is not None
-            and membership.local is not None
-            and host in [urlsplit(url).netloc for url in membership.local.peer_urls]
-        )
+        def deny(status: int, why: str) -> None:
+            self._log.warn("denied a request for the database", error=why, **fields)
+            send_error(respond, status, why, [self._cluster])
+
+        def called_back(status: int, body: bytes) -> None:
+            if status == 204 and member.membership.get(sender) is not None:
+                self._send(request, respond, fields)
+            else:
+                deny(403, _UNCONFIRMED)
+
+        def leader_confirmed(context: None, refusal: object) -> None:
+            if refusal is None:
+                self._send(request, respond, fields)
+            else:
+                send_error(respond, 503, str(refusal), [self._cluster])
+
+        if names_cluster and member.membership.is_removed(sender):
+            deny(REMOVED_STATUS, "this member was removed from the cluster")
+        elif not names_cluster or member.membership.get(sender) is None:
+            deny(403, "only cluster members may fetch the state")
+        elif nonce is not None and self._authenticates_peers:
+            self._send(request, respond, fields)
+        elif nonce is not None:
+            body = callback_body(member.id, nonce)
+            self._calls.ask(sender, CALLBACK_PATH, body, CALLBACK_TIMEOUT_S, called_back)
+        elif not self._authenticates_peers:
+            deny(403, _NO_NONCE)
+        elif member.is_leader:
+            self._host.read(leader_confirmed, None)
+        else:
+            send_error(respond, 503, "not the leader", [self._cluster])
+
+    def _send(self, request: HttpRequest, respond: HttpResponder, fields: dict[str, str]) -> None:
+        """Start the transfer to a caller that is known to be a member."""
+        if respond.closed:
+            return
+        if self._sending is not None and not self._sending.ended:
+            send_error(respond, 503, "another member is being repaired", [self._cluster])
+            return
+        headers = [self._cluster, (b"content-type", b"application/octet-stream")]
+        sends_term = request.header(NONCE) is not None
+        if sends_term:
+            commit = request.header(COMMIT) or b""
+            index = int(commit) if commit.isdigit() and len(commit) <= 20 else 0
+            headers.append((ENTRY, _committed_entry(self._host.member, index)))
+        self._log.info("sending the database to a corrupt member", **fields)
+        # Send the headers before the export, because writing a large database to a snapshot file
+        # takes minutes and the requester would time out.
+        respond.start(200, headers)
+        self._sending = _Sending(self._host, respond, partial(self._report, fields), sends_term)
+        self._sending.start()
+
+    def _report(self, fields: dict[str, str], error: str) -> None:
+        if error:
+            self._log.warn("failed to send the database to a corrupt member", error=error, **fields)
+        else:
+            self._log.info("sent the database to a corrupt member", **fields)
+
+
+def _committed_entry(member: Member, index_max: int) -> bytes:
+    """Return the fingerprint of the last committed request up to `index_max`, or b"none".
+
+    Two histories can have equal bootstrap entries (term 1) and empty entries, but no equal request.
+    """
+    log = member.node.raft.log
+    last = min(index_max, member.applied_index)
+    for index in range(last, max(log.first_index() - 1, last - ENTRIES_SEARCHED_MAX), -1):
+        (entry,) = log.slice(index, index + 1, 0)
+        if entry.type == EntryType.NORMAL and entry.data and entry.term > 1:
+            return fingerprint(entry)
+    return b"none"
 
 
 class _Sending:
     """One download of this member's database by a peer.
 
-    Only one download may run at a time. `ended` becomes True once this download has released its
-    resources, and the next one may then start.
+    `ended` becomes True once this download has released its resources, and the next one may then
+    start. `report` is called at that time, with the reason for a failure or with "".
     """
 
-    def __init__(self, host: Host, respond: HttpResponder, headers: list[Header]) -> None:
+    def __init__(
+        self, host: Host, respond: HttpResponder, report: Callable[[str], None], sends_term: bool
+    ) -> None:
         self._host = host
         self._respond = respond
-        self._headers = headers
+        self._report = report
+        self._sends_term = sends_term
         self._reader: ExportReader | None = None
-        self._making = False
-        self._has_left = False
         self.ended = False
-        respond.on_close = self._left
-        respond.on_drain = self._go
 
-    def confirmed(self, context: None, refusal: object) -> None:
-        """Start writing the database to a snapshot file, once a quorum has confirmed leadership.
-
-        If the confirmation failed, `refusal` is the error, and the requester gets a 503 response.
-        """
-        if refusal is not None:
-            self._refuse(refusal)
-        elif not self.ended:
-            # Send the headers before the export, because writing a large database to a snapshot
-            # file takes minutes and the requester would time out.
-            self._respond.start(200, self._headers)
-            self._making = True
-            self._host.maintenance.export(self._made, None)
-
-    def _refuse(self, why: object) -> None:
-        if not self.ended:
-            send_error(self._respond, 503, str(why), self._headers[:1])
-            self._end()
-
-    def _left(self) -> None:
-        """Handle a disconnect of the requesting member.
-
-        An export that is writing the snapshot file cannot be cancelled, so requests from other
-        members are rejected until the export finishes.
-        """
-        self._has_left = True
-        if not self._making:
-            self._end()
+    def start(self) -> None:
+        """Write the database to a snapshot file, and send the file."""
+        self._host.maintenance.export(self._made, None)
 
     def _made(self, context: None, outcome: Export | Exception) -> None:
-        self._making = False
         if isinstance(outcome, Exception):
-            self._cut()
+            self._cut(outcome)
             return
         reader = self._reader = ExportReader(
             self._host.maintenance,
@@ -124,26 +182,31 @@ class _Sending:
             queued_bytes=lambda: self._respond.queued_bytes,
             send=lambda data, left_bytes: self._respond.write(data),
             finish=self._finish,
-            fail=lambda error: self._cut(),
+            fail=self._cut,
         )
-        if self._has_left:
-            self._end()
+        # An export cannot be cancelled, so a disconnect during the export ends the download here.
+        if self._respond.closed:
+            self._left()
         else:
+            self._respond.on_close, self._respond.on_drain = self._left, reader.go
             reader.go()
 
-    def _go(self) -> None:
-        if self._reader is not None:
-            self._reader.go()
+    def _left(self) -> None:
+        self._end("the member disconnected")
 
     def _finish(self) -> None:
+        if self._sends_term:
+            self._respond.write(self._host.member.term.to_bytes(TERM_BYTES, "big"))
+        self._end("")
         self._respond.end()
-        self._end()
 
-    def _cut(self) -> None:
+    def _cut(self, error: Exception) -> None:
+        self._end(str(error))
         self._respond.cut()
-        self._end()
 
-    def _end(self) -> None:
-        self.ended = True
+    def _end(self, error: str) -> None:
+        if not self.ended:
+            self.ended = True
+            self._report(error)
         if self._reader is not None:
             self._reader.close()

@@ -27,7 +27,7 @@ from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_port import PeerPort
 from petcd.server.peers.peer_requests import STATUS_PATH
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
-from petcd.server.start.repair import HASH_TIMEOUT_S
+from petcd.server.start.repair_donors import HASH_TIMEOUT_S
 from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.router import Router
 from petcd.wire import rpcs
@@ -45,7 +45,9 @@ class Doctor:
         self._host = host
         self._own = own
         self._calls = calls
-        self._peers = ClusterMembers(port.network.client, host.member.membership.cluster_id)
+        self._peers = ClusterMembers(
+            port.network.client, host.member.membership.cluster_id, host.member.applier.timeline
+        )
         self._examinations = Examinations(self._examine)
         port.reports[FACTS_PATH] = lambda: own.message().encode()
 

@@ -25,10 +25,12 @@ from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.integrity.peer_hashes import hash_kv_handler
+from petcd.server.integrity.state_download import STATE_PATH
 from petcd.server.integrity.state_for_repair import StateForRepair
 from petcd.server.observability.log import LogLines, rejections
 from petcd.server.peers.log_position import LOG_POSITION_PATH, log_position_handler
 from petcd.server.peers.peer_requests import PATHS
+from petcd.server.peers.peer_sockets import authenticates_peers
 from petcd.server.peers.rafthttp.context import Timeouts
 from petcd.server.peers.rafthttp.http_errors import ERROR_HEADERS
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity
@@ -41,7 +43,7 @@ from petcd.server.peers.rafthttp.port_handler import (
 )
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
 from petcd.server.process.certificates import PeerTls
-from petcd.server.start.repair import HASH_TIMEOUT_S, STATE_PATH
+from petcd.server.start.repair_donors import HASH_TIMEOUT_S
 from petcd.transport.http import AuditHttp, Header, HttpHandler, HttpRequest, HttpResponder
 from petcd.transport.http1.client import IDLE_CONNECTIONS_MAX, Response
 from petcd.transport.http1.response import ExchangeFailed
@@ -99,6 +101,7 @@ class PeerPort:
         self._log = log
         self._urls = config.listen_peer_urls
         self._tls = tls.port
+        self._authenticates_peers = authenticates_peers(config)
         self._snap_directory = Path(snap_directory)
         self._tasks: set[asyncio.Task[None]] = set()
         # For each member ID, a semaphore that limits the concurrent requests to that member (see
@@ -159,7 +162,9 @@ class PeerPort:
         port_handler.routes["/members/hashkv"] = hash_kv_handler(
             membership.cluster_id, engine.member.store, engine.scheduler
         )
-        port_handler.routes[STATE_PATH] = StateForRepair(engine.runtime).handle
+        port_handler.routes[STATE_PATH] = StateForRepair(
+            engine.runtime, self, self._log, authenticates_peers=self._authenticates_peers
+        ).handle
         port_handler.routes[LOG_POSITION_PATH] = log_position_handler(engine.member)
         port_handler.routes.update(self.routes)
         for path in (*PATHS, *self.reports):

@@ -23,6 +23,7 @@ from petcd.server.observability.log import Logger, reason
 from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.network import Network, PeerCalls
 from petcd.server.peers.peer_port import PeerPort
+from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls
 from petcd.server.process.cgroups import processors
 from petcd.server.process.file_descriptors import connections_max
@@ -53,14 +54,14 @@ class Data(Protocol):
         ...
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState, listen: Listen
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Open the existing data, or create it on first start.
 
         Returns the configuration (updated with the results of discovery), the opened data, and the
         members of the existing cluster if this member is joining one. `tls` is used for requests to
         peers. `progress` is called with the number of rows read, possibly in another thread.
-        Each step is recorded in `state`.
+        Each step is recorded in `state`. `listen` serves the peer port during a repair.
         """
         ...
 

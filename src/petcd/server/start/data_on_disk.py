@@ -12,12 +12,13 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from petcd.core.cluster import MemberInfo
+from petcd.core.cluster import MemberInfo, format_id
 from petcd.server.config.settings import ServerConfig
 from petcd.server.integrity.salvage import with_losses
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_port import peer_dial_timeout_s
+from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls, peer_tls_for
 from petcd.server.start.bootstrap import check_unused, create_member, has_run, restart
 from petcd.server.start.bootstrap_expect import (
@@ -32,7 +33,8 @@ from petcd.server.start.identity import check_identity
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.join_link import join_cluster, read_record
 from petcd.server.start.opening import Opened
-from petcd.server.start.repair import NamedByAlarm, RepairFailed, repair
+from petcd.server.start.repair import NamedByAlarm, Repair
+from petcd.server.start.repair_copy import RepairFailed
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
@@ -58,7 +60,7 @@ class DataOnDisk:
         return self._data_dir.snap_path
 
     async def open(
-        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState
+        self, tls: PeerTls, progress: Callable[[int], None], state: MemberState, listen: Listen
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """Open or create the data directory, as specified by `Data.open`.
 
@@ -77,7 +79,9 @@ class DataOnDisk:
         peers = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
         hosts: Sequence[MemberInfo] = ()
         try:
-            if has_run(data_dir) and (why := await self._reopen(data_dir, peers, progress, state)):
+            if has_run(data_dir) and (
+                why := await self._reopen(data_dir, peers, progress, state, listen)
+            ):
                 self._log.warn("joining the cluster with a new member ID", reason=why)
                 self._unload(state)
                 begin_setting_aside(data_dir)
@@ -110,11 +114,12 @@ class DataOnDisk:
         peers: HttpClient,
         progress: Callable[[int], None],
         state: MemberState,
+        listen: Listen,
     ) -> str:
         """Load the existing data. Return why the member cannot use the stored ID, or ""."""
         config, log = self._config, self._log
         state.initial = confirm_members(config)
-        opened = self._loaded = await self._restart(data_dir, peers, progress, state)
+        opened = self._loaded = await self._restart(data_dir, peers, progress, state, listen)
         state.member = opened.member
         if not config.join.urls and is_outdated(config, opened.member.membership.members()):
             log.info(
@@ -152,8 +157,9 @@ class DataOnDisk:
         peers: HttpClient,
         progress: Callable[[int], None],
         state: MemberState,
+        listen: Listen,
     ) -> Opened:
-        """Open the existing data, replacing a corrupt database with a copy of the leader's.
+        """Open the existing data, replacing a corrupt database with a copy of a peer's.
 
         Raises BackendCorrupt if no copy is available, and any error of `restart`.
         """
@@ -173,27 +179,40 @@ class DataOnDisk:
             if config.force_new_cluster:
                 raise with_losses(corruption) from None
             try:
-                await self._repair(data_dir, peers, corruption.why)
+                await self._repair(
+                    Repair(self._config, data_dir, peers), corruption.why, state, listen
+                )
             except RepairFailed as error:
                 why = f"{corruption.why}; not repaired: {error}"
                 raise with_losses(BackendCorrupt(corruption.path, why)) from corruption
         except NamedByAlarm as alarm:
             why = "its hash differs from the majority's"
             try:
-                await self._repair(data_dir, peers, why, alarm)
+                await self._repair(Repair(self._config, data_dir, peers, alarm), why, state, listen)
             except RepairFailed as error:
                 log.warn("this member has a CORRUPT alarm and was not repaired", error=str(error))
                 return replace(await load(), unrepaired=str(error))
         return replace(await load(), is_repaired=True)
 
     async def _repair(
-        self, data_dir: DataDir, peers: HttpClient, why: str, alarm: NamedByAlarm | None = None
+        self, repair: Repair, damage: str, state: MemberState, listen: Listen
     ) -> None:
-        aside = await repair(self._config, data_dir, peers, alarm)
+        def report(why: str) -> None:
+            reason = f"the database is corrupt; not repaired: {why}"
+            if reason != state.reason():
+                self._log.error(
+                    "waiting to repair the corrupt database", damage=damage, error=reason
+                )
+            state.enter(Phase.WAITING, reason)
+
+        state.enter(Phase.LOADING, "repairing the corrupt database")
+        repaired = await repair.run(listen, report)
+        state.enter(Phase.LOADING)
         self._log.warn(
-            "replaced the corrupt database with a copy of the leader's",
-            damage=why,
-            damaged_database=aside,
+            "replaced the corrupt database with a copy from another member",
+            damage=damage,
+            donor_id=format_id(repaired.donor_id),
+            damaged_database=repaired.corrupt_path,
             advice="check the disk; delete the corrupt database once it is no longer needed",
         )
 

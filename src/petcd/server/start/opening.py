@@ -83,10 +83,10 @@ class Opened:
     """A member that is ready to run, with its storage.
 
     Attributes:
-        is_repaired: The database was just copied from the leader, and its hash has not been
+        is_repaired: The database was just copied from a peer, and its hash has not been
             compared with the peers' yet.
         unrepaired: If the CORRUPT alarm names this member and its database could not be replaced
-            with the leader's, the reason for the failure. Otherwise "".
+            with a peer's, the reason for the failure. Otherwise "".
         forced: What --force-new-cluster removed, or None if the flag is not set.
         wants_vote: The member runs with --join, and added itself in order to become a voter.
         restored_checksum: See `Metadata`.

@@ -1,7 +1,10 @@
-"""Replaces a corrupt database with a copy of the leader's, before the member serves any request.
+"""Replaces a corrupt database with a copy of a peer's, before the member serves any request.
 
-    verify the whole WAL --> check that a majority has the same hash --> download from the leader
-        --> stage the copy --> swap it in and keep the corrupt file
+    verify the WAL --> find donors --> download --> check the copy --> swap, keep the corrupt file
+                           ^------------- wait and retry ---------'
+
+The donor can be any member with an intact database: a follower, a learner or a lagging member. No
+leader and no quorum is needed, because the cluster may have neither without this member.
 
 Why this preserves Raft's safety:
 
@@ -18,89 +21,92 @@ Why this preserves Raft's safety:
 * A WAL that ends before the database's **applied index** has lost entries, whether or not it is
   torn, so the member has to be replaced. This check is skipped only if corrupt pages make the
   applied index unreadable.
-* A **database is the result of applying the committed entries** up to its applied index. The leader
-  sends its database only after a quorum has confirmed its leadership, so the copy reflects every
-  entry committed up to then. If the local WAL has an entry with the copy's applied index and term,
-  the member continues from that entry, as after any restart.
-* If the local WAL ends before the copy's applied index, or its entry at that index has a different
-  term, then no local entry after that index can have been committed. The WAL then restarts at that
-  index, as for a snapshot sent by the leader. The member syncs a snapshot record for that index to
-  the WAL before it replaces the database, so a crash between the two steps only causes another
-  repair.
-* The leader's database could itself be corrupt. Therefore **a majority of the voters, including the
-  leader, must report the same key-value hash**. If the hashes differ or too few members are
-  running, the repair fails and changes no files.
+* A **database is the result of applying committed entries** up to its applied index, on every
+  member and at any time. A copy can therefore be old, but never outdated. If the WAL has the copy's
+  last entry and all later entries, the member keeps its whole log and applies those entries again,
+  as after a crash. A copy that is older than the WAL is rejected.
+* If the WAL ends before the copy's last entry, or has an uncommitted entry of another term there,
+  then no later entry in the WAL can ever be committed. The WAL then restarts at that index, as for
+  a snapshot sent by the leader. The member syncs a snapshot record for that index to the WAL before
+  it replaces the database, so a crash between the two steps only causes another repair.
+* The member **adopts the donor's term** if that term is newer, as it would from a Raft message. The
+  copy may raise its commit index, and a follower acknowledges its commit index to any leader of its
+  own term. In an older term, that could be a deposed leader with other entries at those indexes.
+
+These arguments assume that the donor has this member's history and correct data:
+
+* A donor whose **timeline** conflicts with this member's is rejected, as Raft would reject it. So
+  is a donor whose committed entry differs from the entry in the WAL. If the corruption has
+  destroyed the timeline ID, the donor must share an entry with the WAL, or have a majority.
+* The donor verifies the **checksum** of every row that it sends. Rows can still be wrong, so each
+  attempt compares the **hashes** of all responding members. If a majority of the voters has one
+  hash, the donor is one of them. Without such a majority, neither a responding member nor an intact
+  row of the corrupt database may contradict the donor. A database that has passed its checksums,
+  and that only the CORRUPT alarm accuses, is replaced only with a majority.
 
 `storage.checksums`, `storage.lmdb.pages` and `integrity.corruption_check` detect corruption, and
-`etcdctl member replace` replaces members. etcd members cannot send a database for repair, but their
-hashes count toward the majority.
+`etcdctl member replace` replaces members. etcd members cannot be donors, but their hashes count.
 """
 
 import asyncio
 import os
-import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
-from glob import escape, glob
-from math import inf
-from typing import BinaryIO, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.cluster import MemberInfo, Membership, format_id
 from petcd.core.member import Member
 from petcd.core.member.alarms import AlarmStore
-from petcd.core.member.meta import load_applied, load_conf_state, save_wal_start
-from petcd.core.member.v2.markers import mark_noted
+from petcd.core.member.meta import load_applied
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import ConfChangeCorrupt
-from petcd.core.raft.types import ConfChange, Entry, EntryType, HardState
+from petcd.core.raft.types import ConfChange, Entry, EntryType
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.integrity.salvage import read_hints
-from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity, names_other_cluster
-from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash, RemoteCluster
-from petcd.server.start.first_start import clusters_at
+from petcd.server.integrity.intact_rows import read_hints
+from petcd.server.integrity.state_download import Copy, StateDownloads
+from petcd.server.peers.peer_sockets import Listen
+from petcd.server.peers.rafthttp.errors import MemberRemoved
+from petcd.server.peers.rafthttp.identity import Identity
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.initial_cluster import parse_initial_cluster
 from petcd.server.start.join_link import peer_urls_at_join
-from petcd.server.start.member_directory import Position
-from petcd.storage.bbolt.reader import BoltFile
-from petcd.storage.data_format import write_format
+from petcd.server.start.repair_copy import (
+    IntactWal,
+    RepairFailed,
+    put_in_place,
+    read_intact_wal,
+    stage,
+)
+from petcd.server.start.repair_donors import find_donors
 from petcd.storage.datadir import DataDir
-from petcd.storage.errors import StorageError, WalError
-from petcd.storage.lmdb.backend import LmdbBackend, replace_database, write_database
-from petcd.storage.snapshots.file import check_digest, read_checked_buckets
-from petcd.storage.snapshots.store import ARRIVED_SUFFIX, STAGED
-from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import Replay, read_metadata, read_wal, valid_snapshots
-from petcd.transport.http1.client import HttpClient, Unreachable
-from petcd.transport.http1.response import ExchangeFailed, ResponseHeaders
+from petcd.storage.errors import WalError
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.snapshots.store import ARRIVED_SUFFIX
+from petcd.storage.wal.reader import read_metadata
+from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.response import ExchangeFailed
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
 
-STATE_PATH: Final = "/members/state"
-"""The path on the peer port that serves the database (`server.state_for_repair`)."""
-
-# The download is tried this many times, because the peers may be electing a leader or repairing
-# another member.
-TRIES: Final = 10
+# The pause after a failed attempt is as long as the attempt, within these limits, because an
+# attempt makes the peers hash and perhaps export their databases.
 PAUSE_S: Final = 1.0
-# Stop retrying the download after this time if the CORRUPT alarm is the only evidence of
-# corruption. The database may in fact be intact, and the member is unavailable to the cluster while
-# it retries.
-ALARM_RETRY_TIMEOUT_S: Final = 30.0
-# The timeout for getting a peer's key-value hash. It is long because hashing a history of millions
-# of revisions takes several seconds.
-HASH_TIMEOUT_S: Final = 60.0
-# The download fails if no data arrives for this long.
-STALL_S: Final = 60.0
-# The leader writes the whole snapshot to its own disk between sending the response headers and
-# sending the first body byte. The timeout for that wait is therefore longer: `STALL_S` multiplied
-# by this factor.
-PREPARING_STALLS: Final = 30
+PAUSE_S_MAX: Final = 60.0
+# Stop retrying after this time if the CORRUPT alarm is the only evidence of corruption. The
+# database may in fact be intact, and the member is unavailable to the cluster while it retries.
+ALARM_RETRY_TIMEOUT_S: Final = 10.0
 
 
-class RepairFailed(Exception):
-    """The database was not repaired. The message says why."""
+class MustBeReplaced(RepairFailed):
+    """The member can never run with its stored ID again."""
+
+
+class Repaired(NamedTuple):
+    """The member that sent its database, and the new path of the corrupt file."""
+
+    donor_id: int
+    corrupt_path: str
 
 
 class NamedByAlarm(Exception):
@@ -113,34 +119,6 @@ class NamedByAlarm(Exception):
         super().__init__("the CORRUPT alarm names this member")
         self.peer_urls = peer_urls
         self.applied_index = applied_index
-
-
-class IntactWal(NamedTuple):
-    """The contents of a WAL that has lost no data.
-
-    `start` is (index, term) of the WAL's newest snapshot record, and `replay` holds the records
-    after it.
-    """
-
-    start: tuple[int, int]
-    replay: Replay
-
-    @property
-    def identity(self) -> Metadata:
-        """The member ID and cluster ID recorded in the WAL."""
-        return Metadata.decode(self.replay.metadata)
-
-    @property
-    def last_index(self) -> int:
-        """The index of the last entry, or of the snapshot record if no entry follows it."""
-        return self.replay.entries[-1].index if self.replay.entries else self.start[0]
-
-    def has(self, index: int, term: int) -> bool:
-        """Return whether the WAL has an entry with this index and term."""
-        entries, offset = self.replay.entries, index - self.start[0] - 1
-        if offset == -1:
-            return term == self.start[1]
-        return 0 <= offset < len(entries) and entries[offset].term == term
 
 
 def is_named_by_alarm(member: Member) -> bool:
@@ -168,70 +146,110 @@ def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
         raise NamedByAlarm(peer_urls, load_applied(backend)[0])
 
 
-def read_intact_wal(directory: str, applied_index: int = 0) -> IntactWal:
-    """Read the whole WAL. Raises RepairFailed if the WAL may have lost data.
+class Repair:
+    """One repair of the database in `data_dir`. Create it in a running event loop."""
 
-    `applied_index` is an index that the database is known to have applied, so a WAL that ends
-    before that index has lost entries.
-    """
-    try:
-        records = valid_snapshots(directory)
-        start = (records[-1].index, records[-1].term) if records else (0, 0)
-        replay = read_wal(directory, start)
-    except WalError as error:
-        raise RepairFailed(f"the WAL is unusable too: {error}") from None
-    if replay.torn_bytes:
-        raise RepairFailed(
-            "the WAL ends in a torn write, so this member may have lost a vote or an entry"
+    def __init__(
+        self,
+        config: ServerConfig,
+        data_dir: DataDir,
+        client: HttpClient,
+        alarm: NamedByAlarm | None = None,
+    ) -> None:
+        """`alarm` is given if the database is intact, but the CORRUPT alarm names this member.
+
+        Raises MustBeReplaced if the WAL may have lost data, and RepairFailed without a peer to ask.
+        """
+        self._config = config
+        self._data_dir = data_dir
+        self._client = client
+        self._alarm = alarm
+        try:
+            own = Metadata.decode(read_metadata(data_dir.wal_path))
+            hints = read_hints(data_dir.db_path, cluster_id=own.ClusterID, member_id=own.NodeID)
+            wal = self._wal = read_intact_wal(data_dir.wal_path, (alarm or hints).applied_index)
+        except (RepairFailed, WalError) as error:
+            raise MustBeReplaced(str(error)) from None
+        self._own_id, self._timeline = own.NodeID, hints.timeline
+        stored = [url for one in hints.members if one.id != own.NodeID for url in one.peer_urls]
+        self._urls = {*(alarm.peer_urls if alarm else stored), *known_urls(config, wal)}
+        unapplied = [entry for entry in wal.replay.entries if entry.index > hints.applied_index]
+        ids = {one.id for one in (*hints.members, *members_in(unapplied))}
+        if hints.timeline is not None and ids == {own.NodeID}:
+            raise RepairFailed("the cluster has no other member")
+        if not self._urls and not config.join.urls:
+            raise RepairFailed(
+                "no peer URL is known; list a running member in --initial-cluster or --join"
+            )
+        self._cluster = ClusterMembers(client, own.ClusterID, hints.timeline)
+        identity = Identity(
+            own.NodeID,
+            own.ClusterID,
+            restored_checksum=own.restored_checksum,
+            timeline=hints.timeline,
         )
-    intact = IntactWal(start, replay)
-    if intact.last_index < applied_index:
-        raise RepairFailed(f"the WAL has lost entries: it ends at index {intact.last_index}")
-    return intact
-
-
-async def repair(
-    config: ServerConfig, data_dir: DataDir, client: HttpClient, alarm: NamedByAlarm | None = None
-) -> str:
-    """Replace the database with the leader's, and return the new path of the corrupt file.
-
-    `alarm` is given if the database is structurally intact but the CORRUPT alarm names this member.
-
-    Raises RepairFailed if the repair failed before changing the WAL or the database. StorageFailed
-    or OSError means that these files may have changed, so the caller must not use them until the
-    next start has recovered them.
-    """
-    hints = read_hints(data_dir.db_path)
-    intact = read_intact_wal(data_dir.wal_path, (alarm or hints).applied_index)
-    stored = [
-        url for one in hints.members if one.id != intact.identity.NodeID for url in one.peer_urls
-    ]
-    listed = {*await peer_urls_at_join(config, client)} - {*config.initial_advertise_peer_urls}
-    others = sorted({*(alarm.peer_urls if alarm else stored), *known_urls(config, intact), *listed})
-    if not others:
-        raise RepairFailed(
-            "no peer URL is known; list a running member in --initial-cluster or --join"
+        self._downloads = StateDownloads(
+            client, identity, last=wal.last, commit=wal.replay.hard_state.commit
         )
-    path = os.path.join(data_dir.snap_path, "repair" + ARRIVED_SUFFIX)
-    clock_s = asyncio.get_running_loop().time
-    until_s = clock_s() + ALARM_RETRY_TIMEOUT_S if alarm else inf
-    try:
-        for tries in range(1, TRIES + 1):
-            try:
-                await _fetch(client, others, intact.identity, path)
-                break
-            except RepairFailed:
-                if tries == TRIES or clock_s() >= until_s:
-                    raise
-                await asyncio.sleep(PAUSE_S)
-        stage(data_dir, intact, path)
-    finally:
-        with suppress(FileNotFoundError):
-            os.unlink(path)
-    return put_in_place(data_dir)
 
+    async def run(self, listen: Listen, on_wait: Callable[[str], None]) -> Repaired:
+        """Replace the database.
 
-# -- peers -----------------------------------------------------------------------------------------
+        Waits until a donor is available, and calls `on_wait` with the reason before each pause.
+
+        Raises RepairFailed if the repair gave up before changing the WAL or the database.
+        StorageFailed or OSError means that these files may have changed, so the caller must not use
+        them until the next start has recovered them.
+        """
+        clock_s = asyncio.get_running_loop().time
+        until_s = clock_s() + ALARM_RETRY_TIMEOUT_S
+        async with listen(self._downloads.handle):
+            while True:
+                began_s = clock_s()
+                try:
+                    return Repaired(await self._attempt(), put_in_place(self._data_dir))
+                except RepairFailed as error:
+                    if isinstance(error, MustBeReplaced) or (self._alarm and clock_s() >= until_s):
+                        raise
+                    on_wait(str(error))
+                await asyncio.sleep(min(max(PAUSE_S, clock_s() - began_s), PAUSE_S_MAX))
+
+    async def _attempt(self) -> int:
+        """Stage a copy, and return its donor's ID. Raises RepairFailed."""
+        try:
+            donors = await find_donors(self._cluster, self._urls, self._own_id)
+        except RepairFailed:
+            listed = {*await peer_urls_at_join(self._config, self._client)}
+            self._urls |= listed - {*self._config.initial_advertise_peer_urls}
+            raise
+        if self._alarm and not donors.has_majority:
+            raise RepairFailed(
+                "a majority of the voting members must be running and have the same hash"
+            )
+        path = os.path.join(self._data_dir.snap_path, "repair" + ARRIVED_SUFFIX)
+        problems = []
+        try:
+            for donor in donors.members:
+                try:
+                    copy = await self._download(donor, path)
+                    stage(self._data_dir, self._wal, copy, self._timeline, donors.has_majority)
+                    return donor.id
+                except RepairFailed as error:
+                    problems.append(f"member {format_id(donor.id)}: {error}")
+        except MemberRemoved:
+            raise MustBeReplaced("this member was removed from the cluster") from None
+        finally:
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+        raise RepairFailed("; ".join(problems))
+
+    async def _download(self, donor: MemberInfo, path: str) -> Copy:
+        try:
+            return await self._downloads.download(donor.id, donor.peer_urls[0], path)
+        except MemberRemoved:
+            raise
+        except (ExchangeFailed, OSError) as error:
+            raise RepairFailed(str(error)) from None
 
 
 def known_urls(config: ServerConfig, intact: IntactWal) -> list[str]:
@@ -255,203 +273,3 @@ def members_in(entries: Sequence[Entry]) -> list[MemberInfo]:
                 if isinstance(change, ConfChange):
                     found.append(MemberInfo.from_json(change.context))
     return [member for member in found if member.peer_urls]
-
-
-async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: str) -> None:
-    """Download the leader's database to `path`. Raises RepairFailed."""
-    found = await clusters_at(client, urls, own.ClusterID)
-    clusters = [cluster for cluster in found if cluster.cluster_id == own.ClusterID]
-    if not clusters:
-        raise RepairFailed(
-            "no other member responds; check that the peers are reachable, then restart"
-        )
-    if all(member.id != own.NodeID for member in clusters[0].members):
-        raise RepairFailed("this member was removed from the cluster")
-    why = "the cluster has no leader"
-    for member in await _agreeing(client, clusters[0], own.NodeID):
-        for url in member.peer_urls:
-            try:
-                await _download(client, url, own, path)
-                return
-            except (ExchangeFailed, OSError) as error:
-                why = str(error)
-    raise RepairFailed(f"no member sent its database: {why}")
-
-
-async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> list[MemberInfo]:
-    """Return voters that report the same key-value hash and together form a majority.
-
-    Raises RepairFailed if no such majority exists.
-    """
-    voters = [member for member in cluster.members if not member.is_learner]
-    others = [member for member in voters if member.id != own_id]
-    peers = ClusterMembers(client, cluster.cluster_id)
-    while others:
-        first, *others = others
-        newest = (await peers.hashes([first], 0, HASH_TIMEOUT_S))[first.id]
-        if newest is not None:
-            hashes = await peers.comparable_hashes(others, newest, HASH_TIMEOUT_S)
-            agreeing = [
-                first,
-                *(member for member in others if _is_same(newest, hashes[member.id])),
-            ]
-            if len(agreeing) > len(voters) // 2:
-                return agreeing
-    raise RepairFailed(
-        "a majority of the voting members must be running and have the same hash; "
-        "check with `etcdctl endpoint hashkv --cluster`, then restart"
-    )
-
-
-def _is_same(one: PeerHash, other: PeerHash | None) -> bool:
-    return other is not None and (one.hash, one.compact_revision) == (
-        other.hash,
-        other.compact_revision,
-    )
-
-
-class _Download:
-    """A response sink that writes the body to a file."""
-
-    def __init__(self, file: BinaryIO, cluster_id: int) -> None:
-        self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.has_head = False
-        self.taken_bytes = 0
-        self._file = file
-        self._cluster_id = cluster_id
-        self._error_body: bytearray | None = None
-
-    def head(self, head: ResponseHeaders) -> None:
-        self.has_head = True
-        if head.status == 404:
-            self.failed(Unreachable("etcd members cannot send a database for repair"))
-        elif head.header(CLUSTER_ID) is None or names_other_cluster(head, self._cluster_id):
-            self.failed(Unreachable("the peer belongs to another cluster"))
-        elif head.status != 200:
-            self._error_body = bytearray()
-
-    def body(self, data: bytes) -> None:
-        self.taken_bytes += len(data)
-        if self._error_body is not None:
-            self._error_body += data[:1000]
-        elif not self.done.done():
-            try:
-                self._file.write(data)
-            except OSError as error:
-                self.failed(error)
-
-    def end(self) -> None:
-        if self._error_body is not None:
-            self.failed(Unreachable(self._error_body.decode("latin-1").strip()))
-        elif not self.done.done():
-            self.done.set_result(None)
-
-    def failed(self, error: Exception) -> None:
-        if not self.done.done():
-            self.done.set_exception(error)
-
-
-async def _download(client: HttpClient, url: str, own: Metadata, path: str) -> None:
-    """Download a peer's database to `path`. Raises ExchangeFailed, OSError."""
-    with open(path, "wb") as file:
-        sink = _Download(file, own.ClusterID)
-        headers = Identity(own.NodeID, own.ClusterID).headers()
-        stream = client.open(url, STATE_PATH, headers, sink)
-        try:
-            taken_bytes, stalls = -1, 0
-            while not sink.done.done():
-                stalls = stalls + 1 if taken_bytes == sink.taken_bytes else 0
-                is_preparing = sink.has_head and not sink.taken_bytes
-                if stalls > (PREPARING_STALLS if is_preparing else 0):
-                    raise Unreachable(f"timed out waiting for data from {url}")
-                taken_bytes = sink.taken_bytes
-                await asyncio.wait([sink.done], timeout=STALL_S)
-            sink.done.result()
-        finally:
-            stream.close()
-            sink.done.cancel()
-
-
-# -- files -----------------------------------------------------------------------------------------
-
-
-def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
-    """Prepare the downloaded snapshot at `path` to replace the database.
-
-    Converts the snapshot to an LMDB file under a temporary name (STAGED). If the WAL lacks the last
-    entry that the snapshot has applied, restarts the WAL at that entry's index.
-
-    Raises RepairFailed for any failure before the WAL is modified, including a full disk. Raises
-    StorageFailed for a failure while the WAL is being modified.
-    """
-    staged = os.path.join(data_dir.snap_path, STAGED)
-    try:
-        check_digest(path)
-        write_format(data_dir.member_path)  # The copy has checksums.
-        with BoltFile(path) as file:
-            write_database(staged, read_checked_buckets(file))
-        position, start = _align_with_wal(staged, intact)
-    except (StorageError, OSError) as error:
-        raise RepairFailed(f"the leader's database cannot be copied: {error}") from error
-    if start != intact.start:
-        _restart_wal_at(data_dir.wal_path, intact, position)
-
-
-def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int, int]]:
-    """Store in the downloaded database (`staged`) the position at which WAL replay must start.
-
-    Returns the database's last applied position, and the replay start as (index, term) of a WAL
-    snapshot record. Raises RepairFailed, StorageError.
-    """
-    backend = LmdbBackend(staged)
-    try:
-        position = Position(*load_applied(backend), load_conf_state(backend))
-        if position.index < intact.replay.hard_state.commit:
-            raise RepairFailed("the leader's database is older than this member's commit index")
-        is_there = intact.has(position.index, position.term)
-        start = intact.start if is_there else (position.index, position.term)
-        save_wal_start(backend, *start)
-        # petcd records in the database which keys represent v2 directories. A database from before
-        # these records existed is scanned once to add them. The leader's database already has the
-        # records, so set the flag that skips the scan.
-        mark_noted(backend)
-        backend.commit()
-    finally:
-        backend.close()
-    return position, start
-
-
-def _restart_wal_at(directory: str, intact: IntactWal, position: Position) -> None:
-    """Write a snapshot record at `position` to the WAL, so that replay starts there.
-
-    The member keeps its term and vote, unless `position` has a newer term. In that case it adopts
-    the newer term, with no vote.
-    """
-    held = intact.replay.hard_state
-    term, vote = (held.term, held.vote) if held.term >= position.term else (position.term, 0)
-    wal, _ = Wal.open(directory, intact.start, background=False)
-    try:
-        wal.save_snapshot(position.index, position.term, position.conf_state)
-        wal.save(HardState(term, vote, position.index), [])
-        wal.sync()
-    finally:
-        wal.close()
-
-
-def put_in_place(data_dir: DataDir) -> str:
-    """Atomically replace the database with the staged one, and return the corrupt file's path.
-
-    The corrupt database is saved as `db.damaged-<time>`. If such a file exists from an earlier
-    repair, no second file is saved and the existing file's path is returned. Otherwise a faulty
-    disk and a supervisor that keeps restarting the member would fill the disk with copies.
-    """
-    kept = glob(f"{escape(data_dir.db_path)}.damaged-*")
-    moment = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
-    aside = min(kept, default=f"{data_dir.db_path}.damaged-{moment}")
-    if not kept:
-        try:
-            os.link(data_dir.db_path, aside)
-        except OSError:  # Some file systems have no hard links.
-            shutil.copyfile(data_dir.db_path, aside)
-    replace_database(os.path.join(data_dir.snap_path, STAGED), data_dir.db_path)
-    return aside

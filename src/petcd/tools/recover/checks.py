@@ -34,7 +34,7 @@ def with_reports(
     updated = []
     for peer, pair in zip(peers, names, strict=True):
         position = next((stopped[name] for name in pair if name in stopped), None)
-        if peer.state is not State.RUNNING and position is not None:
+        if peer.state in (State.UNREACHABLE, State.UNKNOWN) and position is not None:
             peer = replace(peer, state=State.STOPPED, position=position)
         elif peer.state is State.UNKNOWN and any(name in lost for name in pair):
             peer = replace(peer, state=State.UNREACHABLE)
@@ -48,9 +48,8 @@ def check(survivor: Survivor, peers: Sequence[Peer]) -> None:
         raise RecoveryRejected(
             "this member never received the cluster's data; run petcd recover on another survivor"
         )
-    alive = [peer.info for peer in peers if peer.state in (State.RUNNING, State.STOPPED)]
     for members in (survivor.members, *(peer.members for peer in peers)):
-        _check_no_quorum(members, {survivor.local.id, *(member.id for member in alive)})
+        _check_no_quorum(members, survivor, peers)
     for peer in peers:
         name = name_of(peer.info)
         if peer.state is State.UNKNOWN:
@@ -64,21 +63,38 @@ def check(survivor: Survivor, peers: Sequence[Peer]) -> None:
                 "run `petcd recover --dry-run` on its data, and pass the printed position here "
                 f"as --survivor {name}=TERM/INDEX"
             )
-    positions = [(peer.position, name_of(peer.info)) for peer in peers if peer.position]
-    best, name = max(positions, default=(survivor.position, ""))
-    if best > survivor.position:
+    best = max(peers, key=lambda peer: peer.position or (0, 0), default=None)
+    if best is not None and best.position is not None and best.position > survivor.position:
+        name = name_of(best.info)
         raise RecoveryRejected(
-            f"{name} has a more recent log than this member ({best}, against {survivor.position}), "
-            f"so recovering here could lose more writes; stop {name}, and run petcd recover there"
+            f"{name} has a more recent log than this member ({best.position}, against "
+            f"{survivor.position}), so recovering here could lose more writes; "
+            + (_repair_advice([best]) or f"stop {name}, and run petcd recover there")
         )
 
 
-def _check_no_quorum(members: Sequence[MemberInfo], alive_ids: set[int]) -> None:
+def _repair_advice(peers: Sequence[Peer]) -> str:
+    names = ", ".join(name_of(peer.info) for peer in peers if peer.state is State.REPAIRING)
+    return names and (
+        f"start this member, so that {names} can copy its database; if the repair still fails, "
+        f"stop {names} and retry"
+    )
+
+
+def _check_no_quorum(
+    members: Sequence[MemberInfo], survivor: Survivor, peers: Sequence[Peer]
+) -> None:
+    # A repairing member votes again as soon as any survivor runs.
+    states = (State.RUNNING, State.STOPPED, State.REPAIRING)
+    alive_ids = {survivor.local.id, *(peer.info.id for peer in peers if peer.state in states)}
     voters = [member for member in members if not member.is_learner]
     alive = sorted(name_of(voter) for voter in voters if voter.id in alive_ids)
     if len(alive) > len(voters) // 2:
         raise RecoveryRejected(
             f"the cluster needs no recovery, because {len(alive)} of its {len(voters)} voting "
-            f"members survived ({', '.join(alive)}), which is a quorum; start the stopped "
-            "survivors as usual, and replace the lost members with --join"
+            f"members survived ({', '.join(alive)}), which is a quorum; "
+            + (
+                _repair_advice(peers)
+                or "start the stopped survivors as usual, and replace the lost members with --join"
+            )
         )

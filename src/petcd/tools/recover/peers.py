@@ -1,7 +1,8 @@
 """Queries the other members of the old cluster on their peer ports.
 
 The peer port responds without a quorum and without a login, unlike the client port. The member
-list of each running member is queried too, because the survivor's own list may be outdated.
+list of each running member is queried too, because the survivor's own list may be outdated. A
+member of another timeline rejects the query, and so never counts as a survivor.
 """
 
 import asyncio
@@ -13,7 +14,11 @@ from enum import Enum, auto
 
 from petcd.base.terminal_text import escaped
 from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.member.timeline import Timeline
+from petcd.server.integrity.state_download import REPAIRING
 from petcd.server.peers.log_position import LOG_POSITION_PATH
+from petcd.server.peers.rafthttp.errors import TimelineMismatch
+from petcd.server.peers.rafthttp.identity import timeline_headers
 from petcd.server.peers.rafthttp.remote_requests import parse_members
 from petcd.tools.recover.survivor import LogPosition
 from petcd.transport.http1.client import HttpClient, address_of
@@ -31,6 +36,8 @@ class State(Enum):
     """No peer URL accepts connections."""
     RUNNING = auto()
     """The member runs in the old cluster."""
+    REPAIRING = auto()
+    """The member has an intact WAL, and waits for a copy of a survivor's database."""
     STOPPED = auto()
     """The member is unreachable, but the operator has reported that its data survived."""
     UNKNOWN = auto()
@@ -60,14 +67,20 @@ def name_of(member: MemberInfo) -> str:
 
 
 async def query_peers(
-    others: Sequence[MemberInfo], *, local_id: int, cluster_id: int, tls: ClientTls
+    others: Sequence[MemberInfo],
+    *,
+    local_id: int,
+    cluster_id: int,
+    timeline: Timeline,
+    tls: ClientTls,
 ) -> list[Peer]:
     """Query `others`, and every further member that a running member lists. Sorts by name."""
     client = HttpClient(TIMEOUT_S, tls)
     peers: dict[int, Peer] = {}
     try:
         while others:
-            for peer in await asyncio.gather(*(_query(client, m, cluster_id) for m in others)):
+            queries = (_query(client, member, cluster_id, timeline) for member in others)
+            for peer in await asyncio.gather(*queries):
                 peers[peer.info.id] = peer
             listed = {member.id: member for peer in peers.values() for member in peer.members}
             others = [listed[each] for each in listed.keys() - peers.keys() - {local_id}]
@@ -76,13 +89,15 @@ async def query_peers(
     return sorted(peers.values(), key=lambda peer: name_of(peer.info))
 
 
-async def _query(client: HttpClient, member: MemberInfo, cluster_id: int) -> Peer:
-    problem = ""
+async def _query(
+    client: HttpClient, member: MemberInfo, cluster_id: int, timeline: Timeline
+) -> Peer:
+    problem, headers = "", timeline_headers(timeline)
     for url in member.peer_urls:
         if not await _accepts(client, url):
             continue
         try:
-            response = await client.fetch(url, "GET", "/members", timeout_s=TIMEOUT_S)
+            response = await client.fetch(url, "GET", "/members", headers, timeout_s=TIMEOUT_S)
         except TlsFailed as error:
             problem = f"TLS failed ({error}); pass this member's peer TLS flags or --config-file"
             continue
@@ -90,7 +105,12 @@ async def _query(client: HttpClient, member: MemberInfo, cluster_id: int) -> Pee
             problem = f"{url} accepts connections, but the request failed ({error})"
             continue
         cluster = parse_members(response) if response.status == 200 else None
-        if cluster is None:
+        text = response.body.decode("latin-1").strip()
+        if text == REPAIRING:
+            return Peer(member, State.REPAIRING, await _position(client, url))
+        if text == str(TimelineMismatch()):
+            problem = f"{url} belongs to another timeline, which may be an earlier recovery"
+        elif cluster is None:
             problem = f"{url} did not return a member list (HTTP status {response.status})"
         elif cluster.cluster_id != cluster_id:
             problem = (

@@ -1,38 +1,43 @@
-"""A copy of the leader's state in the place of a damaged database, and what the log says then."""
+"""The steps of a repair: choosing a donor, checking its copy, and updating the WAL."""
 
 import asyncio
 import os
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any, cast
 
 import pytest
 from peer_endpoints import Lines
-from peer_fakes import FakeClient, response
+from peer_fakes import FakeClient, FakeResponder, response
 
 from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.cluster.kinds import RECONCILER_LEVEL, kind_key
 from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.meta import load_applied, load_wal_start, save_applied, save_conf_state
+from petcd.core.member.timeline import SHARED_KEY, TIMELINE_KEY, Timeline
+from petcd.core.mvcc.loading import SCHEDULED_COMPACT
+from petcd.core.mvcc.revision import row_key
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState
 from petcd.server.config.settings import default_config
-from petcd.server.peers.rafthttp.remote_requests import RemoteCluster
-from petcd.server.start import repair
+from petcd.server.integrity import state_download
+from petcd.server.integrity.intact_rows import read_hints
+from petcd.server.integrity.state_download import Copy, StateDownloads, fingerprint
+from petcd.server.peers.rafthttp.identity import Identity
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.start import repair_copy
 from petcd.server.start.bootstrap import restart
-from petcd.server.start.repair import (
-    NamedByAlarm,
-    RepairFailed,
-    check_alarm,
-    known_urls,
-    put_in_place,
-    read_intact_wal,
-    stage,
-)
+from petcd.server.start.repair import NamedByAlarm, Repair, check_alarm, known_urls
+from petcd.server.start.repair_copy import RepairFailed, put_in_place, read_intact_wal, stage
+from petcd.server.start.repair_donors import find_donors
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, StorageFailed
 from petcd.storage.lmdb.backend import LOCK, LmdbBackend
+from petcd.storage.lmdb.conversion import add_checksums
 from petcd.storage.snapshots.store import SnapshotFiles
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import read_wal
+from petcd.transport.http import HttpRequest
 from petcd.transport.http1.client import Unreachable
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
@@ -56,31 +61,46 @@ def data_dir(tmp_path: Path) -> Any:
     directory.close()
 
 
-def state_at(folder: Path, index: int, term: int) -> str:
-    """What a leader sends that has applied this entry."""
+def stage_copy(
+    data_dir: DataDir, copy: Copy, timeline: Timeline | None = None, *, has_majority: bool = True
+) -> None:
+    stage(data_dir, read_intact_wal(data_dir.wal_path), copy, timeline, has_majority)
+
+
+def state_at(folder: Path, index: int, term: int, *rows: tuple[bytes, bytes, bytes]) -> Copy:
+    """Returns the copy from a donor that has applied this entry, and has these rows."""
     backend = LmdbBackend(str(folder / "leader"))
     save_applied(backend, index, term)
     save_conf_state(backend, VOTERS)
-    backend.put(b"key", b"k", b"v")
+    for row in rows or [(b"key", b"k", b"v")]:
+        backend.put(*row)
     backend.commit()
     export = SnapshotFiles(str(folder), backend).export(backend.snapshot_view())
     data = export.read(export.size_bytes)
     (folder / "state").write_bytes(data + export.digest)
     export.close()
     backend.close()
-    return str(folder / "state")
+    return Copy(str(folder / "state"), donor_id=2)
 
 
 @pytest.mark.parametrize(
     ("index", "term", "start", "entries", "state"),
     [
+        (1, 1, (0, 0), ENTRIES, VOTED),
         (2, 1, (0, 0), ENTRIES, VOTED),
         (3, 2, (0, 0), ENTRIES, VOTED),
         (3, 4, (3, 4), [], HardState(5, 2, 3)),
         (7, 5, (7, 5), [], HardState(5, 2, 7)),
         (7, 6, (7, 6), [], HardState(6, 0, 7)),
     ],
-    ids=["in the log", "its end", "another entry there", "behind the log", "of a newer term"],
+    ids=[
+        "lagging",
+        "in the log",
+        "its end",
+        "another entry there",
+        "behind the log",
+        "of a newer term",
+    ],
 )
 def test_term_and_vote_stay_and_entries_that_may_be_committed(
     data_dir: DataDir,
@@ -91,7 +111,7 @@ def test_term_and_vote_stay_and_entries_that_may_be_committed(
     entries: list[Entry],
     state: HardState,
 ) -> None:
-    stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, index, term))
+    stage_copy(data_dir, state_at(tmp_path, index, term))
     aside = put_in_place(data_dir)
     assert Path(aside).read_bytes() == b"rotten"
     backend = LmdbBackend(data_dir.db_path)
@@ -110,39 +130,20 @@ def test_a_state_that_the_disk_does_not_take_changes_nothing(
     def write_database(path: str, buckets: Any) -> None:
         raise StorageFailed(path, "No space left on device")
 
-    monkeypatch.setattr(repair, "write_database", write_database)
-    log, state = read_intact_wal(data_dir.wal_path), state_at(tmp_path, 7, 5)
-    with pytest.raises(RepairFailed, match=r"cannot be copied: .*No space left on device"):
-        stage(data_dir, log, state)
+    monkeypatch.setattr(repair_copy, "write_database", write_database)
+    state = state_at(tmp_path, 7, 5)
+    with pytest.raises(RepairFailed, match=r"cannot be used: .*No space left on device"):
+        stage_copy(data_dir, state)
     assert read_wal(data_dir.wal_path).hard_state == VOTED
 
 
 def test_of_many_damaged_databases_the_first_is_kept(data_dir: DataDir, tmp_path: Path) -> None:
     state = state_at(tmp_path, 3, 2)
     for _ in range(2):
-        stage(data_dir, read_intact_wal(data_dir.wal_path), state)
+        stage_copy(data_dir, state)
         first = put_in_place(data_dir)
         assert Path(first).read_bytes() == b"rotten"
     assert list(Path(data_dir.snap_path).glob("db.damaged-*")) == [Path(first)]
-
-
-@pytest.mark.parametrize(("blame", "tries"), [(NamedByAlarm(["http://m2"], 0), 1), (None, 10)])
-def test_a_member_that_is_only_blamed_does_not_ask_for_long(
-    data_dir: DataDir, monkeypatch: pytest.MonkeyPatch, blame: NamedByAlarm | None, tries: int
-) -> None:
-    asked: list[Any] = []
-
-    async def fetch(client: Any, urls: Any, own: Metadata, path: str) -> None:
-        asked.append(urls)
-        raise RepairFailed("nobody leads")
-
-    monkeypatch.setattr(repair, "_fetch", fetch)
-    monkeypatch.setattr(repair, "PAUSE_S", 0.0)
-    monkeypatch.setattr(repair, "ALARM_RETRY_TIMEOUT_S", 0.0)
-    config = default_config("", initial_cluster="m2=http://m2:2380")
-    with pytest.raises(RepairFailed, match="nobody leads"):
-        asyncio.run(repair.repair(config, data_dir, cast(Any, None), blame))
-    assert len(asked) == tries
 
 
 def test_a_lock_file_that_a_backup_holds_goes_with_the_damaged_database(
@@ -151,20 +152,20 @@ def test_a_lock_file_that_a_backup_holds_goes_with_the_damaged_database(
     """LMDB would go on with the transaction number in it, and show the copy as of another one."""
     lock = Path(data_dir.db_path + LOCK)
     lock.write_bytes(b"of the damaged one")
-    stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, 3, 2))
+    stage_copy(data_dir, state_at(tmp_path, 3, 2))
     put_in_place(data_dir)
     assert not lock.exists()
 
 
-def test_a_leader_may_take_long_before_the_first_byte_and_not_after_it(
+def test_a_donor_may_take_long_before_the_first_byte_and_not_after_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(repair, "STALL_S", 0.0)
+    monkeypatch.setattr(state_download, "STALL_S", 0.0)
     client = FakeClient()
+    downloads = StateDownloads(cast(Any, client), Identity(1, 9), last=(3, 2), commit=2)
 
     async def download() -> None:
-        path = str(tmp_path / "state")
-        task = asyncio.create_task(repair._download(cast(Any, client), "http://m2", OWN, path))
+        task = asyncio.create_task(downloads.download(2, "http://m2", str(tmp_path / "state")))
         await asyncio.sleep(0)
         (stream,) = client.streams
         stream.answers(200, b"", (b"x-etcd-cluster-id", b"9"))
@@ -178,9 +179,140 @@ def test_a_leader_may_take_long_before_the_first_byte_and_not_after_it(
     asyncio.run(download())
 
 
-def test_a_state_that_lacks_committed_entries_is_refused(data_dir: DataDir, tmp_path: Path) -> None:
-    with pytest.raises(RepairFailed, match="older than this member's commit index"):
-        stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, 1, 1))
+def test_a_member_confirms_only_its_running_request_and_only_to_that_donor(tmp_path: Path) -> None:
+    client = FakeClient()
+    downloads = StateDownloads(cast(Any, client), Identity(1, 9), last=(3, 2), commit=2)
+
+    def call_back(body: bytes) -> int:
+        respond = FakeResponder()
+        downloads.handle(HttpRequest("POST", "/petcd/repair", [], body, ""), cast(Any, respond))
+        return respond.status
+
+    async def download() -> None:
+        assert call_back(b"") == 403
+        task = asyncio.create_task(downloads.download(2, "http://m2", str(tmp_path / "state")))
+        await asyncio.sleep(0)
+        (stream,) = client.streams
+        nonce = stream.headers[b"x-petcd-nonce"]
+        assert [call_back(b) for b in (b"2 guess", b"3 " + nonce, b"2 " + nonce)] == [403, 403, 204]
+        headers = (b"x-etcd-cluster-id", b"9"), (b"x-petcd-entry", b"none")
+        stream.answers(200, b"file" + (7).to_bytes(8, "big"), *headers)
+        stream.sink.end()
+        copy = await task
+        assert (Path(copy.path).read_bytes(), copy.term) == (b"file", 7)
+        assert call_back(b"2 " + nonce) == 403
+
+    asyncio.run(download())
+
+
+@pytest.mark.parametrize(("index", "term"), [(3, 2), (7, 2)])
+def test_the_member_adopts_a_newer_term_of_its_donor(
+    data_dir: DataDir, tmp_path: Path, index: int, term: int
+) -> None:
+    """In term 5, the member would acknowledge the copy's entries to a deposed leader."""
+    stage_copy(data_dir, state_at(tmp_path, index, term)._replace(term=8))
+    held = read_intact_wal(data_dir.wal_path).replay.hard_state
+    assert (held.term, held.vote) == (8, 0)
+
+
+def add_snapshot_record(data_dir: DataDir, index: int, term: int, *entries: Entry) -> None:
+    wal, _ = Wal.open(data_dir.wal_path, read_intact_wal(data_dir.wal_path).start, background=False)
+    wal.save_snapshot(index, term, VOTERS)
+    wal.save(HardState(5, 2, index), list(entries))
+    wal.sync()
+    wal.close()
+
+
+def test_the_wal_continues_an_old_copy_from_an_older_snapshot_record(
+    data_dir: DataDir, tmp_path: Path
+) -> None:
+    add_snapshot_record(data_dir, 3, 2)
+    stage_copy(data_dir, state_at(tmp_path, 1, 1))
+    put_in_place(data_dir)
+    with closing(LmdbBackend(data_dir.db_path)) as backend:
+        replay = read_wal(data_dir.wal_path, load_wal_start(backend) or (-1, -1))
+    assert (replay.entries, replay.hard_state) == (ENTRIES, HardState(5, 2, 3))
+
+
+@pytest.mark.parametrize("index", [3, 7], ids=["replaced entries", "a gap"])
+def test_a_copy_from_before_a_snapshot_of_the_leader_is_rejected(
+    data_dir: DataDir, tmp_path: Path, index: int
+) -> None:
+    add_snapshot_record(data_dir, index, 4, Entry(EntryType.NORMAL, 4, index + 1, b"y"))
+    with pytest.raises(RepairFailed, match=f"lacks the entries from there to index {index}"):
+        stage_copy(data_dir, state_at(tmp_path, 1, 1))
+    assert os.listdir(data_dir.snap_path) == ["db"]
+
+
+@pytest.mark.parametrize(
+    ("term", "entry", "has_majority", "why"),
+    [
+        (4, b"", True, "another timeline: its entry 2 has another term"),
+        (1, fingerprint(Entry(EntryType.NORMAL, 1, 2, b"y")), True, "entry 2 is another request"),
+        (1, b"none", False, "shares no log entry"),
+        (1, fingerprint(ENTRIES[1]), False, ""),
+    ],
+)
+def test_without_a_timeline_id_the_wal_decides_whether_a_copy_has_the_same_history(
+    data_dir: DataDir, tmp_path: Path, term: int, entry: bytes, has_majority: bool, why: str
+) -> None:
+    copy = state_at(tmp_path, 2, term)._replace(entry=entry)
+    with pytest.raises(RepairFailed, match=why) if why else nullcontext():
+        stage_copy(data_dir, copy, has_majority=has_majority)
+    assert read_wal(data_dir.wal_path).hard_state == VOTED
+
+
+def own_database(data_dir: DataDir, *rows: tuple[bytes, bytes, bytes]) -> Timeline | None:
+    os.unlink(data_dir.db_path)
+    with closing(LmdbBackend(data_dir.db_path)) as backend:
+        add_checksums(data_dir, backend)
+        for row in rows:
+            backend.put(*row)
+        backend.commit()
+    return read_hints(data_dir.db_path, cluster_id=9, member_id=1).timeline
+
+
+def timeline_rows(timeline_id: bytes) -> list[tuple[bytes, bytes, bytes]]:
+    members = (MemberInfo(n, (f"http://m{n}",), client_urls=("http://c",)) for n in (1, 2))
+    rows = [(b"members", b"%x" % member.id, member.to_json()) for member in members]
+    rows += [(b"cluster", kind_key(n), b"0.3.0+%d" % RECONCILER_LEVEL) for n in (1, 2)]
+    return rows + [(b"cluster", key, timeline_id) for key in (TIMELINE_KEY, SHARED_KEY)]
+
+
+def test_a_copy_of_another_timeline_is_rejected_even_if_its_donor_did_not_compare(
+    data_dir: DataDir, tmp_path: Path
+) -> None:
+    timeline = own_database(data_dir, *timeline_rows(b"original"))
+    assert timeline is not None
+    copy = state_at(tmp_path, 3, 2, *timeline_rows(b"restored"))
+    with pytest.raises(RepairFailed, match="another timeline"):
+        stage_copy(data_dir, copy, timeline)
+
+
+@pytest.mark.parametrize(
+    ("revisions", "compacted", "differing"),
+    [
+        ({2: b"a", 3: b"b", 4: b"c", 5: b"d"}, 0, 0),
+        ({2: b"a"}, 0, 0),
+        ({4: b"c"}, 3, 0),
+        ({2: b"a", 3: b"other", 4: b"c"}, 0, 3),
+        ({2: b"a", 4: b"c"}, 2, 3),
+    ],
+    ids=["newer", "older", "compacted", "another value", "a lost revision"],
+)
+def test_without_a_majority_a_copy_must_match_the_intact_rows(
+    data_dir: DataDir, tmp_path: Path, revisions: dict[int, bytes], compacted: int, differing: int
+) -> None:
+    def rows(values: dict[int, bytes]) -> list[tuple[bytes, bytes, bytes]]:
+        return [(b"key", row_key(revision, 0), value) for revision, value in values.items()]
+
+    timeline = own_database(data_dir, *rows({2: b"a", 3: b"b", 4: b"c"}))
+    compaction = b"meta", SCHEDULED_COMPACT, row_key(compacted, 0)
+    copy = state_at(tmp_path, 3, 2, compaction, *rows(revisions))
+    why = f"differs from this member's intact revision {differing}"
+    with pytest.raises(RepairFailed, match=why) if differing else nullcontext():
+        stage_copy(data_dir, copy, timeline, has_majority=False)
+    stage_copy(data_dir, copy, timeline, has_majority=True)
 
 
 def harm_log(data_dir: DataDir, cut: bool) -> None:
@@ -223,10 +355,10 @@ def test_a_log_that_lost_what_the_database_had_applied_is_not_gone_on_with(
     data_dir: DataDir,
 ) -> None:
     """Though the leader's state has it all: what else was acknowledged is lost as well."""
-    assert read_intact_wal(data_dir.wal_path, 3).last_index == 3
+    assert read_intact_wal(data_dir.wal_path, 3).last == (3, 2)
     blame = NamedByAlarm(["http://m2"], 4)
     with pytest.raises(RepairFailed, match="the WAL has lost entries: it ends at index 3"):
-        asyncio.run(repair.repair(default_config(""), data_dir, cast(Any, None), blame))
+        Repair(default_config(""), data_dir, cast(Any, None), blame)
 
 
 def test_flags_and_log_tell_whom_to_ask(data_dir: DataDir) -> None:
@@ -264,26 +396,52 @@ def test_a_member_that_the_alarm_names_knows_the_others(data_dir: DataDir) -> No
     backend.close()
 
 
-@pytest.mark.parametrize(
-    ("hashes", "agreeing"),
-    [((7, 7, 7, 7), [2, 3, 4, 5]), ((8, 7, 7, 7), [3, 4, 5]), ((8, 8, 7, 7), []), ((7, 7), [])],
-)
-def test_the_state_comes_from_the_majority(hashes: tuple[int, ...], agreeing: list[int]) -> None:
-    """Of five members, this one is damaged, and some may be down."""
+def peers_with(hashes: tuple[int, ...]) -> FakeClient:
+    """Member 1 of five is corrupt. Members 2 and up have these hashes, and the rest are down."""
     by_url = {f"http://m{number}": each for number, each in enumerate(hashes, 2)}
+    members = b",".join(MemberInfo(n, (f"http://m{n}",)).to_json() for n in range(1, 6))
 
     def answer(url: str, target: str, body: bytes) -> Any:
         if url not in by_url:
             return OSError("down")
         body = b'{"header":{"revision":4},"hash":%d}' % by_url[url]
+        body = b"[%b]" % members if target == "/members" else body
         return response(200, body, (b"x-etcd-cluster-id", b"9"))
 
     client = FakeClient()
     client.answer = answer
-    members = tuple(MemberInfo(number, (f"http://m{number}",)) for number in range(1, 6))
-    finding = repair._agreeing(cast(Any, client), RemoteCluster(9, members), 1)
-    if agreeing:
-        assert [member.id for member in asyncio.run(finding)] == agreeing
-    else:
-        with pytest.raises(RepairFailed, match="must be running and have the same hash"):
-            asyncio.run(finding)
+    return client
+
+
+@pytest.mark.parametrize(
+    ("hashes", "expected"),
+    [
+        ((7, 7, 7, 7), ({2, 3, 4, 5}, True)),
+        ((8, 7, 7, 7), ({3, 4, 5}, True)),
+        ((7, 7), ({2, 3}, False)),
+        ((7,), ({2}, False)),
+        ((8, 8, 7, 7), "no hash has a majority"),
+        ((8, 7), "no hash has a majority"),
+        ((), "no other member of this cluster responds; http://m2: down"),
+    ],
+)
+def test_donors_have_the_hash_of_a_majority_or_of_all_responding_members(
+    hashes: tuple[int, ...], expected: Any
+) -> None:
+    finding = find_donors(ClusterMembers(cast(Any, peers_with(hashes)), 9), ["http://m2"], 1)
+    with (
+        pytest.raises(RepairFailed, match=expected) if isinstance(expected, str) else nullcontext()
+    ):
+        donors = asyncio.run(finding)
+        assert ({member.id for member in donors.members}, donors.has_majority) == expected
+
+
+def test_a_member_that_only_the_alarm_accuses_needs_a_majority_and_does_not_wait(
+    data_dir: DataDir, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("petcd.server.start.repair.ALARM_RETRY_TIMEOUT_S", 0.0)
+    client, alarm = peers_with((7, 7)), NamedByAlarm(["http://m2"], 0)
+    repair = Repair(default_config(""), data_dir, cast(Any, client), alarm)
+    with pytest.raises(RepairFailed, match="a majority of the voting members must be running"):
+        asyncio.run(repair.run(lambda handler: nullcontext(), print))
+    assert not client.streams

@@ -1,58 +1,48 @@
-"""Who gives its state to a member whose database is damaged, and to how many at a time."""
+"""Which callers of `/members/state` get the database, and how many at a time."""
 
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from peer_endpoints import Lines
+from peer_fakes import FakeResponder
 
 from petcd.core.cluster import MemberInfo
 from petcd.server.integrity.state_for_repair import StateForRepair
-from petcd.transport.http import Header, HttpRequest
+from petcd.transport.http import HttpRequest
 
-OF_MEMBER = {b"x-etcd-cluster-id": b"9", b"x-server-from": b"2", b"host": b"m1:2380"}
-
-
-class Answer:
-    """What the other member gets."""
-
-    closed = False
-    queued_bytes = 0
-    on_close: Any = None
-    on_drain: Any = None
-
-    def __init__(self) -> None:
-        self.status = 0
-        self.body = b""
-        self.has_ended = False
-
-    def send(self, status: int, headers: list[Header], body: bytes) -> None:
-        self.status, self.body = status, body
-
-    def start(self, status: int, headers: list[Header]) -> None:
-        self.status = status
-
-    def write(self, data: bytes) -> None:
-        self.body += data
-
-    def end(self) -> None:
-        self.has_ended = True
+OLD_REQUEST = {b"x-etcd-cluster-id": b"9", b"x-server-from": b"2"}
+REQUEST = OLD_REQUEST | {b"x-petcd-nonce": b"secret"}
 
 
-class Leader:
-    """A member with a state of six bytes; `confirm` says that it leads."""
+class Donor:
+    """Member 1 in term 5, with a database of six bytes. Member 4 was removed."""
 
-    def __init__(self, is_leader: bool = True) -> None:
-        members = {number: MemberInfo(number, (f"http://m{number}:2380",)) for number in (1, 2)}
-        membership = SimpleNamespace(cluster_id=9, get=members.get, local=members[1])
-        self.member = SimpleNamespace(is_leader=is_leader, membership=membership)
-        self.maintenance = self
-        self.confirm: Any = None
+    def __init__(self, *, is_leader: bool = False, authenticates_peers: bool = False) -> None:
+        self.members = {n: MemberInfo(n, (f"http://m{n}:2380",)) for n in (1, 2)}
+        membership = SimpleNamespace(
+            cluster_id=9, get=self.members.get, is_removed={4}.__contains__
+        )
+        node = SimpleNamespace(raft=SimpleNamespace(log=SimpleNamespace(first_index=lambda: 1)))
+        self.member = SimpleNamespace(
+            id=1, term=5, applied_index=0, is_leader=is_leader, membership=membership, node=node
+        )
+        self.maintenance, self.log = self, Lines()
+        self.callbacks: list[tuple[int, str, bytes]] = []
+        self.called_back: Any = None
+        self.confirm_leader: Any = None
         self.exported: Any = None
-        self.given_back = 0
-        self.requests = StateForRepair(cast(Any, self))
+        self.released = 0
+        self._requests = StateForRepair(
+            cast(Any, self), cast(Any, self), self.log, authenticates_peers=authenticates_peers
+        )
+
+    def ask(self, member_id: int, target: str, body: bytes, timeout_s: float, done: Any) -> None:
+        self.callbacks.append((member_id, target, body))
+        self.called_back = lambda status=204: done(status, b"")
 
     def read(self, serve: Any, context: Any) -> None:
-        self.confirm = lambda refusal=None: serve(context, refusal)
+        self.confirm_leader = lambda refusal=None: serve(context, refusal)
 
     def export(self, finish: Any, context: Any) -> None:
         self.exported = lambda: finish(context, SimpleNamespace(size_bytes=6, digest=b"!"))
@@ -61,55 +51,90 @@ class Leader:
         finish(context, b"abcdef"[:size])
 
     def end_export(self, export: Any) -> None:
-        self.given_back += 1
+        self.released += 1
 
-    def ask(self, headers: dict[bytes, bytes] = OF_MEMBER) -> Answer:
-        answer = Answer()
-        request = HttpRequest("GET", "/members/state", list(headers.items()), b"", "")
-        self.requests.handle(request, cast(Any, answer))
-        return answer
+    def request(self, headers: dict[bytes, bytes] = REQUEST) -> FakeResponder:
+        respond = FakeResponder()
+        request = HttpRequest("GET", "/members/state", list(headers.items()), b"", "10.0.0.7:1")
+        self._requests.handle(request, cast(Any, respond))
+        return respond
 
 
-def test_only_a_confirmed_leader_gives_its_state() -> None:
-    follower = Leader(is_leader=False).ask()
-    assert (follower.status, follower.body) == (503, b"not the leader\n")
-    leader = Leader()
-    answer = leader.ask()
-    assert answer.status == 0
-    leader.confirm()
-    assert (answer.status, answer.body) == (200, b"")  # a large state takes minutes to write
-    leader.exported()
-    assert (answer.body, answer.has_ended) == (b"abcdef!", True)
-    assert leader.given_back == 1
-    answer = leader.ask()
-    leader.confirm(TimeoutError("no majority"))
-    assert (answer.status, answer.body) == (503, b"no majority\n")
+def test_a_follower_sends_its_database_and_its_latest_term_after_the_callback() -> None:
+    donor = Donor()
+    response = donor.request()
+    assert (response.status, donor.callbacks) == (0, [(2, "/petcd/repair", b"1 secret")])
+    donor.called_back()
+    assert (response.status, response.body) == (200, b"")  # A large export takes minutes.
+    donor.member.term = 6
+    donor.exported()
+    assert (response.body, response.closed) == (b"abcdef!" + (6).to_bytes(8, "big"), True)
+    assert donor.released == 1
+    fields = {"remote_peer_id": "2", "remote_addr": "10.0.0.7:1"}
+    assert donor.log.lines[-1] == ("sent the database to a corrupt member", fields)
+
+
+@pytest.mark.parametrize("status", [0, 200, 403, 404])
+def test_a_request_that_the_member_does_not_confirm_causes_no_export(status: int) -> None:
+    donor = Donor(is_leader=True)
+    response = donor.request()
+    donor.called_back(status)
+    assert (response.status, donor.exported) == (403, None)
+    assert donor.log.has("denied a request for the database")
+
+
+def test_a_member_that_is_removed_during_the_callback_gets_nothing() -> None:
+    donor = Donor()
+    response = donor.request()
+    del donor.members[2]
+    donor.called_back()
+    assert (response.status, donor.exported) == (403, None)
 
 
 @pytest.mark.parametrize(
-    "headers",
+    ("headers", "status", "text"),
     [
-        {},
-        OF_MEMBER | {b"x-etcd-cluster-id": b"a"},
-        OF_MEMBER | {b"x-server-from": b"3"},
-        OF_MEMBER | {b"host": b"evil.example:2380"},
+        ({}, 403, b"only cluster members"),
+        (REQUEST | {b"x-etcd-cluster-id": b"a"}, 403, b"only cluster members"),
+        (REQUEST | {b"x-server-from": b"3"}, 403, b"only cluster members"),
+        (REQUEST | {b"x-server-from": b"4"}, 410, b"was removed"),
+        (OLD_REQUEST, 403, b"upgrade the corrupt member"),
     ],
-    ids=["anybody", "another cluster", "no member", "a name that leads here"],
 )
-def test_only_members_get_the_state(headers: dict[bytes, bytes]) -> None:
-    answer = Leader().ask(headers)
-    assert (answer.status, answer.body) == (403, b"only cluster members may fetch the state\n")
+def test_only_members_get_the_state(headers: dict[bytes, bytes], status: int, text: bytes) -> None:
+    donor = Donor(is_leader=True)
+    response = donor.request(headers)
+    assert response.status == status and text in response.body and not donor.callbacks
 
 
-def test_one_member_is_repaired_at_a_time() -> None:
-    leader = Leader()
-    first = leader.ask()
-    assert leader.ask().body == b"another member is being repaired\n"
-    first.on_close()
-    second = leader.ask()
-    leader.confirm()
-    assert second.status == 200
-    second.on_close()
-    assert leader.ask().status == 503  # the file for the second is still being made
+def test_with_mutual_tls_a_member_needs_no_callback() -> None:
+    assert Donor(authenticates_peers=True).request().status == 200
+
+
+def test_with_mutual_tls_only_a_confirmed_leader_serves_an_older_release() -> None:
+    assert Donor(authenticates_peers=True).request(OLD_REQUEST).body == b"not the leader\n"
+    leader = Donor(is_leader=True, authenticates_peers=True)
+    response = leader.request(OLD_REQUEST)
+    leader.confirm_leader(TimeoutError("no majority"))
+    assert (response.status, response.body) == (503, b"no majority\n")
+    response = leader.request(OLD_REQUEST)
+    leader.confirm_leader()
     leader.exported()
-    assert leader.given_back == 1 and leader.ask().status == 0
+    assert (response.status, response.body) == (200, b"abcdef!")
+
+
+def test_one_member_is_repaired_at_a_time_and_an_unconfirmed_caller_delays_no_member() -> None:
+    def confirmed_request() -> FakeResponder:
+        response = donor.request()
+        donor.called_back()
+        return response
+
+    donor = Donor()
+    donor.request()
+    first = confirmed_request()
+    assert first.status == 200
+    first.lose()
+    assert confirmed_request().body == b"another member is being repaired\n"  # still exporting
+    donor.exported()
+    assert donor.released == 1 and donor.log.has("failed to send the database")
+    assert confirmed_request().status == 200

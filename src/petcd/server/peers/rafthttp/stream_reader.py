@@ -22,6 +22,7 @@ from petcd.server.peers.rafthttp.errors import (
     MalformedPeerData,
     MemberRemoved,
     PeerError,
+    PeerRejected,
     TimelineMismatch,
 )
 from petcd.server.peers.rafthttp.identity import claim_of
@@ -210,7 +211,8 @@ class StreamReader:
             if self._context.removal_is_logged:
                 return
             self._context.removal_is_logged = True
-        if isinstance(error, PeerError):
+        is_unavailable = isinstance(error, PeerRejected) and error.status == 503
+        if isinstance(error, PeerError) and not is_unavailable:
             self._context.log.warn(
                 "request sent was ignored by remote peer",
                 local_member_id=format_id(self._context.identity.member_id),

@@ -1,0 +1,189 @@
+"""The protocol of `GET /members/state`, and the side of the member that repairs its database.
+
+    repairing member                                              donor
+      GET /members/state, with a random nonce                 -->
+      <--  POST /petcd/repair with that nonce, sent to the member's registered peer URL
+      204, because the nonce belongs to its running request   -->
+      <--  200: bbolt file | SHA-256 | the donor's Raft term (8 bytes)
+
+The callback shows that the caller is the process to which Raft sends this member's entries and
+snapshots. The headers of a request show nothing, because `GET /members` publishes all IDs. With
+mutual TLS, the caller's certificate replaces the callback.
+
+    X-Petcd-Nonce   request: the nonce
+    X-Petcd-Commit  request: the commit index in the member's WAL
+    X-Petcd-Entry   response: "INDEX:SHA-256" of a committed entry up to that index, or "none"
+
+petcd 0.3.0 and earlier ignore these headers. Such a donor responds only as a confirmed leader, and
+sends no term. `state_for_repair` is the donor's side.
+"""
+
+import asyncio
+import hashlib
+import json
+import os
+import secrets
+from typing import BinaryIO, Final, NamedTuple
+
+from petcd.core.cluster import format_id
+from petcd.core.raft.types import Entry
+from petcd.server.peers.log_position import LOG_POSITION_PATH
+from petcd.server.peers.rafthttp.errors import MemberRemoved
+from petcd.server.peers.rafthttp.http_errors import send_error
+from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity, names_other_cluster
+from petcd.transport.http import Header, HttpRequest, HttpResponder
+from petcd.transport.http1.client import HttpClient, Unreachable
+from petcd.transport.http1.response import ResponseHeaders
+
+STATE_PATH: Final = "/members/state"
+CALLBACK_PATH: Final = "/petcd/repair"
+NONCE: Final = b"x-petcd-nonce"
+COMMIT: Final = b"x-petcd-commit"
+ENTRY: Final = b"x-petcd-entry"
+TERM_BYTES: Final = 8
+REMOVED_STATUS: Final = 410
+REPAIRING: Final = "this member is repairing its corrupt database"
+# The download fails if no data arrives for this long.
+STALL_S: Final = 60.0
+# The donor writes the whole snapshot to its own disk between sending the response headers and
+# sending the first body byte. The timeout for that wait is therefore longer: `STALL_S` multiplied
+# by this factor.
+PREPARING_STALLS: Final = 30
+
+
+class Copy(NamedTuple):
+    """A downloaded database.
+
+    Attributes:
+        path: The snapshot file, which ends with its SHA-256.
+        term: The donor's Raft term after it had written the file, or 0 if the donor sent no term.
+        entry: The `fingerprint` of one of the donor's committed entries, or b"".
+    """
+
+    path: str
+    donor_id: int
+    term: int = 0
+    entry: bytes = b""
+
+
+def fingerprint(entry: Entry) -> bytes:
+    """Return the value of the header X-Petcd-Entry for `entry`."""
+    return b"%d:%b" % (entry.index, hashlib.sha256(entry.data).hexdigest().encode())
+
+
+def callback_body(donor_id: int, nonce: bytes) -> bytes:
+    """Return the body of a callback. It names the donor, so a nonce is valid for only one donor."""
+    return b"%b %b" % (format_id(donor_id).encode(), nonce)
+
+
+class StateDownloads:
+    """Downloads databases, one at a time, and serves the peer port of the repairing member."""
+
+    def __init__(
+        self, client: HttpClient, identity: Identity, *, last: tuple[int, int], commit: int
+    ) -> None:
+        """`last` is (index, term) of the WAL's last entry, and `commit` the WAL's commit index."""
+        self._client = client
+        self._identity = identity
+        self._position = json.dumps({"term": last[1], "index": last[0]}).encode()
+        self._commit = commit
+        self._callback: bytes | None = None  # the body that the running download expects
+
+    def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Serve a request to the peer port: a donor's callback, or `petcd recover`'s query."""
+        headers = [(CLUSTER_ID, format_id(self._identity.cluster_id).encode())]
+        route, expected = (request.method, request.target), self._callback
+        if route == ("GET", LOG_POSITION_PATH):
+            respond.send(200, headers, self._position)
+        elif route != ("POST", CALLBACK_PATH):
+            # Without the cluster ID, peers treat the response like a refused connection.
+            send_error(respond, 503, REPAIRING)
+        elif expected is not None and secrets.compare_digest(request.body, expected):
+            respond.send(204, headers, b"")
+        else:
+            send_error(respond, 403, "this member did not send that request", headers)
+
+    async def download(self, donor_id: int, url: str, path: str) -> Copy:
+        """Download a donor's database to `path`. Raises MemberRemoved, ExchangeFailed, OSError."""
+        nonce = secrets.token_hex(16).encode()
+        headers = [*self._identity.headers(), (NONCE, nonce), (COMMIT, b"%d" % self._commit)]
+        self._callback = callback_body(donor_id, nonce)
+        try:
+            with open(path, "w+b") as file:
+                entry = (await self._receive(url, headers, file)).header(ENTRY)
+                if entry is None:
+                    return Copy(path, donor_id)
+                end = file.seek(-TERM_BYTES, os.SEEK_END)
+                term = int.from_bytes(file.read(), "big")
+                file.truncate(end)
+                return Copy(path, donor_id, term, entry)
+        finally:
+            self._callback = None
+
+    async def _receive(self, url: str, headers: list[Header], file: BinaryIO) -> ResponseHeaders:
+        sink = _FileSink(file, self._identity.cluster_id)
+        stream = self._client.open(url, STATE_PATH, headers, sink)
+        try:
+            taken_bytes, stalls = -1, 0
+            while not sink.done.done():
+                stalls = stalls + 1 if taken_bytes == sink.taken_bytes else 0
+                is_preparing = sink.response is not None and not sink.taken_bytes
+                if stalls > (PREPARING_STALLS if is_preparing else 0):
+                    raise Unreachable(f"timed out waiting for data from {url}")
+                taken_bytes = sink.taken_bytes
+                await asyncio.wait([sink.done], timeout=STALL_S)
+            return sink.done.result()
+        finally:
+            stream.close()
+            sink.done.cancel()
+
+
+class _FileSink:
+    """A response sink that writes the body to a file."""
+
+    def __init__(self, file: BinaryIO, cluster_id: int) -> None:
+        self.done: asyncio.Future[ResponseHeaders] = asyncio.get_running_loop().create_future()
+        self.response: ResponseHeaders | None = None
+        self.taken_bytes = 0
+        self._file = file
+        self._cluster_id = cluster_id
+        self._error_body: bytearray | None = None
+
+    def head(self, head: ResponseHeaders) -> None:
+        self.response = head
+        if head.status == 404:
+            self.failed(Unreachable("etcd members cannot send a database for repair"))
+        elif head.header(CLUSTER_ID) is None or names_other_cluster(head, self._cluster_id):
+            self.failed(Unreachable("the peer belongs to another cluster"))
+        elif head.status == REMOVED_STATUS:
+            self.failed(MemberRemoved())
+        elif head.status != 200:
+            self._error_body = bytearray()
+
+    def body(self, data: bytes) -> None:
+        self.taken_bytes += len(data)
+        if self._error_body is not None:
+            self._error_body += data[:1000]
+        elif not self.done.done():
+            try:
+                self._file.write(data)
+            except OSError as error:
+                self.failed(error)
+
+    def end(self) -> None:
+        if self._error_body is not None:
+            text = self._error_body.decode("latin-1").strip()
+            self.failed(Unreachable(_EXPLAINED.get(text, text)))
+        elif not self.done.done():
+            assert self.response is not None
+            self.done.set_result(self.response)
+
+    def failed(self, error: Exception) -> None:
+        if not self.done.done():
+            self.done.set_exception(error)
+
+
+_EXPLAINED: Final = {
+    "not the leader": "petcd 0.3.0 and earlier send their database only as the leader; "
+    "if the cluster has no leader, upgrade that member"
+}

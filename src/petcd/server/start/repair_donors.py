@@ -1,0 +1,106 @@
+"""Finds the peers from which a corrupt member may copy a database, by asking them now.
+
+Every request carries this member's cluster ID and timeline, so a peer of another cluster or
+timeline neither becomes a donor nor counts in a comparison. `repair` explains the rules.
+"""
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from petcd.core.cluster import MemberInfo
+from petcd.server.peers.rafthttp.remote_requests import (
+    MEMBERS_TIMEOUT_S,
+    ClusterMembers,
+    PeerHash,
+    parse_members,
+)
+from petcd.server.start.repair_copy import RepairFailed
+from petcd.transport.http1.response import ExchangeFailed
+
+# The timeout for getting a peer's key-value hash. It is long because hashing a history of millions
+# of revisions takes several seconds.
+HASH_TIMEOUT_S: Final = 60.0
+
+
+class Donors(NamedTuple):
+    """The peers whose databases may be copied, the most recent database first.
+
+    `has_majority` is whether they include a majority of the voters, all with the same hash.
+    """
+
+    members: list[MemberInfo]
+    has_majority: bool
+
+
+class _Peer(NamedTuple):
+    """A responding member, with only the peer URL that responded, and the voters that it knows."""
+
+    info: MemberInfo
+    voter_ids: frozenset[int]
+
+
+async def find_donors(cluster: ClusterMembers, urls: Iterable[str], own_id: int) -> Donors:
+    """Compare the hashes of the members that respond at `urls`, or that those members list.
+
+    Raises RepairFailed if no member responds, or if the hashes differ and none has a majority.
+    """
+    peers, problems = await _responding(cluster, urls, own_id)
+    found = await cluster.hashes([peer.info for peer in peers], 0, HASH_TIMEOUT_S)
+    newest = {member_id: each for member_id, each in found.items() if each is not None}
+    peers = [peer for peer in peers if peer.info.id in newest]
+    if not peers:
+        raise RepairFailed("; ".join(["no other member of this cluster responds", *problems]))
+    peers.sort(key=lambda peer: -newest[peer.info.id].revision)
+    members, do_differ = [peer.info for peer in peers], False
+    for peer in peers:
+        own = newest[peer.info.id]
+        unequal = [member for member in members if newest[member.id] != own]
+        hashes = {**newest, **await cluster.comparable_hashes(unequal, own, HASH_TIMEOUT_S)}
+        compared = {i: each.hash for i, each in hashes.items() if each and _covers(each, own)}
+        agreeing = [member for member in members if compared.get(member.id) == own.hash]
+        if sum(member.id in peer.voter_ids for member in agreeing) > len(peer.voter_ids) // 2:
+            return Donors(agreeing, True)
+        do_differ = do_differ or len(agreeing) < len(compared)
+    if do_differ:
+        raise RepairFailed(
+            "the other members have different hashes, and no hash has a majority of the voting "
+            "members; check with `etcdctl endpoint hashkv --cluster`"
+        )
+    return Donors(members, False)
+
+
+def _covers(one: PeerHash, other: PeerHash) -> bool:
+    return one.compact_revision == other.compact_revision
+
+
+async def _responding(
+    cluster: ClusterMembers, urls: Iterable[str], own_id: int
+) -> tuple[list[_Peer], list[str]]:
+    """Return the responding members, and what went wrong at the other URLs."""
+    peers: dict[int, _Peer] = {}
+    problems: dict[str, str] = {}
+    asked: set[str] = set()
+    listed = set(urls)
+
+    async def ask(url: str) -> None:
+        try:
+            response = await cluster.fetch(url, "/members", timeout_s=MEMBERS_TIMEOUT_S)
+        except (ExchangeFailed, OSError) as error:
+            problems[url] = str(error)
+            return
+        found = parse_members(response) if response.status == 200 else None
+        if found is None:
+            problems[url] = response.body[:200].decode("latin-1").strip()
+            return
+        voter_ids = frozenset(member.id for member in found.members if not member.is_learner)
+        for member in found.members:
+            if member.id != own_id:
+                listed.update(member.peer_urls)
+                if url in member.peer_urls:
+                    peers[member.id] = _Peer(MemberInfo(member.id, (url,)), voter_ids)
+
+    while pending := listed - asked:
+        asked |= pending
+        await asyncio.gather(*map(ask, sorted(pending)))
+    return list(peers.values()), [f"{url}: {problems[url]}" for url in sorted(problems)]

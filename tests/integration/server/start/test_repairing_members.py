@@ -1,0 +1,214 @@
+"""Whole members on loopback repair their databases without a leader, a quorum or a recent donor."""
+
+import http.client
+import json
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from member_content import ask, describe, fill
+from petcd_commands import run_petcd
+
+from petcd.client import methods
+from petcd.server.start import repair
+from petcd.storage.errors import BackendCorrupt
+from petcd.wire import cluster as members
+from petcd.wire import kv
+from testkit.polling import wait_until
+from tests.support.server_cluster import ServerCluster
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+
+TIMEOUT_S = 90
+VALUE = b"a-private-value"
+
+
+class Site(ServerCluster):
+    def __init__(self, directory: Path, names: str) -> None:
+        super().__init__(str(directory), names)
+        self.directory, self._starts = directory, {}
+
+    def spawn(self, name, **settings):
+        self._starts[name] = super().spawn(name, **settings)
+        return self._starts[name]
+
+    def start(self, *names, **settings):
+        for start in [self.spawn(name, **settings) for name in names]:
+            start.result(TIMEOUT_S)
+
+    def stop(self, name):
+        self._starts[name].cancel()
+        super().stop(name)
+
+    def stop_all(self):
+        for name in sorted(self.servers, key=lambda name: name == self.leader()):
+            self.stop(name)
+
+    def ask(self, name, question):
+        return ask(self.servers[name].client_addresses[0][1], question)
+
+    def put(self, name, key=b"key", value=VALUE):
+        request = kv.PutRequest(key=key, value=value)
+        self.ask(name, lambda call: call(methods.PUT, request, kv.PutResponse))
+
+    def fill(self):
+        """Writes keys, waits until every member has them, and returns their description."""
+        self.ask("a", lambda call: fill(call, 2))
+        self.put("a")
+        for name in self.servers:
+            content = self.content(name)
+        return content
+
+    def content(self, name):
+        return {**self.ask(name, describe), "member": None}
+
+    def database(self, name):
+        return self.directory / name / "member/snap/db"
+
+    def flip(self, name):
+        data = self.database(name).read_bytes()
+        assert VALUE in data
+        self.database(name).write_bytes(data.replace(VALUE, b"A" + VALUE[1:]))
+
+    def destroy(self, name):
+        self.database(name).write_bytes(b"corrupt" * 10_000)
+
+    def waits(self, name, text):
+        wait_until(
+            lambda: text in self.log_of(name), lambda: self.log_of(name), timeout_s=TIMEOUT_S
+        )
+
+    def get_from_peer_port(self, name, target, headers):
+        address = self.peer_urls[name].removeprefix("http://")
+        with closing(http.client.HTTPConnection(address, timeout=TIMEOUT_S)) as connection:
+            connection.request("GET", target, headers=headers)
+            response = connection.getresponse()
+            return response.status, response.read()
+
+
+@pytest.fixture
+def make(tmp_path, monkeypatch):
+    monkeypatch.setattr(repair, "PAUSE_S", 0.05)
+    sites = []
+    yield lambda names: sites.append(Site(tmp_path, names)) or sites[0]
+    for site in sites:
+        site.close()
+
+
+@pytest.mark.parametrize(
+    ("names", "corrupt", "intact", "damage"),
+    [
+        ("ab", "a", "b", Site.flip),
+        ("abc", "a", "b", Site.destroy),
+        ("abcde", "ab", "c", Site.flip),
+    ],
+)
+def test_one_intact_member_restores_the_quorum(make, names, corrupt, intact, damage):
+    site = make(names)
+    site.start(*names)
+    before = site.fill()
+    site.stop_all()
+    for name in corrupt:
+        damage(site, name)
+    starts = [site.spawn(name) for name in corrupt]
+    site.waits("a", "not repaired: no other member of this cluster responds")
+    site.start(*intact)
+    for name, start in zip(corrupt, starts, strict=True):
+        start.result(TIMEOUT_S)
+        assert site.content(name) == before
+    assert "sent the database to a corrupt member" in site.log_of(intact)
+
+
+def test_a_lagging_donor_loses_no_write_that_only_the_corrupt_member_has(make):
+    site, settings = make("abc"), {"snapshot_count": 5, "snapshot_catchup_entries": 1}
+    site.start(*"abc", **settings)
+    site.fill()
+    site.stop("b")
+    wait_until(site.leader)
+    for number in range(20):
+        site.put("a", b"acknowledged/%d" % number, b"v")
+    before = site.content("a")
+    site.stop_all()
+    site.flip("a")
+    site.start(*"ab", **settings)
+    assert site.content("a") == site.content("b") == before
+
+
+def test_a_sole_voter_repairs_from_its_learner(make):
+    site = make("ab")
+    site.start("a", initial_cluster=f"a={site.peer_urls['a']}")
+    request = members.MemberAddRequest(peerURLs=[site.peer_urls["b"]], isLearner=True)
+    site.ask("a", lambda call: call(methods.MEMBER_ADD, request, members.MemberAddResponse))
+    site.start("b", initial_cluster_state="existing")
+    site.ask("a", lambda call: fill(call, 2))
+    site.put("a")
+    before = site.content("a")
+    site.stop("a")
+    site.flip("a")
+    site.start("a")
+    assert site.content("a") == before
+
+
+def test_a_sole_member_does_not_wait_for_the_members_in_outdated_flags(make):
+    site = make("ab")
+    site.start("a", initial_cluster=f"a={site.peer_urls['a']}")
+    site.put("a")
+    site.stop("a")
+    site.flip("a")
+    with pytest.raises(BackendCorrupt, match="has no other member; lost: key 'key'"):
+        site.start("a")
+
+
+@pytest.mark.parametrize(
+    ("damage", "why"), [(Site.flip, "different histories"), (Site.destroy, "another timeline")]
+)
+def test_a_majority_of_another_timeline_is_neither_a_donor_nor_a_survivor(
+    make, capsys, damage, why
+):
+    site = make("abc")
+    site.start(*"abc")
+    site.fill()
+    site.stop_all()
+    for name in "bc":
+        shutil.rmtree(site.directory / name)
+    site.start(*"bc")
+    site.ask("b", lambda call: fill(call, 3))
+    assert run_petcd(["recover", "--data-dir", str(site.directory / "a"), "--dry-run"]) == 1
+    assert "belongs to another timeline" in capsys.readouterr().err
+    damage(site, "a")
+    corrupt = site.database("a").read_bytes()
+    site.spawn("a")
+    site.waits("a", why)
+    assert site.database("a").read_bytes() == corrupt
+
+
+def test_recover_does_not_give_up_a_member_that_waits_for_the_survivor(make, capsys):
+    site = make("ab")
+    site.start(*"ab")
+    site.fill()
+    site.stop_all()
+    site.flip("a")
+    site.spawn("a")
+    site.waits("a", "not repaired")
+    words = ["recover", "--data-dir", str(site.directory / "b"), "--dry-run"]
+    assert run_petcd(words) == 1
+    assert "start this member, so that a can copy its database" in capsys.readouterr().err
+    site.stop("a")
+    assert run_petcd(words) == 0
+
+
+def test_a_caller_with_the_ids_of_a_member_gets_no_database(make):
+    site = make("abc")
+    site.start(*"abc")
+    site.fill()
+    cluster_id = f"{site.engine('a').member.membership.cluster_id:x}"
+    site.stop("c")
+    for name in "ab":
+        for member in json.loads(site.get_from_peer_port(name, "/members", {})[1]):
+            for nonce in ({}, {"X-Petcd-Nonce": "1"}):
+                headers = {"X-Etcd-Cluster-ID": cluster_id, "X-Server-From": f"{member['id']:x}"}
+                headers |= {"X-Server-Version": "3.5.0", "X-Min-Cluster-Version": "3.0.0", **nonce}
+                status, body = site.get_from_peer_port(name, "/members/state", headers)
+                assert status == 403 and VALUE not in body
+        assert site.log_of(name).count("denied a request for the database") == 6
