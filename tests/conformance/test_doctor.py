@@ -14,7 +14,7 @@ import threading
 import time
 import urllib.request
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -503,6 +503,23 @@ def test_a_backup_that_is_corrupt_or_has_stopped_is_reported(tmp_path: Path) -> 
             shutil.rmtree(directory, ignore_errors=True)
             directory.touch()
         finding(while_writing(ask, member, 1), "backup_stale", "warning", member=member.name)
+
+
+def test_a_peer_port_that_is_open_next_to_a_protected_one_is_reported(tmp_path: Path) -> None:
+    member, authority = Server("petcd"), Authority(tmp_path)
+    pair, member.peer_url = authority.sign("m"), f"https://127.0.0.1:{member.peer_port}"
+    member.flags = (
+        *("--listen-peer-urls", f"{member.peer_url},http://127.0.0.1:{free_port()}"),
+        *("--peer-cert-file", pair.cert, "--peer-key-file", pair.key),
+        *("--peer-trusted-ca-file", authority.ca, "--log-level=warn", "--bcrypt-cost=4"),
+        *("--initial-root-password-file", str(tmp_path / "password")),
+    )
+    (tmp_path / "password").write_text("secret")
+    Cluster([member])
+    with closing(member):
+        member.spawn()
+        wait_until(lambda: "peer port does not authenticate" in (member.folder / "log").read_text())
+        finding(command(member, "--user=root:secret"), "peer_auth_disabled", members=member.name)
 
 
 def test_a_member_that_does_not_scrub_is_reported() -> None:

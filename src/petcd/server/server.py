@@ -54,7 +54,7 @@ from petcd.server.observability.member_facts import OwnFacts
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_port import PeerPort
-from petcd.server.peers.peer_sockets import PeerSockets
+from petcd.server.peers.peer_sockets import PeerSockets, warn_of_open_peer_port
 from petcd.server.process.certificates import check_own_certificates, peer_tls_for, tls_for
 from petcd.server.process.host_process import HostProcess, OwnProcess
 from petcd.server.process.listen_sockets import ClientPort, Sockets, address_of
@@ -188,6 +188,7 @@ class Server:
         services = self._services = self._client_services(engine, port, calls)
         self._serve_clients(engine, services, self._begin_checks(check, engine, port))
         self.client_addresses += [address_of(each.socket) for each in sockets]
+        warn_of_open_peer_port(config, log, has_auth=engine.member.applier.users.enabled)
         log.info("ready to serve client requests")
 
     def _observe(self, engine: Engine, port: PeerPort) -> None:

@@ -85,6 +85,7 @@ class MemberFacts(Message):
     connected: ConnectedPeers | None = field(13, ConnectedPeers)
     membership_waiting: str = field(14, STRING)
     invalid_settings: list[str] = field(15, STRING, REPEATED)
+    has_open_peer_port: bool = field(16, BOOL)
 
 
 class DoctorRequest(Message):

@@ -286,6 +286,8 @@ def _check_auth(survey: Survey, _: Options) -> Results:
     for each, facts in _responding(survey):
         for name in facts.invalid_settings:
             yield _finding("security_setting_invalid", WARNING, each, setting=f"--{name}")
+    if found := [each for each, facts in _responding(survey) if _has_open_peer_port(survey, facts)]:
+        yield _finding("peer_auth_disabled", WARNING, members=_names(found))
 
 
 def _check_tls(survey: Survey, _: Options) -> Results:
@@ -296,6 +298,14 @@ def _check_tls(survey: Survey, _: Options) -> Results:
         yield _finding("client_tls_disabled", WARNING, members=_names(exposed))
     if exposed := [each for each in survey.members if is_exposed(each.member.peerURLs)]:
         yield _finding("peer_tls_disabled", WARNING, members=_names(exposed))
+
+
+def _has_open_peer_port(survey: Survey, facts: MemberFacts) -> bool:
+    """Whether a member authenticates its clients, by login or certificate, but not its peers."""
+    uses = {certificate.use for certificate in facts.certificates}
+    # For petcd 0.3.0 and earlier, only the absence of a peer CA shows an open port.
+    is_open = facts.has_open_peer_port or (facts.is_complete and "peer-trusted-ca-file" not in uses)
+    return is_open and bool(survey.has_auth or "trusted-ca-file" in uses)
 
 
 def _check_versions(survey: Survey, _: Options) -> Results:

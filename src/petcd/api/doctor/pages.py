@@ -171,6 +171,7 @@ def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
 
 def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
     facts.has_auth = bool(metrics.value("petcd_auth_enabled"))
+    facts.has_open_peer_port = bool(metrics.value("petcd_peer_port_open"))
     facts.heartbeat_ms = metrics.integer("petcd_heartbeat_interval_seconds", 1000)
     facts.election_ms = metrics.integer("petcd_election_timeout_seconds", 1000)
     facts.certificates = [

@@ -117,6 +117,13 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "so it is not in effect as written.",
         "Find the error in the member's startup log, correct the setting, and restart the member.",
     ),
+    "peer_auth_disabled": (
+        "Clients must authenticate, but the peer port accepts any caller on: {members}. Anyone who "
+        "can reach a peer port can impersonate a member, and read and change the data.",
+        "Set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file instead of "
+        "--peer-auto-tls, and listen only on https:// peer URLs. `petcd init` generates "
+        "certificates.",
+    ),
     "client_tls_disabled": (
         "Clients connect without TLS to: {members}. Keys and passwords are sent in plaintext.",
         "Set --cert-file and --key-file, and use https:// client URLs. `petcd init` generates "

@@ -14,6 +14,7 @@ from petcd.base.prometheus import Family, text_of
 from petcd.core.cluster import format_id
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
+from petcd.server.peers.peer_sockets import authenticates_peers
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.certificates import PeerTls
 from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings
@@ -119,6 +120,7 @@ class OwnFacts:
             connected=ConnectedPeers(IDs=connected, known=len(set(ids) - {engine.member.id})),
             membership_waiting=engine.reconciler.waiting,
             invalid_settings=self._invalid_settings,
+            has_open_peer_port=not authenticates_peers(self._config),
         )
 
     def families(self) -> list[Family]:
@@ -129,6 +131,11 @@ class OwnFacts:
                 "petcd_auth_enabled",
                 "1 if authentication is enabled, 0 otherwise.",
                 int(engine.member.applier.users.enabled),
+            ),
+            _gauge(
+                "petcd_peer_port_open",
+                "1 if the peer port accepts callers without a peer certificate, 0 otherwise.",
+                int(not authenticates_peers(config)),
             ),
             _gauge(
                 "petcd_heartbeat_interval_seconds",

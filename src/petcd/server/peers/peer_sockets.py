@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
+from petcd.server.observability.log import LogLines
 from petcd.server.process.listen_sockets import Sockets
 from petcd.transport.http import HttpHandler
 from petcd.transport.listener import Listener
@@ -20,9 +21,23 @@ Listen = Callable[[HttpHandler], AbstractAsyncContextManager[None]]
 
 
 def authenticates_peers(config: ServerConfig) -> bool:
-    """Whether every peer listen URL requires a trusted client certificate (mutual TLS)."""
-    has_tls = all(map(is_secure, config.listen_peer_urls))
-    return has_tls and config.peer_tls.requires_client_certificate()
+    """Whether every peer listen URL requires a client certificate of the peer CA (mutual TLS).
+
+    --peer-client-cert-auth without a CA file does not count, because it trusts all public CAs.
+    """
+    return all(map(is_secure, config.listen_peer_urls)) and bool(config.peer_tls.trusted_ca_file)
+
+
+def warn_of_open_peer_port(config: ServerConfig, log: LogLines, *, has_auth: bool) -> None:
+    """Log a warning if clients must authenticate, by login or certificate, and peers need not."""
+    is_protected = has_auth or config.client_tls.requires_client_certificate()
+    if is_protected and not authenticates_peers(config):
+        log.warn(
+            "the peer port does not authenticate its callers, who can bypass client authentication",
+            listen_peer_urls=list(config.listen_peer_urls),
+            advice="use only https:// peer URLs, with --peer-cert-file, --peer-key-file and "
+            "--peer-trusted-ca-file; until then, restrict the peer port with a firewall",
+        )
 
 
 class PeerSockets:

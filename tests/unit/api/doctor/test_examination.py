@@ -17,7 +17,13 @@ from petcd.api.doctor.survey import KeyHash, Survey, Surveyed
 from petcd.api.doctor.texts import FINDINGS
 from petcd.cli import doctor as command
 from petcd.wire.cluster import Member
-from petcd.wire.doctor import ConnectedPeers, DoctorResponse, MemberFacts, ScrubFacts
+from petcd.wire.doctor import (
+    CertificateExpiry,
+    ConnectedPeers,
+    DoctorResponse,
+    MemberFacts,
+    ScrubFacts,
+)
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
@@ -163,6 +169,28 @@ def test_a_scrub_that_is_a_day_late_is_reported(age_h: int, interval_h: int, is_
     report = report_of(source)
     assert ("scrub_overdue" in codes(report)) == is_late
     assert f"{age_h * 60}m" in "".join(command._lines(report))
+
+
+@pytest.mark.parametrize(
+    ("has_auth", "uses", "facts", "is_reported"),
+    [
+        (True, ["peer-trusted-ca-file"], {"is_complete": True}, False),
+        (True, ["peer-trusted-ca-file"], {"has_open_peer_port": True}, True),
+        (True, ["peer-cert-file"], {"is_complete": True}, True),
+        (False, ["trusted-ca-file"], {"has_open_peer_port": True}, True),
+        (False, [], {"has_open_peer_port": True}, False),
+        (True, [], {}, False),
+    ],
+    ids=["mutual TLS", "also http", "0.3.0", "client certificates", "no authentication", "etcd"],
+)
+def test_an_open_peer_port_is_reported_if_clients_must_authenticate(
+    has_auth: bool, uses: list[str], facts: dict, is_reported: bool
+) -> None:
+    certificates = [CertificateExpiry(use=use) for use in uses]
+    survey = Survey([Surveyed(Member(ID=1), MemberFacts(certificates=certificates, **facts))])
+    survey.has_auth = has_auth
+    found = [each.code for each in CHECKS["auth"](survey, Options())]
+    assert ("peer_auth_disabled" in found) == is_reported
 
 
 def test_a_check_without_facts_does_not_pass() -> None:

@@ -24,6 +24,7 @@ export const FINDINGS = {
   certificate_expired: ["成员 {member} 的 {use} 证书已于 {date} 过期,新连接会失败。", "请立即续期证书,并替换该成员上的文件。"],
   auth_disabled: ["身份认证已禁用,任何能连接的客户端都可以读写所有键。", "请使用 `etcdctl user add root` 创建 root 用户,为应用创建用户和角色,然后运行 `etcdctl auth enable`。"],
   security_setting_invalid: ["成员 {member} 的安全设置 {setting} 为空、拼写错误或相互矛盾，因此未按所写内容生效。", "请在该成员的启动日志中查找错误，更正该设置，然后重启该成员。"],
+  peer_auth_disabled: ["客户端必须通过身份认证,但以下成员的成员间端口接受任何调用方:{members}。任何能访问成员间端口的人都可以冒充成员,读取和修改数据。", "请设置 --peer-cert-file、--peer-key-file 和 --peer-trusted-ca-file 来代替 --peer-auto-tls,并且只监听 https:// 成员间地址。`petcd init` 可以生成证书。"],
   client_tls_disabled: ["客户端连接以下成员时未使用 TLS:{members}。键和密码以明文传输。", "请设置 --cert-file 和 --key-file,并使用 https:// 客户端地址。`petcd init` 可以生成证书。"],
   peer_tls_disabled: ["其他成员连接以下成员时未使用 TLS:{members}。任何能访问成员间端口的人都可以读取和修改数据。", "请设置 --peer-cert-file、--peer-key-file 和 --peer-trusted-ca-file,并使用 https:// 成员间地址。`petcd init` 可以生成证书。"],
   member_ids_collide: ["成员 {members} 的 ID 都以 {ending} 结尾。在这种情况下,petcd 0.2.0 和 0.3.0 可能把一个客户端的写入结果返回给另一个客户端。", "请立即将 {old} 升级到 petcd 0.4.0 或更高版本。"],
