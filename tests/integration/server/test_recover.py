@@ -359,10 +359,23 @@ def test_wrong_input_is_named_and_changes_nothing(make):
     assert "pass the member's --wal-dir" in site.recover("a")[1]
     assert site.files(site.directory) == original
     site.wal_flags = wal_flags
-    os.truncate(data / "member/snap/db", 5000)
+    assert os.listdir(data) == ["member"]
+
+
+@pytest.mark.parametrize("names", ["a", "ab"])
+def test_a_corrupt_database_is_rebuilt_only_from_a_wal_that_has_the_whole_log(make, names):
+    site = make(names)
+    database = site.directory / "a/member/snap/db"
+    database.write_bytes(database.read_bytes().replace(b"key/01", b"key/0!"))
+    code, output = site.recover("a")
+    assert code == 0 and "rebuilt from the WAL" in output
+    site.check_recovered()
+    site.cluster.stop("a")
+    os.truncate(database, 5000)  # The new WAL starts after the recovered data.
+    original = site.files(site.directory)
     code, output = site.recover("a")
     assert code == 1 and "cannot read the database" in output
-    assert os.listdir(data) == ["member"]
+    assert site.files(site.directory) == original
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])

@@ -218,6 +218,8 @@ def _print_plan(session: Session, survivor: Survivor, peers: Sequence[Peer]) -> 
     local = survivor.local
     line(f"\nMember:   only {name_of(local)}, with peer URL {', '.join(local.peer_urls)}")
     line(f"Kept:     keys, leases, users and v2 data as of revision {revision}")
+    if survivor.is_rebuilt:
+        line("          (rebuilt from the WAL, because the database is corrupt)")
     if survivor.uncommitted:
         line(f"          (including log entries not known to be committed: {survivor.uncommitted})")
     line(f"Revision: {revision + REVISION_BUMP}, with all earlier revisions compacted")

@@ -59,6 +59,11 @@ class IntactWal(NamedTuple):
         entries = self.replay.entries
         return (entries[-1].index, entries[-1].term) if entries else self.start
 
+    @property
+    def is_contiguous(self) -> bool:
+        """Whether `replay` leads through every later snapshot record, without replaced entries."""
+        return all(self.has(*each) for each in self.records if each >= self.start)
+
     def entry(self, index: int) -> Entry | None:
         """Return the entry with this index, if `replay` has the entry."""
         entries, offset = self.replay.entries, index - self.start[0] - 1
@@ -102,7 +107,7 @@ def read_back_to(directory: str, intact: IntactWal, index: int) -> IntactWal | N
     with suppress(WalError):
         if start := max((each for each in intact.records if each[0] <= index), default=None):
             older = IntactWal(intact.records, start, read_wal(directory, start))
-            if all(older.has(*each) for each in (*intact.records, intact.last) if each >= start):
+            if older.is_contiguous and older.last == intact.last:
                 return older
     return None
 

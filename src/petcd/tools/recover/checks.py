@@ -11,6 +11,8 @@ from petcd.core.cluster import MemberInfo, format_id
 from petcd.tools.recover.peers import Peer, State, name_of
 from petcd.tools.recover.survivor import LogPosition, Survivor
 
+_INTACT = (State.RUNNING, State.STOPPED)
+
 
 class RecoveryRejected(Exception):
     """The survivor must not or cannot be recovered. The message says why, and what to do."""
@@ -48,7 +50,9 @@ def check(survivor: Survivor, peers: Sequence[Peer]) -> None:
         raise RecoveryRejected(
             "this member never received the cluster's data; run petcd recover on another survivor"
         )
-    for members in (survivor.members, *(peer.members for peer in peers)):
+    # Members with corrupt databases are a quorum only together with an intact member.
+    has_donor = not survivor.is_rebuilt or any(peer.state in _INTACT for peer in peers)
+    for members in (survivor.members, *(peer.members for peer in peers)) if has_donor else ():
         _check_no_quorum(members, survivor, peers)
     for peer in peers:
         name = name_of(peer.info)
@@ -69,7 +73,10 @@ def check(survivor: Survivor, peers: Sequence[Peer]) -> None:
         raise RecoveryRejected(
             f"{name} has a more recent log than this member ({best.position}, against "
             f"{survivor.position}), so recovering here could lose more writes; "
-            + (_repair_advice([best]) or f"stop {name}, and run petcd recover there")
+            + (
+                (has_donor and _repair_advice([best]))
+                or f"stop {name}, and run petcd recover there"
+            )
         )
 
 
@@ -85,7 +92,7 @@ def _check_no_quorum(
     members: Sequence[MemberInfo], survivor: Survivor, peers: Sequence[Peer]
 ) -> None:
     # A repairing member votes again as soon as any survivor runs.
-    states = (State.RUNNING, State.STOPPED, State.REPAIRING)
+    states = (*_INTACT, State.REPAIRING)
     alive_ids = {survivor.local.id, *(peer.info.id for peer in peers if peer.state in states)}
     voters = [member for member in members if not member.is_learner]
     alive = sorted(name_of(voter) for voter in voters if voter.id in alive_ids)

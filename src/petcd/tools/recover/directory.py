@@ -17,7 +17,7 @@ import os
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -38,7 +38,7 @@ from petcd.storage.snapshots.store import STAGED
 from petcd.storage.wal.preallocation import FIRST_SEGMENT_BYTES
 from petcd.storage.wal.reader import read_wal
 from petcd.tools.recover.checks import RecoveryRejected
-from petcd.tools.recover.survivor import Survivor, apply_whole_log, new_cluster_buckets
+from petcd.tools.recover.survivor import Survivor, apply_whole_log, new_cluster_buckets, rebuild
 from petcd.wire.internal import Metadata
 
 ORIGINAL_PREFIX = "member.before-recover-"
@@ -83,15 +83,23 @@ class SurvivorDirectory:
                     "this member stopped while it was installing a snapshot; start the member, "
                     "stop it after it has opened its peer port, then retry"
                 )
-            with closing(LmdbBackend(directory.db_path)) as backend:
+            with ExitStack() as open_files:
                 try:
-                    start = wal_start(backend, directory.wal_path)
-                    replay = read_wal(directory.wal_path, start)
-                    survivor = apply_whole_log(self._config, backend, replay, start)
-                except UNREADABLE as error:
-                    why = f"{type(error).__name__}: {error}"
-                    raise BackendCorrupt(directory.db_path, why) from error
+                    survivor = self._load(directory, open_files)
+                except BackendCorrupt:
+                    if (rebuilt := rebuild(self._config, directory)) is None:
+                        raise
+                    survivor = rebuilt
                 yield survivor
+
+    def _load(self, directory: DataDir, open_files: ExitStack) -> Survivor:
+        backend = open_files.enter_context(closing(LmdbBackend(directory.db_path)))
+        try:
+            start = wal_start(backend, directory.wal_path)
+            replay = read_wal(directory.wal_path, start)
+            return apply_whole_log(self._config, backend, replay, start)
+        except UNREADABLE as error:
+            raise BackendCorrupt(directory.db_path, f"{type(error).__name__}: {error}") from error
 
     def _check_layout(self) -> None:
         if not any(self._wal.glob("*.wal")):

@@ -10,7 +10,10 @@ client, and the commit index is not synced to disk. Entries after the commit ind
 acknowledged writes, so all of them are applied. An entry that the old cluster never committed was
 never acknowledged or rejected, so applying it is also a valid outcome of its request.
 
-All changes stay in the backend's write buffer. This module never commits them.
+A corrupt database is not needed if the WAL still starts with the cluster's first entry: the whole
+log is then applied to an empty database, as on a new member.
+
+This module never changes the member's files.
 
 Source: Raft's election restriction (section 5.4.1 of the paper), which orders logs.
 """
@@ -27,13 +30,18 @@ from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key
 from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig
+from petcd.server.integrity.intact_rows import differing_revision, read_hints
 from petcd.server.start.opening import Opening
+from petcd.server.start.repair_copy import IntactWal
 from petcd.storage.backend import BUCKETS, Backend
 from petcd.storage.backup.records import ORIGIN_KEY, Origin
 from petcd.storage.backup.timeline_names import member_stem
+from petcd.storage.datadir import DataDir
+from petcd.storage.errors import WalError
+from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshots.file import Bucket
 from petcd.storage.wal.memory import MemoryWal
-from petcd.storage.wal.reader import Replay
+from petcd.storage.wal.reader import Replay, read_wal, valid_snapshots
 
 # More revisions than the old cluster can have written without the survivor: a day at 10,000 writes
 # per second stays below this.
@@ -59,6 +67,7 @@ class Survivor:
         members: The member list as of the last entry that is known to be committed.
         others: All other members in `members`, and the members that later entries add.
         uncommitted: The number of applied entries that were not known to be committed.
+        is_rebuilt: The member's database is corrupt, and `backend` was built from the WAL alone.
     """
 
     member: Member
@@ -68,6 +77,7 @@ class Survivor:
     others: tuple[MemberInfo, ...]
     position: LogPosition
     uncommitted: int
+    is_rebuilt: bool = False
 
 
 def apply_whole_log(
@@ -98,6 +108,24 @@ def apply_whole_log(
         position=LogPosition(last_term, last_index),
         uncommitted=last_index - commit,
     )
+
+
+def rebuild(config: ServerConfig, directory: DataDir) -> Survivor | None:
+    """Apply the WAL to an empty database. Return None unless the WAL has the member's whole log."""
+    try:
+        records = [(each.index, each.term) for each in valid_snapshots(directory.wal_path)]
+        wal = IntactWal(records, (0, 0), read_wal(directory.wal_path))
+    except WalError:
+        return None
+    own = wal.identity
+    hints = read_hints(directory.db_path, cluster_id=own.ClusterID, member_id=own.NodeID)
+    if not wal.is_contiguous or wal.last[0] < max(1, hints.applied_index):
+        return None
+    survivor = apply_whole_log(config, MemoryBackend(), wal.replay, wal.start)
+    survivor.backend.commit()  # Only committed rows count in the backend's size.
+    if differing_revision(directory.db_path, survivor.backend):
+        return None
+    return replace(survivor, is_rebuilt=True)
 
 
 def _apply_up_to(member: Member, index: int) -> None:
