@@ -1,18 +1,9 @@
 """The protocol of `GET /members/state`, and the side of the member that repairs its database.
 
-    repairing member                                              donor
-      GET /members/state, with a random nonce                 -->
-      <--  POST /petcd/repair with that nonce, sent to the member's registered peer URL
-      204, because the nonce belongs to its running request   -->
-      <--  200: bbolt file | SHA-256 | the donor's Raft term (8 bytes)
-
-The callback shows that the caller is the process to which Raft sends this member's entries and
-snapshots. The headers of a request show nothing, because `GET /members` publishes all IDs. With
-mutual TLS, the caller's certificate replaces the callback.
-
-    X-Petcd-Nonce   request: the nonce
+    X-Petcd-Nonce   request: lets the donor confirm the caller (`peers.callbacks`)
     X-Petcd-Commit  request: the commit index in the member's WAL
     X-Petcd-Entry   response: "INDEX:SHA-256" of a committed entry up to that index, or "none"
+    response body   bbolt file | SHA-256 | the donor's Raft term (8 bytes)
 
 petcd 0.3.0 and earlier ignore these headers. Such a donor responds only as a confirmed leader, and
 sends no term. `state_for_repair` is the donor's side.
@@ -22,11 +13,10 @@ import asyncio
 import hashlib
 import json
 import os
-import secrets
 from typing import BinaryIO, Final, NamedTuple
 
-from petcd.core.cluster import format_id
 from petcd.core.raft.types import Entry
+from petcd.server.peers.callbacks import CALLBACK_PATH, Nonces
 from petcd.server.peers.log_position import LOG_POSITION_PATH
 from petcd.server.peers.rafthttp.errors import MemberRemoved
 from petcd.server.peers.rafthttp.http_errors import send_error
@@ -36,8 +26,6 @@ from petcd.transport.http1.client import HttpClient, Unreachable
 from petcd.transport.http1.response import ResponseHeaders
 
 STATE_PATH: Final = "/members/state"
-CALLBACK_PATH: Final = "/petcd/repair"
-NONCE: Final = b"x-petcd-nonce"
 COMMIT: Final = b"x-petcd-commit"
 ENTRY: Final = b"x-petcd-entry"
 TERM_BYTES: Final = 8
@@ -71,11 +59,6 @@ def fingerprint(entry: Entry) -> bytes:
     return b"%d:%b" % (entry.index, hashlib.sha256(entry.data).hexdigest().encode())
 
 
-def callback_body(donor_id: int, nonce: bytes) -> bytes:
-    """Return the body of a callback. It names the donor, so a nonce is valid for only one donor."""
-    return b"%b %b" % (format_id(donor_id).encode(), nonce)
-
-
 class StateDownloads:
     """Downloads databases, one at a time, and serves the peer port of the repairing member."""
 
@@ -87,38 +70,30 @@ class StateDownloads:
         self._identity = identity
         self._position = json.dumps({"term": last[1], "index": last[0]}).encode()
         self._commit = commit
-        self._callback: bytes | None = None  # the body that the running download expects
+        self._nonces = Nonces(identity.cluster_id)
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Serve a request to the peer port: a donor's callback, or `petcd recover`'s query."""
-        headers = [(CLUSTER_ID, format_id(self._identity.cluster_id).encode())]
-        route, expected = (request.method, request.target), self._callback
+        route = request.method, request.target
         if route == ("GET", LOG_POSITION_PATH):
-            respond.send(200, headers, self._position)
-        elif route != ("POST", CALLBACK_PATH):
+            respond.send(200, [(b"content-type", b"application/json")], self._position)
+        elif route == ("POST", CALLBACK_PATH):
+            self._nonces.handle(request, respond)
+        else:
             # Without the cluster ID, peers treat the response like a refused connection.
             send_error(respond, 503, REPAIRING)
-        elif expected is not None and secrets.compare_digest(request.body, expected):
-            respond.send(204, headers, b"")
-        else:
-            send_error(respond, 403, "this member did not send that request", headers)
 
     async def download(self, donor_id: int, url: str, path: str) -> Copy:
         """Download a donor's database to `path`. Raises MemberRemoved, ExchangeFailed, OSError."""
-        nonce = secrets.token_hex(16).encode()
-        headers = [*self._identity.headers(), (NONCE, nonce), (COMMIT, b"%d" % self._commit)]
-        self._callback = callback_body(donor_id, nonce)
-        try:
-            with open(path, "w+b") as file:
-                entry = (await self._receive(url, headers, file)).header(ENTRY)
-                if entry is None:
-                    return Copy(path, donor_id)
-                end = file.seek(-TERM_BYTES, os.SEEK_END)
-                term = int.from_bytes(file.read(), "big")
-                file.truncate(end)
-                return Copy(path, donor_id, term, entry)
-        finally:
-            self._callback = None
+        with self._nonces.issue(donor_id) as nonce, open(path, "w+b") as file:
+            headers = [*self._identity.headers(), nonce, (COMMIT, b"%d" % self._commit)]
+            entry = (await self._receive(url, headers, file)).header(ENTRY)
+            if entry is None:
+                return Copy(path, donor_id)
+            end = file.seek(-TERM_BYTES, os.SEEK_END)
+            term = int.from_bytes(file.read(), "big")
+            file.truncate(end)
+            return Copy(path, donor_id, term, entry)
 
     async def _receive(self, url: str, headers: list[Header], file: BinaryIO) -> ResponseHeaders:
         sink = _FileSink(file, self._identity.cluster_id)

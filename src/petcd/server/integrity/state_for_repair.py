@@ -2,10 +2,9 @@
 
     caller confirmed --> bbolt file, as for `snapshot save` --> its SHA-256 --> this member's term
 
-Only a member gets the database. Unless the peer port requires client certificates, this member
-sends the request's nonce to the registered peer URL of the member that the request names, and
-continues only if that member confirms the nonce. Until then a caller causes no export, and delays
-no other caller. `state_download` describes the protocol.
+Only a member gets the database. Unless the peer port requires client certificates, the member must
+confirm the request at its registered peer URL (`peers.callbacks`). Until then a caller causes no
+export, and delays no other caller. `state_download` describes the protocol.
 
 petcd 0.3.0 and earlier send no nonce, and get the database only if the peer port requires client
 certificates. They also take no term from the donor, so only a confirmed leader serves them: the
@@ -25,29 +24,21 @@ from petcd.core.cluster import format_id
 from petcd.core.member import Member
 from petcd.core.raft.types import EntryType
 from petcd.server.integrity.state_download import (
-    CALLBACK_PATH,
     COMMIT,
     ENTRY,
-    NONCE,
     REMOVED_STATUS,
     TERM_BYTES,
-    callback_body,
     fingerprint,
 )
 from petcd.server.observability.log import LogLines
+from petcd.server.peers.callbacks import NONCE, UNCONFIRMED, claimed_sender, confirm_caller
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.rafthttp.http_errors import send_error
-from petcd.server.peers.rafthttp.identity import CLUSTER_ID, parse_member_id
+from petcd.server.peers.rafthttp.identity import CLUSTER_ID
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
-# Shorter than the time that the repairing member waits for the response headers.
-CALLBACK_TIMEOUT_S: Final = 30.0
 # How many entries are searched for one with a request. Each election adds one empty entry.
 ENTRIES_SEARCHED_MAX: Final = 100
-_UNCONFIRMED: Final = (
-    "the member did not confirm this request at its registered peer URL; check that it listens "
-    "there, or run `etcdctl member update`"
-)
 _NO_NONCE: Final = (
     "without --peer-trusted-ca-file, only a member that confirms its request may fetch the state, "
     "which petcd 0.3.0 and earlier cannot do; upgrade the corrupt member to repair it"
@@ -72,21 +63,20 @@ class StateForRepair:
         self._sending: _Sending | None = None
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Handle one GET request."""
+        """Handle a request whose cluster ID and timeline the peer port has checked."""
         member, nonce = self._host.member, request.header(NONCE)
-        sender = parse_member_id((request.header(b"x-server-from") or b"").decode("latin-1")) or 0
+        sender = claimed_sender(request)
         fields = {"remote_peer_id": format_id(sender), "remote_addr": request.peer}
-        names_cluster = request.header(CLUSTER_ID) == self._cluster[1]
 
         def deny(status: int, why: str) -> None:
             self._log.warn("denied a request for the database", error=why, **fields)
             send_error(respond, status, why, [self._cluster])
 
-        def called_back(status: int, body: bytes) -> None:
-            if status == 204 and member.membership.get(sender) is not None:
+        def called_back(is_confirmed: bool) -> None:
+            if is_confirmed:
                 self._send(request, respond, fields)
             else:
-                deny(403, _UNCONFIRMED)
+                deny(403, UNCONFIRMED)
 
         def leader_confirmed(context: None, refusal: object) -> None:
             if refusal is None:
@@ -94,15 +84,14 @@ class StateForRepair:
             else:
                 send_error(respond, 503, str(refusal), [self._cluster])
 
-        if names_cluster and member.membership.is_removed(sender):
+        if member.membership.is_removed(sender):
             deny(REMOVED_STATUS, "this member was removed from the cluster")
-        elif not names_cluster or member.membership.get(sender) is None:
+        elif member.membership.get(sender) is None:
             deny(403, "only cluster members may fetch the state")
         elif nonce is not None and self._authenticates_peers:
             self._send(request, respond, fields)
         elif nonce is not None:
-            body = callback_body(member.id, nonce)
-            self._calls.ask(sender, CALLBACK_PATH, body, CALLBACK_TIMEOUT_S, called_back)
+            confirm_caller(request, member.membership, self._calls, called_back)
         elif not self._authenticates_peers:
             deny(403, _NO_NONCE)
         elif member.is_leader:

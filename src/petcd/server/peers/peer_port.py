@@ -13,10 +13,11 @@ import json
 import socket
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Executor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
+from petcd.api.usage.top import TOP_PATH
 from petcd.base.scheduler import RAFT
 from petcd.core.cluster import MemberInfo, Membership, format_id
 from petcd.core.member.timeline import Timeline
@@ -28,11 +29,12 @@ from petcd.server.integrity.peer_hashes import hash_kv_handler
 from petcd.server.integrity.state_download import STATE_PATH
 from petcd.server.integrity.state_for_repair import StateForRepair
 from petcd.server.observability.log import LogLines, rejections
+from petcd.server.peers.callbacks import CALLBACK_PATH, SENDER, UNCONFIRMED, Nonces, confirm_caller
 from petcd.server.peers.log_position import LOG_POSITION_PATH, log_position_handler
 from petcd.server.peers.peer_requests import PATHS
-from petcd.server.peers.peer_sockets import authenticates_peers
+from petcd.server.peers.peer_sockets import authenticates_peers, bypasses_client_auth
 from petcd.server.peers.rafthttp.context import Timeouts
-from petcd.server.peers.rafthttp.http_errors import ERROR_HEADERS
+from petcd.server.peers.rafthttp.http_errors import ERROR_HEADERS, send_error
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.peers.rafthttp.port_handler import (
@@ -101,7 +103,9 @@ class PeerPort:
         self._log = log
         self._urls = config.listen_peer_urls
         self._tls = tls.port
-        self._authenticates_peers = authenticates_peers(config)
+        self._config = config
+        self._sender: Header = (SENDER, format_id(identity.NodeID).encode())
+        self._nonces = Nonces(identity.ClusterID)
         self._snap_directory = Path(snap_directory)
         self._tasks: set[asyncio.Task[None]] = set()
         # For each member ID, a semaphore that limits the concurrent requests to that member (see
@@ -163,12 +167,14 @@ class PeerPort:
             membership.cluster_id, engine.member.store, engine.scheduler
         )
         port_handler.routes[STATE_PATH] = StateForRepair(
-            engine.runtime, self, self._log, authenticates_peers=self._authenticates_peers
+            engine.runtime, self, self._log, authenticates_peers=authenticates_peers(self._config)
         ).handle
         port_handler.routes[LOG_POSITION_PATH] = log_position_handler(engine.member)
+        port_handler.routes[CALLBACK_PATH] = self._nonces.handle
         port_handler.routes.update(self.routes)
         for path in (*PATHS, *self.reports):
             port_handler.routes[path] = self._answer
+        port_handler.routes[TOP_PATH] = self._answer_member
         rowless = set(port_handler.routes) - {row.paths[0].removesuffix("*") for row in PEERS}
         assert not rowless, f"wire/routes.py has no row for {rowless}"
         timeouts = self.network.context.timeouts
@@ -184,6 +190,22 @@ class PeerPort:
         self.network.flush_writes = listener.flush
         for bound, url in zip(sockets, self._urls, strict=True):
             await listener.start_on(bound, self._tls if is_secure(url) else None)
+
+    def _answer_member(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Serve a route whose response has keys or user names, which clients may not all see."""
+        assert self._engine is not None
+        member = self._engine.member
+
+        def confirmed(is_member: bool) -> None:
+            if is_member:
+                self._answer(request, respond)
+            else:
+                send_error(respond, 403, UNCONFIRMED, [self._cluster])
+
+        if bypasses_client_auth(self._config, has_auth=member.applier.users.enabled):
+            confirm_caller(request, member.membership, self, confirmed)
+        else:
+            self._answer(request, respond)
 
     def _answer(self, request: HttpRequest, respond: HttpResponder) -> None:
         assert self._engine is not None
@@ -235,17 +257,26 @@ class PeerPort:
         leader.
         """
         limit = self._request_limits.setdefault(member_id, asyncio.Semaphore(IDLE_CONNECTIONS_MAX))
+        headers = [_PROTOBUF] if body else []
+        if token and all(0x20 < byte < 0x7F for byte in token):  # A line break would add headers.
+            headers.append((b"Authorization", token))
         answer: Response | None = None
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s), limit:
-                answer = await self._fetch(member_id, target, body, timeout_s, token)
+                with ExitStack() as nonces:
+                    if target == TOP_PATH:
+                        headers += [
+                            self._sender,
+                            nonces.enter_context(self._nonces.issue(member_id)),
+                        ]
+                    answer = await self._fetch(member_id, target, body, timeout_s, headers)
         if answer is None:
             done(0, b"")
         else:
             done(answer.status, answer.body)
 
     async def _fetch(
-        self, member_id: int, target: str, body: bytes, timeout_s: float, token: bytes
+        self, member_id: int, target: str, body: bytes, timeout_s: float, headers: list[Header]
     ) -> Response | None:
         """Try each of a member's peer URLs, and return a response verified to be from this cluster.
 
@@ -256,9 +287,6 @@ class PeerPort:
         """
         engine = self._engine
         member = engine.member.membership.get(member_id) if engine is not None else None
-        headers = [_PROTOBUF] if body else []
-        if token and all(0x20 < byte < 0x7F for byte in token):  # A line break would add headers.
-            headers.append((b"Authorization", token))
         for url in member.peer_urls if member is not None else ():
             try:
                 answer = await self._members.fetch(

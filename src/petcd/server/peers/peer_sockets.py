@@ -1,7 +1,7 @@
 """The sockets of the peer port, from the start of the process until `PeerPort` serves them.
 
 The sockets are bound but do not listen, so peers see a refused connection while the member loads.
-Only a repair listens earlier, because its donor calls back (`integrity.state_download`).
+Only a repair listens earlier, because its donor calls back (`callbacks`).
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -28,10 +28,15 @@ def authenticates_peers(config: ServerConfig) -> bool:
     return all(map(is_secure, config.listen_peer_urls)) and bool(config.peer_tls.trusted_ca_file)
 
 
-def warn_of_open_peer_port(config: ServerConfig, log: LogLines, *, has_auth: bool) -> None:
-    """Log a warning if clients must authenticate, by login or certificate, and peers need not."""
+def bypasses_client_auth(config: ServerConfig, *, has_auth: bool) -> bool:
+    """Whether clients must authenticate, by login (`has_auth`) or certificate, but peers not."""
     is_protected = has_auth or config.client_tls.requires_client_certificate()
-    if is_protected and not authenticates_peers(config):
+    return is_protected and not authenticates_peers(config)
+
+
+def warn_of_open_peer_port(config: ServerConfig, log: LogLines, *, has_auth: bool) -> None:
+    """Log a warning if `bypasses_client_auth`."""
+    if bypasses_client_auth(config, has_auth=has_auth):
         log.warn(
             "the peer port does not authenticate its callers, who can bypass client authentication",
             listen_peer_urls=list(config.listen_peer_urls),

@@ -236,11 +236,13 @@ class Repair:
                     return donor.id
                 except RepairFailed as error:
                     problems.append(f"member {format_id(donor.id)}: {error}")
-        except MemberRemoved:
-            raise MustBeReplaced("this member was removed from the cluster") from None
+                except MemberRemoved:
+                    continue  # One report is no proof, because --force-new-cluster needs no quorum.
         finally:
             with suppress(FileNotFoundError):
                 os.unlink(path)
+        if not problems:
+            raise MustBeReplaced("this member was removed from the cluster")
         raise RepairFailed("; ".join(problems))
 
     async def _download(self, donor: MemberInfo, path: str) -> Copy:

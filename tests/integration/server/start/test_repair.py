@@ -185,7 +185,7 @@ def test_a_member_confirms_only_its_running_request_and_only_to_that_donor(tmp_p
 
     def call_back(body: bytes) -> int:
         respond = FakeResponder()
-        downloads.handle(HttpRequest("POST", "/petcd/repair", [], body, ""), cast(Any, respond))
+        downloads.handle(HttpRequest("POST", "/petcd/confirm", [], body, ""), cast(Any, respond))
         return respond.status
 
     async def download() -> None:

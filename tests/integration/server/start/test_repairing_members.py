@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import queue
 import shutil
 from contextlib import closing
 from pathlib import Path
@@ -79,10 +80,10 @@ class Site(ServerCluster):
             lambda: text in self.log_of(name), lambda: self.log_of(name), timeout_s=TIMEOUT_S
         )
 
-    def get_from_peer_port(self, name, target, headers):
+    def ask_peer_port(self, name, method, target, headers):
         address = self.peer_urls[name].removeprefix("http://")
         with closing(http.client.HTTPConnection(address, timeout=TIMEOUT_S)) as connection:
-            connection.request("GET", target, headers=headers)
+            connection.request(method, target, headers=headers)
             response = connection.getresponse()
             return response.status, response.read()
 
@@ -200,15 +201,34 @@ def test_recover_does_not_give_up_a_member_that_waits_for_the_survivor(make, cap
 
 def test_a_caller_with_the_ids_of_a_member_gets_no_database(make):
     site = make("abc")
-    site.start(*"abc")
+    for start in [site.spawn(n, audit_log=f"{site.directory}/{n}.audit") for n in "abc"]:
+        start.result(TIMEOUT_S)
     site.fill()
     cluster_id = f"{site.engine('a').member.membership.cluster_id:x}"
     site.stop("c")
     for name in "ab":
-        for member in json.loads(site.get_from_peer_port(name, "/members", {})[1]):
+        for member in json.loads(site.ask_peer_port(name, "GET", "/members", {})[1]):
             for nonce in ({}, {"X-Petcd-Nonce": "1"}):
                 headers = {"X-Etcd-Cluster-ID": cluster_id, "X-Server-From": f"{member['id']:x}"}
                 headers |= {"X-Server-Version": "3.5.0", "X-Min-Cluster-Version": "3.0.0", **nonce}
-                status, body = site.get_from_peer_port(name, "/members/state", headers)
+                status, body = site.ask_peer_port(name, "GET", "/members/state", headers)
                 assert status == 403 and VALUE not in body
         assert site.log_of(name).count("denied a request for the database") == 6
+        audit_log = site.directory / f"{name}.audit"
+        wait_until(lambda path=audit_log: path.read_text().count("GET /members/state") == 6)
+
+
+def test_with_authentication_only_members_get_the_keys_of_recent_requests(make):
+    site = make("ab")
+    site.start(*"ab", initial_root_password="secret")
+    headers = {"X-Server-From": f"{site.engine('b').member.id:x}", "X-Petcd-Nonce": "1"}
+    for sent in ({}, headers):
+        assert site.ask_peer_port("a", "POST", "/petcd/top", sent)[0] == 403
+    ids, responses = {name: site.engine(name).member.id for name in "ab"}, queue.Queue()
+
+    async def ask_as_member():
+        port = site.servers["b"]._peer_port
+        port.ask(ids["a"], "/petcd/top", b"", TIMEOUT_S, lambda status, _: responses.put(status))
+
+    site.run(ask_as_member())
+    assert responses.get(timeout=TIMEOUT_S) == 200

@@ -21,7 +21,7 @@ class Donor:
     def __init__(self, *, is_leader: bool = False, authenticates_peers: bool = False) -> None:
         self.members = {n: MemberInfo(n, (f"http://m{n}:2380",)) for n in (1, 2)}
         membership = SimpleNamespace(
-            cluster_id=9, get=self.members.get, is_removed={4}.__contains__
+            cluster_id=9, local_id=1, get=self.members.get, is_removed={4}.__contains__
         )
         node = SimpleNamespace(raft=SimpleNamespace(log=SimpleNamespace(first_index=lambda: 1)))
         self.member = SimpleNamespace(
@@ -63,7 +63,7 @@ class Donor:
 def test_a_follower_sends_its_database_and_its_latest_term_after_the_callback() -> None:
     donor = Donor()
     response = donor.request()
-    assert (response.status, donor.callbacks) == (0, [(2, "/petcd/repair", b"1 secret")])
+    assert (response.status, donor.callbacks) == (0, [(2, "/petcd/confirm", b"1 secret")])
     donor.called_back()
     assert (response.status, response.body) == (200, b"")  # A large export takes minutes.
     donor.member.term = 6
@@ -95,7 +95,6 @@ def test_a_member_that_is_removed_during_the_callback_gets_nothing() -> None:
     ("headers", "status", "text"),
     [
         ({}, 403, b"only cluster members"),
-        (REQUEST | {b"x-etcd-cluster-id": b"a"}, 403, b"only cluster members"),
         (REQUEST | {b"x-server-from": b"3"}, 403, b"only cluster members"),
         (REQUEST | {b"x-server-from": b"4"}, 410, b"was removed"),
         (OLD_REQUEST, 403, b"upgrade the corrupt member"),
