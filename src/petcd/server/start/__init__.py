@@ -9,6 +9,7 @@ bootstrap: creates or opens the member's files, on a first start or a restart. I
     discovery          finds the initial members through DNS or a discovery service
     opening            builds the member from the WAL and the database
     force_new_cluster  rewrites the Raft log for --force-new-cluster
+    lost_wal           lets a member with a corrupt WAL rejoin with a new ID
     repair             replaces a corrupt database with a copy of a peer's
 
 Offline commands:

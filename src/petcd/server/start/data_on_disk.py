@@ -32,13 +32,14 @@ from petcd.server.start.first_start import FirstStart, check_restored, first_sta
 from petcd.server.start.identity import check_identity
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.join_link import join_cluster, read_record
+from petcd.server.start.lost_wal import may_rejoin
 from petcd.server.start.opening import Opened
-from petcd.server.start.repair import NamedByAlarm, Repair
+from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
 from petcd.server.start.repair_copy import RepairFailed
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
-from petcd.storage.errors import BackendCorrupt
+from petcd.storage.errors import BackendCorrupt, WalCorrupt
 from petcd.storage.old_data import begin_setting_aside, finish_setting_aside
 from petcd.transport.http1.client import HttpClient
 
@@ -119,7 +120,15 @@ class DataOnDisk:
         """Load the existing data. Return why the member cannot use the stored ID, or ""."""
         config, log = self._config, self._log
         state.initial = confirm_members(config)
-        opened = self._loaded = await self._restart(data_dir, peers, progress, state, listen)
+        try:
+            opened = self._loaded = await self._restart(data_dir, peers, progress, state, listen)
+        except (WalCorrupt, BackendCorrupt) as error:
+            is_id_lost = isinstance(error, WalCorrupt) or isinstance(
+                error.__cause__, MustBeReplaced
+            )
+            if is_id_lost and await may_rejoin(config, data_dir, peers):
+                return str(error)
+            raise
         state.member = opened.member
         if not config.join.urls and is_outdated(config, opened.member.membership.members()):
             log.info(
@@ -184,7 +193,7 @@ class DataOnDisk:
                 )
             except RepairFailed as error:
                 why = f"{corruption.why}; not repaired: {error}"
-                raise with_losses(BackendCorrupt(corruption.path, why)) from corruption
+                raise with_losses(BackendCorrupt(corruption.path, why)) from error
         except NamedByAlarm as alarm:
             why = "its hash differs from the majority's"
             try:

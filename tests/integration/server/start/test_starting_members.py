@@ -17,6 +17,7 @@ from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
 from petcd.server.start import data_on_disk, identity, repair
 from petcd.server.start.opening import DataUnusable
+from petcd.storage.errors import StorageError
 from petcd.transport.event_loop import new_event_loop
 from petcd.transport.http2.frame_format import PREFACE
 from testkit.polling import wait_until
@@ -263,6 +264,30 @@ def test_join_suffices_after_a_disk_rollback_and_for_a_repair(machines, tmp_path
     monkeypatch.setattr("petcd.server.start.join_link.LIST_TIMEOUT_S", TIMEOUT_S)
     (c.stop().directory / "data/member/snap/db").write_bytes(b"corrupt" * 10_000)
     assert c.start(*flags).ready().has_value()
+
+
+@pytest.mark.parametrize("is_database_corrupt", [False, True])
+def test_a_member_with_a_corrupt_wal_rejoins_only_while_the_others_are_a_quorum(
+    machines, monkeypatch, is_database_corrupt
+):
+    a, b, c = members = machines("abc")
+    flags, data = form(members), c.directory / "data"
+    old_id = c.state()["member_id"]
+    c.http("/v3/kv/put", '{"key":"cm90","value":"cm90dGVu"}')
+    c.put()  # A corrupt last entry would be a torn write.
+    c.stop(), b.stop()
+    for path in [*data.glob("member/wal/*.wal"), data / "member/snap/db"][
+        : 1 + is_database_corrupt
+    ]:
+        path.write_bytes(path.read_bytes().replace(b"rotten", b"Rotten"))
+    with monkeypatch.context() as patch, pytest.raises(StorageError, match="WAL is corrupt"):
+        patch.setattr("petcd.server.start.join_link.LIST_TIMEOUT_S", 0.5)
+        c.start(*flags).ready()
+    assert not list(data.glob("member.old-*"))
+    monkeypatch.setattr("petcd.server.start.join_link.LIST_TIMEOUT_S", TIMEOUT_S)
+    b.start(*flags).ready(), a.put()
+    assert c.start(*flags).ready().has_value() and c.state()["member_id"] != old_id
+    assert list(data.glob("member.old-*"))
 
 
 def test_a_member_that_knows_no_peers_notices_its_automatic_removal(machines):
