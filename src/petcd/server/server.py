@@ -225,7 +225,7 @@ class Server:
     async def _compare(self, check: CorruptionCheck, opened: Opened) -> None:
         """Check for corruption before serving. Raises DataUnusable if the peers' data differs."""
         is_sound = None
-        if opened.is_repaired or is_named_by_alarm(opened.member):
+        if is_named_by_alarm(opened.member):
             is_sound = await check.is_sound()
             if is_sound is False:
                 why = f"; not repaired: {opened.unrepaired}" if opened.unrepaired else ""

@@ -83,8 +83,7 @@ class Opened:
     """A member that is ready to run, with its storage.
 
     Attributes:
-        is_repaired: The database was just copied from a peer, and its hash has not been
-            compared with the peers' yet.
+        is_repaired: The database was just copied from a peer.
         unrepaired: If the CORRUPT alarm names this member and its database could not be replaced
             with a peer's, the reason for the failure. Otherwise "".
         forced: What --force-new-cluster removed, or None if the flag is not set.

@@ -68,7 +68,7 @@ from petcd.server.integrity.state_download import Copy, StateDownloads
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.peers.rafthttp.errors import MemberRemoved
 from petcd.server.peers.rafthttp.identity import Identity
-from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.peers.rafthttp.remote_requests import MEMBERS_TIMEOUT_S, ClusterMembers
 from petcd.server.start.initial_cluster import parse_initial_cluster
 from petcd.server.start.join_link import peer_urls_at_join
 from petcd.server.start.repair_copy import (
@@ -89,8 +89,8 @@ from petcd.transport.http1.response import ExchangeFailed
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
 
-# The pause after a failed attempt is as long as the attempt, within these limits, because an
-# attempt makes the peers hash and perhaps export their databases.
+# The pause after a failed attempt is as long as the peers may have worked on their hashes and
+# exports, within these limits.
 PAUSE_S: Final = 1.0
 PAUSE_S_MAX: Final = 60.0
 # Stop retrying after this time if the CORRUPT alarm is the only evidence of corruption. The
@@ -212,7 +212,8 @@ class Repair:
                     if isinstance(error, MustBeReplaced) or (self._alarm and clock_s() >= until_s):
                         raise
                     on_wait(str(error))
-                await asyncio.sleep(min(max(PAUSE_S, clock_s() - began_s), PAUSE_S_MAX))
+                worked_s = clock_s() - began_s - MEMBERS_TIMEOUT_S  # A silent peer does no work.
+                await asyncio.sleep(min(max(PAUSE_S, worked_s), PAUSE_S_MAX))
 
     async def _attempt(self) -> int:
         """Stage a copy, and return its donor's ID. Raises RepairFailed."""

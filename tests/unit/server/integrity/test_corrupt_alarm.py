@@ -89,13 +89,11 @@ def test_a_sound_member_that_was_not_repaired_leaves_the_alarm_to_people() -> No
     assert blamed.member.alarms.corrupt and not blamed.deaths
 
 
-@pytest.mark.parametrize(("is_repaired", "why"), [(True, ""), (False, "nobody leads")])
-def test_a_named_member_serves_nobody_while_most_have_other_data(
-    is_repaired: bool, why: str
-) -> None:
+@pytest.mark.parametrize("why", ["", "nobody leads"])
+def test_a_named_member_serves_nobody_while_most_have_other_data(why: str) -> None:
     """It could not be repaired, or the copy is no better."""
     member = NamedByAlarm([]).member
-    opened = cast(Any, SimpleNamespace(is_repaired=is_repaired, unrepaired=why, member=member))
+    opened = cast(Any, SimpleNamespace(unrepaired=why, member=member))
     server = cast(Any, SimpleNamespace(config=default_config("")))
     for is_sound in (None, True):  # the leader that blames it may be the damaged one
         asyncio.run(Server._compare(server, cast(Any, NamedByAlarm([is_sound])), opened))
@@ -109,7 +107,7 @@ def test_the_check_before_serving_is_made_where_no_majority_can_tell() -> None:
             raise DataUnusable("found data inconsistency with peers")
 
     server = cast(Any, SimpleNamespace(config=default_config("", initial_corrupt_check=True)))
-    opened = cast(Any, SimpleNamespace(is_repaired=True))
+    opened = cast(Any, SimpleNamespace(member=NamedByAlarm([]).member))
     asyncio.run(Server._compare(server, cast(Any, Asked([True])), opened))
     with pytest.raises(DataUnusable, match="found data inconsistency with peers"):
         asyncio.run(Server._compare(server, cast(Any, Asked([None])), opened))
