@@ -6,12 +6,21 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from petcd.core.cluster import Membership, reconciling, startup
-from petcd.core.cluster.startup import Action, Candidate, Decision, Report, Responses, Stored
+from petcd.core.cluster.startup import (
+    Action,
+    Candidate,
+    Decision,
+    Report,
+    Responses,
+    Standing,
+    Stored,
+)
 from petcd.core.member import timeline
 from petcd.server.start import joining
 from sim.bugs.switch import Patch
 
 _check_add, _decide_bootstrap = Membership.check_add, startup.decide_bootstrap
+_decide_identity = startup.decide_identity
 
 
 class Bug(NamedTuple):
@@ -28,8 +37,17 @@ def _bootstrap_when_alone(own: Candidate, expected: int, responses: Responses) -
     return _decide_bootstrap(own, expected, responses)
 
 
-def _always_run(stored: Stored, reports: Sequence[Report], *, joins: bool) -> Decision:
+def _always_run(
+    stored: Stored, reports: Sequence[Report], *, joins: bool, confirmed: Standing | None = None
+) -> Decision:
     return Decision(Action.RUN)
+
+
+def _trust_has_leader(
+    stored: Stored, reports: Sequence[Report], *, joins: bool, confirmed: Standing | None = None
+) -> Decision:
+    confirmed = stored.standing if any(report.has_leader for report in reports) else None
+    return _decide_identity(stored, reports, joins=joins, confirmed=confirmed)
 
 
 def _local_limit(cluster: reconciling.Observed, wants_vote: bool, old_id: int) -> int:
@@ -71,6 +89,11 @@ BUGS = {
         Patch(startup, "decide_identity", _always_run),
         "an ID is used twice",
         first_seed=3,
+    ),
+    "a cached has_leader counts as a quorum": Bug(
+        Patch(startup, "decide_identity", _trust_has_leader),
+        "no convergence",
+        first_seed=1,
     ),
     "a removed member never rejoins": Bug(
         Patch(Membership, "was_removed_automatically", lambda self, member_id: False),

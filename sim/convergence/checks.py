@@ -23,6 +23,7 @@ PAUSES_S = (0.1, 0.5, 2.0, 4.0, 9.0)
 CONVERGENCE_S = 120.0
 OLD_DISK_CHANCE = 0.3
 SCALING_SEEDS = 10  # every tenth run ends with scaling, which makes it much longer
+RENAMING_SEEDS = 5  # every fifth run renames members, starting with seed 1
 WRITE_CHANCE = 0.3  # in each POLL_S
 # Production waits 300 election timeouts, which would make a run ten times as long.
 _EARLY_EXPIRY = Patch(reconciling, "ABANDONED_TIMEOUTS", 10)
@@ -38,6 +39,7 @@ class Scenario:
         self._faults = Faults(state, self._machines)
         self._acknowledged: set[bytes] = set()
         self._scales = seed % SCALING_SEEDS == 0
+        self._renames = seed % RENAMING_SEEDS == 1
         self._retired: set[str] = set()
 
     def run(self, limit_s: float = CONVERGENCE_S) -> None:
@@ -57,6 +59,8 @@ class Scenario:
             if random.random() < OLD_DISK_CHANCE:
                 self._return_old_disk(random.choice(self._voters()))
                 self._converge(limit_s)
+            if self._renames:
+                self._rename(limit_s)
             if self._scales:
                 self._scale(limit_s)
         state.counts["acknowledged writes"] += len(self._acknowledged)
@@ -82,6 +86,21 @@ class Scenario:
             state.random.choice(self._voters()).kill()
             self._advance(4.0)
         victim.down_until_s = 0.0
+
+    def _rename(self, limit_s: float) -> None:
+        """Restart a majority with new names and URLs, in turn or at once, and undo that."""
+        state, voters = self.state, self._voters()
+        renamed = state.random.sample(voters, len(voters) // 2 + 1)
+        for machine in renamed:
+            machine.kill()
+            machine.is_renamed = True
+            self._advance(state.random.choice((0.0, POLL_S, 2 * POLL_S, 4.0)))
+        self._advance(4.0)
+        for machine in renamed:
+            machine.kill()
+            machine.is_renamed = False
+        self._converge(limit_s)
+        state.counts["renamed majorities"] += 1
 
     def _scale(self, limit_s: float) -> None:
         """Add two machines, drop them during a fault, and add them again with their volumes."""

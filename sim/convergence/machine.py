@@ -7,25 +7,27 @@ replaces the I/O between them. Reports arrive instantly, and `--join` lists ever
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
-from petcd.client.errors import Unavailable
+from petcd.client.errors import ClientError, Unavailable
 from petcd.core.cluster import MemberInfo, cluster_id, member_id, startup
 from petcd.core.cluster.joining import Applicant
 from petcd.core.cluster.startup import Action, Candidate, Report, Silence
+from petcd.core.member import Member
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.member_reports import _report
 from petcd.server.start.first_start import FirstStart
-from petcd.server.start.identity import stored_identity
+from petcd.server.start.identity import confirmed_standing, stored_identity
 from petcd.server.start.joining import Joining, JoinRecord
 from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.internal import Metadata
 from sim.check.invariants import Broken
 from sim.cluster import Run, RunLog, Slot, open_wal
-from sim.convergence.state import CORRECT, State
+from sim.convergence.state import CLOSED, CORRECT, State
 from sim.task import Crashed, Resume, Suspension, Task
 
 POLL_S = 0.5
@@ -63,13 +65,14 @@ class Machine:
     Attributes:
         down_until_s: The supervisor does not start the member before this time.
         abandons_join: The machine disappears once it has been added, before its promotion.
+        is_renamed: The flags have another name and a wrong peer URL.
     """
 
     def __init__(self, state: State, machines: list[Machine], name: str, port: int = CORRECT):
         self.name, self.port = name, port
         self.volume = state.new_volume()
         self.down_until_s = 0.0
-        self.abandons_join = False
+        self.abandons_join = self.is_renamed = False
         self.log = RunLog(name, state.schedule)
         self._state, self._machines = state, machines
         self._flags = _flags(state, name)
@@ -80,6 +83,8 @@ class Machine:
     @property
     def applicant(self) -> Applicant:
         """The name and the peer URLs in this machine's flags."""
+        if self.is_renamed:
+            return Applicant(f"new-{self.name}", (f"http://new-{self.name}:{CLOSED}",))
         return Applicant(self.name, (f"http://{self.name}:{self.port}",))
 
     @property
@@ -116,7 +121,8 @@ class Machine:
     # -- the process --------------------------------------------------------------------------
 
     async def _main(self) -> None:
-        config = replace(self._flags, initial_advertise_peer_urls=self.applicant.peer_urls)
+        name, urls = self.applicant
+        config = replace(self._flags, name=name, initial_advertise_peer_urls=urls)
         joining, volume = Joining(config, self, self.log), self.volume
 
         def save(record: JoinRecord) -> None:
@@ -155,8 +161,14 @@ class Machine:
         stored = stored_identity(member, self.applicant)
         while True:
             others = [m for m in self._reachable() if m is not self]
-            reports = [other._report(self.applicant, slot.id) for other in others]
+            reports = [other._report(self.applicant, member) for other in others]
             action, reason, _ = startup.decide_identity(stored, reports, joins=True)
+            if action == Action.WAIT and any(startup.may_confirm(stored, r) for r in reports):
+                with suppress(ClientError):
+                    confirmed = await confirmed_standing(self, stored, self.applicant)
+                    action, reason, _ = startup.decide_identity(
+                        stored, reports, joins=True, confirmed=confirmed
+                    )
             self.log.info(action, reason=reason)
             if action in (Action.RUN, Action.REJOIN):
                 self._state.counts["rejoins"] += action == Action.REJOIN
@@ -169,7 +181,7 @@ class Machine:
         """Return the identity of an initial member, or None if this member must join."""
         while (own := self._candidate()) is not None:
             responses: dict[str, Report | Silence] = {m.name: Silence("") for m in self._machines}
-            responses |= {m.name: m._report(self.applicant, 0) for m in self._reachable()}
+            responses |= {m.name: m._report(self.applicant, None) for m in self._reachable()}
             self._sees = startup.nonces_seen(self._state.size, responses)
             action, _, initial = startup.decide_bootstrap(own, self._state.size, responses)
             if action == Action.JOIN:
@@ -191,22 +203,30 @@ class Machine:
         def wait(start: Callable[[Resume], None]) -> Suspension:
             return Suspension(lambda resume: run.process.call_soon(start, resume))
 
-        while slot.run is run and not self._is_rejected(run):
+        while slot.run is run and not self._is_removed(run):
             self.volume.is_trusted |= run.ready
             if run.ready and run.engine and record and record.wants_vote and len(self._tasks) == 1:
                 self._tasks.append(Task(self._state.process))
                 self._tasks[1].run(run.engine.promotion.run(joining, wait))
             await self.pause(POLL_S)
 
-    def _is_rejected(self, run: Run) -> bool:
-        """Whether a peer reports the member's removal. Until it is ready, it also asks --join."""
+    def _is_removed(self, run: Run) -> bool:
+        """Whether the member has proof of its removal.
+
+        The member asks the --join URLs until it is ready, and once a peer has rejected it.
+        """
         dialed = list(run.port.peers.values()) if run.port else []
-        return any(
-            peer.engine.member.membership.is_removed(run.slot.id)
+        removers = [
+            (other, peer.slot.info.peer_urls in dialed)
             for other in self._reachable()
             if (peer := other.run) and peer.engine
-            if peer.slot.info.peer_urls in dialed or not run.ready
-        )
+            if peer.engine.member.membership.is_removed(run.slot.id)
+        ]
+        if not run.engine or not any(is_dialed or not run.ready for _, is_dialed in removers):
+            return False
+        member = run.engine.member
+        reports = [other._report(self.applicant, member) for other, _ in removers]
+        return bool(startup.proven_removal(stored_identity(member, self.applicant), reports))
 
     # -- reports ------------------------------------------------------------------------------
 
@@ -220,7 +240,7 @@ class Machine:
         offers = self._is_initial and self._is_empty()
         return Candidate(*self.applicant, self.volume.nonce) if offers else None
 
-    def _report(self, requester: Applicant, stored_id: int) -> Report:
+    def _report(self, requester: Applicant, member: Member | None) -> Report:
         state, run = MemberState(), self.run
         state.is_empty, state.candidate = self._is_empty(), self._candidate()
         state.sees, state.initial = self._sees, self.volume.initial
@@ -228,8 +248,10 @@ class Machine:
             state.member, state.is_connected = run.engine.member, lambda peer_id: True
         if self.serves:
             state.enter(Phase.READY)
-        name, urls = requester
-        return _report(state.describe({"member": [f"{stored_id:x}"], "name": [name], "peer": urls}))
+        query: dict[str, Sequence[str]] = {"name": [requester.name], "peer": requester.peer_urls}
+        if member is not None:
+            query |= {"member": [f"{member.id:x}"], "timeline": [member.applier.timeline.claim()]}
+        return _report(state.describe(query))
 
     # -- petcd.server.start.joining.Link ------------------------------------------------------
 

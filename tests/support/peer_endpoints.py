@@ -115,7 +115,7 @@ class Endpoint:
     def _handle(self, request: Any, respond: Any) -> None:
         self.port_handler.handle(request, respond)
 
-    def _removed(self) -> None:
+    def _removed(self, peer_id: int) -> None:
         self.told_removed += 1
         self.news.unreachable(0)
 

@@ -176,5 +176,5 @@ class Bench:
             self._removed,
         )
 
-    def _removed(self) -> None:
+    def _removed(self, peer_id: int) -> None:
         self.told_removed += 1

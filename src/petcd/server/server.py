@@ -62,7 +62,7 @@ from petcd.server.process.loop_and_clocks import EndingLoop, Environment
 from petcd.server.process.memory_limits import MemoryMonitor
 from petcd.server.start.bootstrap import describe
 from petcd.server.start.identity import MemberRemoved as MemberRemoved
-from petcd.server.start.identity import MustRejoin, was_removed_automatically
+from petcd.server.start.identity_review import IdentityReview
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
 from petcd.server.tracing import Tracing, start_tracing
@@ -90,7 +90,6 @@ class Server:
         self.client_addresses: list[tuple[str, int]] = []
         self._log = log
         self._state = MemberState()
-        self._removal: asyncio.Task[None] | None = None
         self._process = process or OwnProcess(config, log)
         self._long_steps = LongSteps(log, time.perf_counter)
         self._memory = MemoryMonitor(config.memory_budget_bytes, log)
@@ -103,7 +102,9 @@ class Server:
         ]
         self._peer_worker = ThreadPoolExecutor(2, "peer-files")
         self._peer_port: PeerPort | None = None
-        self._checks: list[CorruptionCheck | CompactionCheck | CorruptAlarmHandler | Doctor] = []
+        self._checks: list[
+            CorruptionCheck | CompactionCheck | CorruptAlarmHandler | Doctor | IdentityReview
+        ] = []
         self._engine: Engine | None = None
         self._member_loop: EndingLoop | None = None
         self._sockets = Sockets(config.reuse_port)
@@ -143,7 +144,6 @@ class Server:
         )
         self.config = config
         process.loaded()
-        self.removed: asyncio.Future[None] = loop.create_future()
         log.info("starting an etcd server", **describe(opened, config))
         membership = opened.member.membership
         identity = Metadata(NodeID=membership.local_id, ClusterID=membership.cluster_id)
@@ -159,13 +159,14 @@ class Server:
             timeline=opened.member.applier.timeline,
         )
         network, calls = process.network(port)
+        review = self._review_identity(opened, port)
         engine = self._engine = Engine(
             opened=opened,
             network=network,
             environment=(environment := self._environment(timed_loop)),
             config=config,
             log=log,
-            die=process.die,
+            die=review.die,
             calls=calls,
             ask_versions=port.ask_versions,
             ask_hash=port.ask_hash,
@@ -181,15 +182,28 @@ class Server:
         self._metrics.add(facts.families)
         self._doctor = Doctor(engine.runtime, facts, port, calls)
         self._checks.append(self._doctor)
-        port.connect(engine, self._removed)
+        port.connect(engine, review.rejected)
         await port.start(peer_sockets.bound)
         self._start_backup(engine, environment)
-        await self._run_until_ready(engine, port, hosts)
+        await self._run_until_ready(engine, port, hosts, review)
         services = self._services = self._client_services(engine, port, calls)
         self._serve_clients(engine, services, self._begin_checks(check, engine, port))
         self.client_addresses += [address_of(each.socket) for each in sockets]
         warn_of_open_peer_port(config, log, has_auth=engine.member.applier.users.enabled)
         log.info("ready to serve client requests")
+
+    def _review_identity(self, opened: Opened, port: PeerPort) -> IdentityReview:
+        review = IdentityReview(
+            config=self.config,
+            member=opened.member,
+            peers=port.network.client,
+            state=self._state,
+            die=self._process.die,
+            log=self._log,
+        )
+        self._checks.append(review)
+        self.removed = review.removed
+        return review
 
     def _observe(self, engine: Engine, port: PeerPort) -> None:
         """Make the metrics, the health checks and the state describe the loaded member."""
@@ -207,15 +221,16 @@ class Server:
         return self._metrics.render()
 
     async def _run_until_ready(
-        self, engine: Engine, port: PeerPort, hosts: Sequence[MemberInfo]
+        self, engine: Engine, port: PeerPort, hosts: Sequence[MemberInfo], review: IdentityReview
     ) -> None:
         """Start Raft, and wait for a quorum and for a joining member's promotion."""
         state, published = self._state, asyncio.get_running_loop().create_future()
-        engine.removed = self._removed
+        engine.removed = review.check_removal
         engine.start(lambda: published.set_result(None), hosts)
         state.is_connected = lambda peer_id: port.network.active_since_s(peer_id) is not None
         state.enter(Phase.WAITING, "catching up with the leader")
         await self._wait_for_majority(published, engine.opened)
+        review.is_accepted = True
         on_wait = partial(state.enter, Phase.JOINING)
         peers = port.network.client
         await become_voter(self.config, engine, peers, self.removed, self._log, on_wait=on_wait)
@@ -311,9 +326,6 @@ class Server:
                     reason=self._state.reason(),
                     advice="start a majority of the members and check their peer connectivity",
                 )
-                # A member that has not caught up may know no peer that could report its removal.
-                if await self._must_rejoin():
-                    self._process.die(MustRejoin())
         if self.removed.done():
             raise MemberRemoved
         self._log.info(
@@ -321,27 +333,6 @@ class Server:
             local_member_id=member_id,
             cluster_id=format_id(opened.member.membership.cluster_id),
         )
-
-    def _removed(self) -> None:
-        if self._removal is None:
-            self._removal = asyncio.ensure_future(self._report_removal())
-
-    async def _must_rejoin(self) -> bool:
-        assert self._engine is not None and self._peer_port is not None
-        config, member, peers = self.config, self._engine.member, self._peer_port.network.client
-        return bool(config.join.urls) and await was_removed_automatically(config, member, peers)
-
-    async def _report_removal(self) -> None:
-        """Resolve `removed`, or end the run of a member that rejoins at its next start."""
-        if await self._must_rejoin():
-            self._process.die(MustRejoin())
-            return
-        self._log.error(
-            "the member has been permanently removed from the cluster",
-            data_dir=self.config.data_dir,
-            advice="the data-dir used by this member must be removed before reuse",
-        )
-        self.removed.set_result(None)
 
     def _client_services(self, engine: Engine, port: PeerPort, calls: PeerCalls) -> ClientServices:
         assert self._member_loop is not None
@@ -527,7 +518,7 @@ class Server:
             await asyncio.to_thread(self._tracing.stop)
 
     async def _end_connections(self) -> None:
-        """Close the listeners, the peer port and the sockets, and stop the corruption checks."""
+        """Close the listeners, the peer port and the sockets, and stop the periodic checks."""
         for listener in (self._listener, self._metrics_listener):
             if listener is not None and not listener.is_closed:
                 await listener.close()
@@ -535,8 +526,6 @@ class Server:
             check.stop()
         if self._peer_port is not None:
             await self._peer_port.stop()
-        if self._removal is not None:
-            self._removal.cancel()
         self._sockets.close()
 
     def _end_work(self) -> None:

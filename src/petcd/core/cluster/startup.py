@@ -3,12 +3,22 @@
     no data, --bootstrap-expect   `decide_bootstrap`   BOOTSTRAP, JOIN or WAIT
     no data, --bootstrap-only     `bootstrap_obstacle`
     data                          `decide_identity`    RUN, REJOIN, WAIT, REMOVED or REFUSE
+    data, --force-new-cluster     `force_obstacle`
 
 Bootstrapping. Each empty data directory has a random nonce. Only the member with the lowest name
 proposes the initial members, and only after all of them have reported the same set of nonces. The
 others adopt a proposal that contains their nonce. All IDs are derived from the nonces, and a
 directory uses its nonce once. A wiped member therefore never regains an ID that may have voted, and
 two bootstraps never share a cluster ID.
+
+Rejoining. A member sets its data aside only after a linearizable read that it requested while it
+did not run Raft. The quorum that confirmed the read therefore excludes the member. Of several
+members that rejoin, consider the last one to request its read: the others had stopped by then, so
+that read's quorum excludes all of them. A report's `has_leader` proves less, because the flag
+outlives the quorum by up to two election timeouts.
+
+Removal. One peer's word does not prove a removal, because --force-new-cluster removes members
+without a quorum. `proven_removal` lists what does.
 
 These functions do no I/O. `server.peers.member_reports` fetches the reports.
 """
@@ -20,6 +30,7 @@ from typing import NamedTuple
 from petcd.core.cluster.ids import format_id
 from petcd.core.cluster.joining import Applicant, is_joining
 from petcd.core.cluster.membership import MemberInfo, Membership
+from petcd.core.cluster.quorum_check import quorum, voters_of
 
 
 class Action(StrEnum):
@@ -45,6 +56,9 @@ class Standing(StrEnum):
     REMOVED_AUTOMATICALLY = "removed automatically"
 
 
+_REMOVALS = (Standing.REMOVED, Standing.REMOVED_AUTOMATICALLY)
+
+
 class Candidate(NamedTuple):
     """A member without data that offers to be an initial member."""
 
@@ -67,6 +81,9 @@ class Report(NamedTuple):
         standing: The standing of the requester's stored ID.
         lists_urls: The member list contains a peer URL of the requester.
         acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
+        last_term: The term of the member's last log entry. On a leader, this is the current term.
+        shares_timeline: The member and the requester are known to have the same timeline.
+        process_id: Identifies the member's process. Empty for petcd 0.3.0.
     """
 
     is_empty: bool = False
@@ -80,6 +97,9 @@ class Report(NamedTuple):
     standing: Standing = Standing.UNKNOWN
     lists_urls: bool = False
     acknowledged: int = 0
+    last_term: int = 0
+    shares_timeline: bool = False
+    process_id: str = ""
 
 
 class Silence(NamedTuple):
@@ -185,11 +205,13 @@ def bootstrap_obstacle(expected: int, responses: Responses) -> str:
 
 
 class Stored(NamedTuple):
-    """What a starting member finds in its data directory.
+    """What a member finds in its own data.
 
     Attributes:
         standing: The standing of `member_id` in the stored member list.
         last_index: The index of the last entry in the Raft log.
+        term: The member's current Raft term.
+        voters: The IDs of the voters in the member list, and of those that the Raft log adds.
         is_alone: Neither the member list nor the Raft log names another member.
     """
 
@@ -197,6 +219,8 @@ class Stored(NamedTuple):
     member_id: int
     standing: Standing
     last_index: int
+    term: int
+    voters: frozenset[int]
     is_alone: bool = False
 
 
@@ -224,19 +248,28 @@ def shares_url(member: MemberInfo, applicant: Applicant) -> bool:
     return not set(member.peer_urls).isdisjoint(applicant.peer_urls)
 
 
-def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -> Decision:
-    """Decide for a member with data. `joins` is whether the member has --join.
+def decide_identity(
+    stored: Stored, reports: Sequence[Report], *, joins: bool, confirmed: Standing | None = None
+) -> Decision:
+    """Decide for a member with data.
 
     Missing reports never stop a member whose flags match its data, because a quorum may need it.
-    Data is set aside only while the cluster has a leader without this member.
+    After WAIT, the caller requests a linearizable member list from the members that `may_confirm`,
+    and decides again with `confirmed`.
+
+    Args:
+        joins: Whether the member has --join.
+        confirmed: The standing of the stored ID in that list, or None if no quorum confirmed one.
     """
     own_id = format_id(stored.member_id)
-    foreign = [report for report in reports if report.standing is Standing.OTHER_HISTORY]
-    ours = [r for r in reports if r.cluster_id == stored.cluster_id and r not in foreign]
-    if joins and (why := _why_id_is_lost(stored, ours)):
-        if any(report.has_leader for report in ours):
+    ours = [report for report in reports if _is_ours(stored, report)]
+    removal = proven_removal(stored, reports)
+    if joins and (why := _why_id_is_lost(stored, ours, confirmed)):
+        # A list without the ID may be from --force-new-cluster, which needs no quorum of the peers.
+        is_gone = removal or any(r.standing is Standing.REMOVED_AUTOMATICALLY for r in ours)
+        if confirmed is not None and (confirmed is not Standing.UNKNOWN or is_gone):
             return Decision(Action.REJOIN, why)
-        return Decision(Action.WAIT, f"{why}; no member of its cluster reports a leader")
+        return Decision(Action.WAIT, why)
     if any(report.member_id == stored.member_id for report in ours):
         return Decision(
             Action.REFUSE,
@@ -245,9 +278,10 @@ def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -
         )
     if not joins:
         return Decision(Action.RUN)
-    if Standing.REMOVED in (stored.standing, *(report.standing for report in ours)):
+    if removal is Standing.REMOVED:
         return Decision(Action.REMOVED)
     # A member keeps running if any peer shares its history, because a quorum may need it.
+    foreign = [report for report in reports if report.standing is Standing.OTHER_HISTORY]
     rivals = reports if stored.is_alone else [] if ours else foreign
     if any(report.has_leader and report.lists_urls for report in rivals):
         return Decision(
@@ -264,20 +298,88 @@ def decide_identity(stored: Stored, reports: Sequence[Report], *, joins: bool) -
     return Decision(Action.RUN)
 
 
-def _why_id_is_lost(stored: Stored, reports: Sequence[Report]) -> str:
+def _is_ours(stored: Stored, report: Report) -> bool:
+    return report.cluster_id == stored.cluster_id and report.standing is not Standing.OTHER_HISTORY
+
+
+def _why_id_is_lost(stored: Stored, reports: Sequence[Report], confirmed: Standing | None) -> str:
     """Return why this process needs a new member ID, or ""."""
     own_id = format_id(stored.member_id)
     standings = {stored.standing, *(report.standing for report in reports)}
-    # Any one list may predate a `member update`, so a single match proves the identity.
+    if confirmed in (Standing.MEMBER, Standing.OTHER):
+        standings = {confirmed}
+    # An unconfirmed list may predate a `member update`, so a single match proves the identity.
     if Standing.OTHER in standings and Standing.MEMBER not in standings:
-        return f"the data belongs to the member {own_id}, which has another peer URL"
+        return (
+            f"the data belongs to the member {own_id}, which has another name and peer URL (to run "
+            "as that member, restore its --name or its --initial-advertise-peer-urls)"
+        )
     if Standing.REMOVED_AUTOMATICALLY in standings:
         return f"the cluster has automatically removed the member {own_id}"
     is_running = any(report.member_id == stored.member_id for report in reports)
-    acknowledged = max((report.acknowledged for report in reports), default=0)
-    if acknowledged > stored.last_index and not is_running and not stored.is_alone:
+    if (witnesses := rollback_witnesses(stored, reports)) and not is_running:
         return (
             f"the data is an outdated copy: its log ends at index {stored.last_index}, but the "
-            f"member {own_id} has acknowledged index {acknowledged}"
+            f"member {own_id} has acknowledged index {witnesses[0].acknowledged}"
         )
+    return ""
+
+
+def rollback_witnesses(stored: Stored, reports: Sequence[Report]) -> list[Report]:
+    """Return the reports of leaders to which the member has acknowledged entries that it lacks.
+
+    The leader of an earlier term is no witness, because a later leader may have truncated the log.
+    """
+    return [
+        report
+        for report in reports
+        if _is_ours(stored, report) and not stored.is_alone
+        if report.acknowledged > stored.last_index and report.last_term >= stored.term
+    ]
+
+
+def may_confirm(stored: Stored, report: Report) -> bool:
+    """Whether the member that sent `report` serves clients in the cluster of the stored data.
+
+    etcd and older petcd qualify without a report, so the caller must check their cluster ID.
+    """
+    is_forced = report.standing is Standing.REMOVED and not report.shares_timeline
+    is_ours = _is_ours(stored, report) and not is_forced
+    return report.is_ready and (is_ours or not report.cluster_id)
+
+
+def proven_removal(stored: Stored, reports: Sequence[Report]) -> Standing | None:
+    """Return how the member was removed, or None unless one of these findings proves a removal:
+
+    * The member has applied its own removal.
+    * A member with the same timeline has applied the removal. A quorum has then committed the
+      removal, because --force-new-cluster starts a new timeline.
+    * So many voters reject the member that the other voters are not a quorum. The member is then of
+      no use to any quorum. After an ordinary removal, each quorum of the remaining voters suffices.
+    """
+    if stored.standing in _REMOVALS:
+        return stored.standing
+    removers = [r for r in reports if _is_ours(stored, r) and r.standing in _REMOVALS]
+    others = stored.voters - {report.member_id for report in removers}
+    may_have_quorum = len(others) >= quorum(len(stored.voters))
+    if not removers or (may_have_quorum and not any(r.shares_timeline for r in removers)):
+        return None
+    is_automatic = any(r.standing is Standing.REMOVED_AUTOMATICALLY for r in removers)
+    return Standing.REMOVED_AUTOMATICALLY if is_automatic else Standing.REMOVED
+
+
+def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> str:
+    """Return why the member `own_id` must not start with --force-new-cluster, or "".
+
+    `lists` has the member list of each running member of its cluster, by peer URL. The member's own
+    list does not count, because that list may be outdated.
+    """
+    for members in lists.values():
+        voters = voters_of(members)
+        running = [m for m in voters if m.id == own_id or not lists.keys().isdisjoint(m.peer_urls)]
+        if len(running) >= quorum(len(voters)):
+            return (
+                f"members of its cluster are running at {', '.join(sorted(lists))}, so the cluster "
+                "has a quorum, or has one once this member starts without the flag"
+            )
     return ""

@@ -92,6 +92,10 @@ class Timeline:
         is_shared = shared != _NO_ID and row in (shared, _NO_ID) and not self._has_older()
         return f"={shared.hex()}" if shared and is_shared else ""
 
+    def is_shared_with(self, claim: str) -> bool:
+        """Whether a peer's claim proves that no restore or forced removal separates the two."""
+        return claim.startswith("=") and claim == self.claim() and self.id != PENDING
+
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether this member must ignore the peer `sender_id`, which has made `claim`."""
         own, membership = self.claim(), self._membership

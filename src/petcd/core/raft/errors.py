@@ -81,6 +81,10 @@ class InvariantBroken(AssertionError):
     exception is never caught, so the process exits."""
 
 
+class AcknowledgedEntriesLost(InvariantBroken):
+    """The leader has committed entries that this node has acknowledged, but no longer has."""
+
+
 def broken(text: str) -> NoReturn:
     """Raise `InvariantBroken`. `text` names the violated invariant and the values involved."""
     raise InvariantBroken(text)

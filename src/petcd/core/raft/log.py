@@ -19,7 +19,7 @@ Source: Raft section 5.3; dissertation sections 3.5 and 10.2.1.
 
 from __future__ import annotations
 
-from petcd.core.raft.errors import Compacted, Unavailable, broken
+from petcd.core.raft.errors import AcknowledgedEntriesLost, Compacted, Unavailable, broken
 from petcd.core.raft.kinds import NO_LIMIT, EntryType
 from petcd.core.raft.logger import INFO, Logger
 from petcd.core.raft.sizes import entries_size, limit_size
@@ -268,7 +268,7 @@ class RaftLog:
         """Advance the commit index to `index`. A lower index is ignored."""
         if self.committed < index:
             if self.last_index() < index:
-                broken(
+                raise AcknowledgedEntriesLost(
                     f"tocommit({index}) is out of range [lastIndex({self.last_index()})]. "
                     "Was the raft log corrupted, truncated, or lost?"
                 )

@@ -7,6 +7,7 @@ route needs no credentials, so a running member identifies its peers only by ID 
 is enabled, as its metrics do.
 """
 
+import secrets
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 
@@ -43,6 +44,8 @@ class MemberState:
         self.candidate: Candidate | None = None
         self.sees: tuple[str, ...] = ()
         self.initial: tuple[Candidate, ...] = ()
+        # 128 random bits, so that two processes differ even if their data, flags and clocks do not.
+        self.process_id = secrets.token_hex(16)
         self._phase, self._reason = Phase.LOADING, ""
 
     def enter(self, phase: Phase, reason: str = "") -> None:
@@ -94,7 +97,9 @@ class MemberState:
         is_initial = any(each.nonce in query.get("nonce", ()) for each in self.initial)
         if self.initial and is_forming and (is_initial or not member.applier.users.enabled):
             body["initial"] = self.initial
-        return {**body, **_about_requester(member, query)} if "member" in query else body
+        if "member" in query:
+            body.update(_about_requester(member, query), process_id=self.process_id)
+        return body
 
     def families(self) -> list[Family]:
         """Return the state as a metric."""
@@ -119,10 +124,12 @@ def _about_requester(member: Member, query: Mapping[str, Sequence[str]]) -> dict
     applicant = Applicant(query.get("name", [""])[0], tuple(query.get("peer", ())))
     progress = member.node.raft.tracker.progress.get(asked_id) if member.is_leader else None
     standing = standing_of(membership, asked_id, applicant)
-    if member.applier.timeline.rejects(asked_id, query.get("timeline", [""])[0]):
+    timeline, claim = member.applier.timeline, query.get("timeline", [""])[0]
+    if timeline.rejects(asked_id, claim):
         standing = Standing.OTHER_HISTORY
     return {
         "standing": standing,
+        "shares_timeline": timeline.is_shared_with(claim),
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": 0 if progress is None else progress.match,
     }

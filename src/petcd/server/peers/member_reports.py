@@ -92,6 +92,9 @@ def _report(body: Any) -> Report:
         standing=Standing(body.get("standing", Standing.UNKNOWN)),
         lists_urls=body.get("lists_urls") is True,
         acknowledged=int(body.get("acknowledged", 0)),
+        last_term=int(body.get("last_term", 0)),
+        shares_timeline=body.get("shares_timeline") is True,
+        process_id=str(body.get("process_id", "")),
     )
 
 

@@ -143,10 +143,10 @@ class PeerPort:
         engine = self._engine
         return ETCD_VERSION if engine is None else engine.cluster_version.peer_version()
 
-    def connect(self, engine: Engine, removed: Callable[[], None]) -> None:
+    def connect(self, engine: Engine, removed: Callable[[int], None]) -> None:
         """Deliver peer events to `engine`.
 
-        `removed` is called if a peer reports that this member has been removed from the cluster.
+        `removed` is called with the ID of each peer that reports this member's removal.
         """
         self._engine = engine
         self.network.context.events = engine.mailbox

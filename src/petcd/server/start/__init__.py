@@ -6,8 +6,10 @@ bootstrap: creates or opens the member's files, on a first start or a restart. I
     joining            the steps of --join, with their I/O in join_link
     bootstrap_expect   agrees on the initial members with the members at the --join URLs
     identity           checks that the stored member ID is still this member's
+    identity_review    repeats that check while the member runs, and verifies a removal
     discovery          finds the initial members through DNS or a discovery service
     opening            builds the member from the WAL and the database
+    force_check        rejects --force-new-cluster while the cluster needs no recovery
     force_new_cluster  rewrites the Raft log for --force-new-cluster
     lost_wal           lets a member with a corrupt WAL rejoin with a new ID
     repair             replaces a corrupt database with a copy of a peer's

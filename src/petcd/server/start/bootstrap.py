@@ -12,9 +12,9 @@ import os
 import random
 import struct
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
-from petcd.core.cluster import format_id
+from petcd.core.cluster import MemberInfo, Membership, format_id
 from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
@@ -22,7 +22,7 @@ from petcd.server.start.first_start import FirstStart
 from petcd.server.start.initial_cluster import bootstrap_members_of
 from petcd.server.start.opening import DataUnusable as DataUnusable
 from petcd.server.start.opening import Opened, Opening, wal_start
-from petcd.server.start.repair import check_alarm
+from petcd.server.start.repair import check_alarm, members_in
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, CommitsOutOfOrder
 from petcd.storage.files import OsFiles, UnsyncedFiles
@@ -31,7 +31,8 @@ from petcd.storage.lmdb.conversion import add_checksums, rewrite
 from petcd.storage.lmdb.pages import reorder_commits
 from petcd.storage.snapshots.store import settle
 from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import valid_snapshots
+from petcd.storage.wal.reader import read_wal, valid_snapshots
+from petcd.wire.internal import Metadata
 
 # Exceptions that decoding database rows can raise if the rows are corrupt or were not written by
 # petcd.
@@ -151,6 +152,24 @@ def open_database(data_dir: DataDir, log: Logger) -> LmdbBackend:
         text = "rewrote the corrupt database from its verified rows; no data was lost"
         log.warn(text, damage=fault, advice="check the disk")
     return backend
+
+
+def read_members(data_dir: DataDir, log: Logger) -> tuple[Metadata, list[MemberInfo]]:
+    """Return a member's IDs, its stored member list, and the members that unapplied entries name.
+
+    Unlike `restart`, this loads no keys and leaves the WAL unchanged. Raises StorageError.
+    """
+    _settle_snapshot(data_dir)
+    with closing(open_database(data_dir, log)) as backend:
+        replay = read_wal(data_dir.wal_path, wal_start(backend, data_dir.wal_path))
+        own, (applied, _) = Metadata.decode(replay.metadata), load_applied(backend)
+        membership = Membership(backend=backend, cluster_id=own.ClusterID, local_id=own.NodeID)
+        try:
+            membership.load()
+        except UNREADABLE as error:
+            raise BackendCorrupt(data_dir.db_path, f"{type(error).__name__}: {error}") from error
+    unapplied = [entry for entry in replay.entries if entry.index > applied]
+    return own, [*membership.members(), *members_in(unapplied)]
 
 
 def _files(config: ServerConfig) -> OsFiles:

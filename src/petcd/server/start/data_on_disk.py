@@ -20,7 +20,7 @@ from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_port import peer_dial_timeout_s
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls, peer_tls_for
-from petcd.server.start.bootstrap import check_unused, create_member, has_run, restart
+from petcd.server.start.bootstrap import check_unused, create_member, has_run, read_members, restart
 from petcd.server.start.bootstrap_expect import (
     agree_on_members,
     confirm_members,
@@ -29,6 +29,7 @@ from petcd.server.start.bootstrap_expect import (
 )
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.first_start import FirstStart, check_restored, first_start
+from petcd.server.start.force_check import check_forced
 from petcd.server.start.identity import check_identity
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.join_link import join_cluster, read_record
@@ -183,6 +184,8 @@ class DataOnDisk:
             return self._loaded
 
         try:
+            if config.force_new_cluster:
+                await check_forced(config, *read_members(data_dir, log), peers)
             return await load(checks_alarm=not config.force_new_cluster)
         except BackendCorrupt as corruption:
             if config.force_new_cluster:

@@ -6,8 +6,8 @@
 Entries that are not known to be committed are dropped from the Raft log, unless this member was
 already the only voter, in which case all its entries count as committed. Configuration changes that
 remove the other members are appended and marked as committed. The data, cluster ID and member ID
-are preserved. The other members' IDs are removed permanently. Never use this flag while another
-member of the old cluster is running.
+are preserved. The other members' IDs are removed permanently. `force_check` decides whether the
+flag may take effect.
 
 Source: etcd's restart as a standalone node.
 """

@@ -3,23 +3,31 @@
 `core.cluster.startup.decide_identity` has the rules. A member with --join asks the --join URLs and
 its stored peers, because either list may be outdated. A member without --join asks only if its peer
 URLs have changed, and only whether the original still runs at the stored URLs.
+
+`identity_review` repeats the check while the member runs.
 """
 
 import asyncio
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from urllib.parse import urlencode
 
+from petcd.client.errors import ClientError
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import (
     Action,
+    Decision,
     Report,
     Responses,
     Standing,
     Stored,
     decide_identity,
+    may_confirm,
+    rollback_witnesses,
     shares_url,
     standing_as,
     standing_of,
@@ -31,6 +39,8 @@ from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client
 from petcd.server.peers.peer_port import peer_dial_timeout_s
+from petcd.server.start.join_link import join_link
+from petcd.server.start.joining import Link, explain, list_members
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import members_in
 from petcd.transport.http1.client import HttpClient
@@ -44,10 +54,84 @@ class MemberRemoved(Exception):
 
 
 class MustRejoin(Exception):
-    """The cluster has automatically removed this running member, which has --join."""
+    """This running member, which has --join, needs a new ID."""
 
-    def __init__(self) -> None:
-        super().__init__("the cluster has automatically removed this member; a restart rejoins it")
+    def __init__(self, why: str) -> None:
+        super().__init__(f"{why}; a restart rejoins this member")
+
+
+class IdentityCheck:
+    """Collects evidence about the stored ID of one member, and decides by that evidence."""
+
+    def __init__(self, config: ServerConfig, member: Member, peers: HttpClient) -> None:
+        self._config, self._member, self._peers = config, member, peers
+        self._applicant = Applicant(config.name, tuple(sorted(config.initial_advertise_peer_urls)))
+
+    def stored(self) -> Stored:
+        """Describe the member's data as it is now."""
+        return stored_identity(self._member, self._applicant)
+
+    def other_urls(self, *, of_peers: bool) -> list[str]:
+        """Return the stored peer URLs that are not in this process's flags.
+
+        Without `of_peers`, these are only the URLs at which the original of a copy would run.
+        """
+        known, own_id = _known_members(self._member), self._member.id
+        asked = [each for each in known if not shares_url(each, self._applicant)]
+        if not of_peers:
+            # The copy of a one-member cluster has no peers that it could disturb.
+            has_peers = any(each.id != own_id for each in known)
+            asked = [each for each in asked if each.id == own_id and has_peers]
+        return sorted({url for each in asked for url in each.peer_urls})
+
+    async def ask(self, peer_urls: Sequence[str]) -> dict[str, Report]:
+        """Return the reports of the members that respond at `peer_urls` and the --join URLs."""
+        config, member, (name, own_urls) = self._config, self._member, self._applicant
+        fields = {"member": format_id(member.id), "name": name, "peer": own_urls}
+        fields["timeline"] = member.applier.timeline.claim()
+        query = urlencode(fields, doseq=True, errors="replace")
+        timeout_s = peer_dial_timeout_s(config)
+
+        async def at_join_urls() -> Responses:
+            with suppress(ConfigError):  # A member with data starts without its --join certificate.
+                async with join_client(config.join) as client:
+                    return await fetch_reports(client, config.join.urls, timeout_s, query)
+            return {}
+
+        at_peers = fetch_reports(self._peers, peer_urls, timeout_s, query)
+        found = await asyncio.gather(at_join_urls(), at_peers)
+        return {url: r for each in found for url, r in each.items() if isinstance(r, Report)}
+
+    async def decide(self, reports: dict[str, Report], earlier: Sequence[Report] = ()) -> Decision:
+        """Decide by `reports` and `earlier` reports, with a quorum's confirmation if necessary.
+
+        Only a --join URL can confirm, because a member that rejoins has no other way to join.
+        """
+        join, stored, evidence = self._config.join, self.stored(), [*reports.values(), *earlier]
+        decision = decide_identity(stored, evidence, joins=bool(join.urls))
+        if decision.action is not Action.WAIT:
+            return decision
+        obstacle = "no member of its cluster serves clients"
+        if urls := tuple(u for u in join.urls if u in reports and may_confirm(stored, reports[u])):
+            try:
+                config = replace(self._config, join=replace(join, urls=urls))
+                async with join_link(config, self._peers) as link:
+                    confirmed = await confirmed_standing(link, stored, self._applicant)
+                decision = decide_identity(stored, evidence, joins=True, confirmed=confirmed)
+                obstacle = "the cluster that responds does not know this member"
+            except (ClientError, ConfigError) as error:
+                obstacle = _obstacle(error)
+        if decision.action is not Action.WAIT:
+            return decision
+        why = f"waiting for a quorum without this member at the --join URLs: {obstacle}"
+        return Decision(Action.WAIT, f"{decision.reason}; {why}")
+
+
+def _obstacle(error: ClientError | ConfigError) -> str:
+    try:
+        return explain(error) if isinstance(error, ClientError) else str(error)
+    except ConfigError as cause:
+        return str(cause)
 
 
 async def check_identity(
@@ -57,48 +141,54 @@ async def check_identity(
 
     Raises MemberRemoved and DataUnusable.
     """
-    applicant, known = _applicant(config), _known_members(member)
-    stored = stored_identity(member, applicant)
-    asked = [each for each in known if not shares_url(each, applicant)]
-    if not config.join.urls:
-        # The copy of a one-member cluster has no peers that it could disturb.
-        asked = [each for each in asked if each.id == member.id and not stored.is_alone]
+    check = IdentityCheck(config, member, peers)
+    stored, urls = check.stored(), check.other_urls(of_peers=bool(config.join.urls))
     waiting = Waiting(state, Phase.WAITING, log, "waiting to verify this member's identity")
+    witnesses: list[Report] = []
     while True:
-        reports = await _reports(config, member, peers, asked)
-        decision = decide_identity(stored, reports, joins=bool(config.join.urls))
+        reports = await check.ask(urls)
+        decision = await check.decide(reports, witnesses)
         if decision.action is Action.REMOVED:
             raise MemberRemoved
         if decision.action is Action.REFUSE:
             raise DataUnusable(decision.reason)
         if decision.action is not Action.WAIT:
             return decision.reason
+        # A leader that steps down forgets the rollback, but this member could still help to elect
+        # a leader that lacks committed entries. With two voters, each quorum includes the witness.
+        if len(stored.voters) > 2:
+            witnesses = witnesses or rollback_witnesses(stored, list(reports.values()))
         await waiting.pause(decision.reason)
 
 
-async def was_removed_automatically(
-    config: ServerConfig, member: Member, peers: HttpClient
-) -> bool:
-    """Whether the reconciler, and not an operator, removed this member. False if unknown."""
-    membership = member.membership
-    if membership.is_removed(member.id):
-        return membership.was_removed_automatically(member.id)
-    return any(
-        (each.cluster_id, each.standing) == (membership.cluster_id, Standing.REMOVED_AUTOMATICALLY)
-        for each in await _reports(config, member, peers, membership.members())
-    )
+async def confirmed_standing(link: Link, stored: Stored, applicant: Applicant) -> Standing | None:
+    """Return the standing of the stored ID in a linearizable member list.
+
+    The result is None if the list is from another cluster. Raises ClientError and ConfigError.
+    """
+    cluster_id, members = await list_members(link)
+    if cluster_id != stored.cluster_id:
+        return None
+    found = (standing_as(each, applicant) for each in members if each.id == stored.member_id)
+    return next(found, Standing.UNKNOWN)
 
 
 def stored_identity(member: Member, applicant: Applicant) -> Stored:
-    """Describe the data of a member that has been opened, but does not run yet."""
+    """Describe the data of a member for a process that has the flags of `applicant`."""
     known, membership = _known_members(member), member.membership
     standing = standing_of(membership, member.id, applicant)
     records = {standing_as(each, applicant) for each in known if each.id == member.id}
-    if records:
+    if records and not member.is_removed:
         standing = Standing.MEMBER if Standing.MEMBER in records else Standing.OTHER
-    is_alone = {each.id for each in known} == {member.id}
-    last_index = member.node.raft.log.last_index()
-    return Stored(membership.cluster_id, member.id, standing, last_index, is_alone)
+    return Stored(
+        cluster_id=membership.cluster_id,
+        member_id=member.id,
+        standing=standing,
+        last_index=member.node.raft.log.last_index(),
+        term=member.term,
+        voters=frozenset(voter.id for voter in voters_of(known)),
+        is_alone={each.id for each in known} == {member.id},
+    )
 
 
 def _known_members(member: Member) -> list[MemberInfo]:
@@ -107,27 +197,3 @@ def _known_members(member: Member) -> list[MemberInfo]:
     first = max(member.applied_index + 1, log.first_index())
     unapplied = log.slice(first, log.last_index() + 1, sys.maxsize >> 2)
     return [*member.membership.members(), *members_in(unapplied)]
-
-
-def _applicant(config: ServerConfig) -> Applicant:
-    return Applicant(config.name, tuple(sorted(config.initial_advertise_peer_urls)))
-
-
-async def _reports(
-    config: ServerConfig, member: Member, peers: HttpClient, asked: Sequence[MemberInfo]
-) -> list[Report]:
-    name, own_urls = _applicant(config)
-    fields = {"member": format_id(member.id), "name": name, "peer": own_urls}
-    fields["timeline"] = member.applier.timeline.claim()
-    query = urlencode(fields, doseq=True, errors="replace")
-    timeout_s = peer_dial_timeout_s(config)
-
-    async def at_join_urls() -> Responses:
-        with suppress(ConfigError):  # A member with data starts without its --join certificate.
-            async with join_client(config.join) as client:
-                return await fetch_reports(client, config.join.urls, timeout_s, query)
-        return {}
-
-    urls = sorted({url for each in asked for url in each.peer_urls})
-    found = await asyncio.gather(at_join_urls(), fetch_reports(peers, urls, timeout_s, query))
-    return [each for responses in found for each in responses.values() if isinstance(each, Report)]

@@ -132,7 +132,7 @@ class Joining:
         is_resumed = record is not None
         while True:
             try:
-                cluster_id, members = await self._list()
+                cluster_id, members = await list_members(self._link)
                 old = self._predecessor(members)
                 if record is None or record.cluster_id != cluster_id:
                     wants_vote = old is None or is_meant_to_vote(old)
@@ -148,13 +148,6 @@ class Joining:
                 return await self._request(old, record, members)
             except (ClientError, _NotYet) as obstacle:
                 await self._wait("waiting to join the cluster", obstacle)
-
-    async def _list(self) -> tuple[int, list[MemberInfo]]:
-        request = MemberListRequest(linearizable=True)
-        response = await self._call(methods.MEMBER_LIST, request, MemberListResponse)
-        if response.header is None or not response.members:
-            raise ConfigError(_not_a_member("the member list is empty"))
-        return response.header.cluster_id, [_info(member) for member in response.members]
 
     def _predecessor(self, members: Sequence[MemberInfo]) -> MemberInfo | None:
         """Return the member that this member replaces, or None if there is none.
@@ -195,7 +188,7 @@ class Joining:
             wants_vote=record.wants_vote,
         )
         try:
-            response = await self._call(methods.MEMBER_ADD, request, MemberAddResponse)
+            response = await _call(self._link, methods.MEMBER_ADD, request, MemberAddResponse)
         except ClientError as error:
             if old is not None and error.message == _URLS_IN_USE:
                 raise _NotYet(
@@ -232,22 +225,16 @@ class Joining:
                     raise _NotYet("this member is still catching up with the leader")
                 if learner.is_learner():
                     request = MemberPromoteRequest(ID=learner.id)
-                    await self._call(methods.MEMBER_PROMOTE, request, MemberPromoteResponse)
+                    await _call(self._link, methods.MEMBER_PROMOTE, request, MemberPromoteResponse)
                     is_cause = True
                     await learner.catch_up()
             except (ClientError, _NotYet) as obstacle:
                 await self._wait("waiting to become a voting member", obstacle)
         return is_cause
 
-    async def _call(self, path: bytes, request: Message, response: type[_Response]) -> _Response:
-        try:
-            return response.decode(await self._link.call(path, request.encode()))
-        except DecodeError as error:
-            raise ConfigError(_not_a_member(str(error))) from None
-
     async def _wait(self, message: str, obstacle: Exception) -> None:
         """Log the obstacle and pause. Raises ConfigError if the obstacle is permanent."""
-        reason = _explain(obstacle) if isinstance(obstacle, ClientError) else str(obstacle)
+        reason = explain(obstacle) if isinstance(obstacle, ClientError) else str(obstacle)
         self._on_wait(reason)
         now_s = self._link.now_s()
         if reason != self._reported[0] or now_s - self._reported[1] >= REPORT_S:
@@ -271,6 +258,25 @@ class Learner(Protocol):
         ...
 
 
+async def list_members(link: Link) -> tuple[int, list[MemberInfo]]:
+    """Return the cluster ID and the members, as a quorum confirms them during this call.
+
+    Raises ClientError and ConfigError.
+    """
+    request = MemberListRequest(linearizable=True)
+    response = await _call(link, methods.MEMBER_LIST, request, MemberListResponse)
+    if response.header is None or not response.members:
+        raise ConfigError(_not_a_member("the member list is empty"))
+    return response.header.cluster_id, [_info(member) for member in response.members]
+
+
+async def _call(link: Link, path: bytes, request: Message, response: type[_Response]) -> _Response:
+    try:
+        return response.decode(await link.call(path, request.encode()))
+    except DecodeError as error:
+        raise ConfigError(_not_a_member(str(error))) from None
+
+
 def has_never_run(member: MemberInfo, record: JoinRecord) -> bool:
     """Whether `member` is a learner that was added after `record` was written.
 
@@ -279,7 +285,7 @@ def has_never_run(member: MemberInfo, record: JoinRecord) -> bool:
     return member.is_learner and not member.is_started and member.id != record.old_id
 
 
-def _explain(error: ClientError) -> str:
+def explain(error: ClientError) -> str:
     """Return why a request failed. Raises ConfigError if the configuration is the cause."""
     if error.message in _DENIED or "authentication failed" in error.message:
         raise ConfigError(

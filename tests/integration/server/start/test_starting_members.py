@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 
 import pytest
 
+from petcd.core.cluster.startup import Report
 from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
@@ -82,6 +83,16 @@ class Machine:
 
     def put(self):
         wait_until(lambda: self.http("/v3/kv/put", PAIR)[0] == 200)
+
+    def is_leader(self):
+        return "\netcd_server_is_leader 1" in self.http("/metrics")[1]
+
+    def member_ids(self):
+        listed = json.loads(self.http("/v3/cluster/member/list", "{}")[1])
+        return [member["ID"] for member in listed["members"]]
+
+    def has_old_data(self):
+        return (self.directory / "data/member.old-1").exists()
 
     def has_value(self):
         return "dg==" in self.http("/v3/kv/range", '{"key":"aw==","serializable":true}')[1]
@@ -303,3 +314,117 @@ def test_a_member_that_knows_no_peers_notices_its_automatic_removal(machines):
     assert b.state()["last_index"] == 0
     a.stop().start("--remove-dead-members-after=2s")
     assert "automatically removed" in b.run.result(TIMEOUT_S).why
+
+
+def test_a_renamed_member_keeps_the_data_that_the_quorum_needs(machines):
+    members = machines("abc")
+    for each in members:  # The leader must outlive its quorum until the second member has asked.
+        each.flags += ["--heartbeat-interval=100", "--election-timeout=1500"]
+    flags = form(members)
+    leader, first, second = sorted(members, key=lambda each: not each.is_leader())
+
+    def rename(member):
+        url = member.peer.replace("127.0.0.1", "localhost")
+        name = f"--name=new-{member.directory.name}"
+        member.stop().start(*flags, name, f"--initial-advertise-peer-urls={url}")
+
+    rename(first)
+    wait_until(first.has_old_data, first.state)
+    rename(second)
+    second.waits("waiting for a quorum without this member")
+    assert not second.has_old_data()
+    second.stop().start(*flags).ready(), leader.put()
+
+
+def test_a_rolled_back_member_keeps_waiting_when_the_leader_is_gone(machines, monkeypatch):
+    a, b, c = members = machines("abc")
+    flags, ask, rounds = form(members), identity.IdentityCheck.ask, []
+    cluster_id = int(a.state()["cluster_id"], 16)
+    witness = Report(cluster_id=cluster_id, has_leader=True, acknowledged=999, last_term=999)
+    c.stop(), b.stop(), a.stop()
+
+    async def ask_after_witness(check, urls):
+        rounds.append(urls)
+        return {a.peer: witness} if len(rounds) == 1 else await ask(check, urls)
+
+    monkeypatch.setattr(identity.IdentityCheck, "ask", ask_after_witness)
+    c.start(*flags)
+    wait_until(lambda: len(rounds) > 2)
+    assert "outdated copy" in c.state()["reason"] and not c.has_old_data()
+    a.start(), b.start()
+    assert c.ready().has_old_data()
+
+
+def test_a_rollback_that_shows_only_after_the_start_leads_to_a_rejoin(
+    machines, tmp_path, monkeypatch
+):
+    members = machines("abc")
+    for each in members:  # A new leader would not know what the member has acknowledged.
+        each.flags += ["--election-timeout=1500"]
+    flags = form(members)
+    leader, _, c = sorted(members, key=lambda each: not each.is_leader())
+    shutil.copytree(c.stop().directory, tmp_path / "earlier")
+    c.start(*flags).ready(), leader.put()
+    shutil.rmtree(c.stop().directory)
+    (tmp_path / "earlier").rename(c.directory)
+
+    async def no_reports(check, urls):
+        return {}
+
+    with monkeypatch.context() as patch:
+        patch.setattr(identity.IdentityCheck, "ask", no_reports)
+        assert "a restart rejoins" in c.start(*flags).run.result(TIMEOUT_S).why
+    c.start(*flags)
+    wait_until(c.has_old_data, c.state)
+
+
+def test_a_copy_and_another_history_exit_once_the_evidence_arrives(machines):
+    a, b, c, copy, stray = machines("abcde")
+    flags = form([a, b, c])
+    for each in (a, b, c):
+        each.stop()
+    shutil.copytree(a.directory, copy.directory)
+    copy.start("--name=a").waits("no leader")
+    stray.flags += [f"--initial-advertise-peer-urls={c.peer}"]
+    stray.start().ready().stop().start(flags[0]).ready()
+    a.start()
+    assert "is already running" in copy.run.result(TIMEOUT_S).why
+    b.start()
+    assert "another history" in stray.run.result(TIMEOUT_S).why
+
+
+def test_force_new_cluster_is_rejected_beside_a_working_cluster(machines):
+    a, b, c, elsewhere = machines("abcd")
+    flags = form([a, b, c])
+    elsewhere.start().ready().stop()
+    with pytest.raises(ConfigError, match="a quorum serves the --join URL"):
+        elsewhere.start(flags[0], "--force-new-cluster").run.result(TIMEOUT_S)
+    c.stop(), b.stop()
+    with pytest.raises(ConfigError, match=f"members of its cluster are running at {a.peer},"):
+        c.start("--force-new-cluster").run.result(TIMEOUT_S)
+    c.start().ready().put()
+    assert len(a.member_ids()) == 3
+
+
+def test_a_majority_outlives_a_member_that_was_forced_while_it_was_down(machines, caplog):
+    a, b, c = members = machines("abc")
+    flags = form(members)
+    for each in members:
+        each.stop()
+    c.start(*flags, "--force-new-cluster").ready()
+    a.start(*flags)
+    wait_until(lambda: a.run.done() or "no quorum confirms the removal" in caplog.text)
+    b.start().ready(), a.ready().put()
+    assert len(a.member_ids()) == 3 and not any(each.run.done() for each in members)
+    assert "data directory away" not in caplog.text
+
+
+def test_a_removed_member_stops_although_it_reaches_only_one_peer(machines):
+    a, b, c = members = machines("abc")
+    form(members)
+    removal = json.dumps({"ID": str(int(c.state()["member_id"], 16))})
+    c.stop()
+    wait_until(lambda: a.http("/v3/cluster/member/remove", removal) and len(a.member_ids()) == 2)
+    b.stop()
+    with pytest.raises(identity.MemberRemoved):
+        c.start().run.result(TIMEOUT_S)

@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from petcd.core.cluster import MemberInfo
 from petcd.core.cluster.startup import (
     Action,
     Candidate,
@@ -15,7 +16,10 @@ from petcd.core.cluster.startup import (
     bootstrap_obstacle,
     decide_bootstrap,
     decide_identity,
+    force_obstacle,
+    may_confirm,
     nonces_seen,
+    proven_removal,
 )
 
 A, B, C = (Candidate(name, (f"http://{name}:2380",), name * 4) for name in "abc")
@@ -99,27 +103,37 @@ def test_bootstrap_only_needs_evidence_against_a_cluster(other, is_allowed, is_a
     assert (not bootstrap_obstacle(2, responses)) == is_allowed_if_expected
 
 
-OWN = Stored(cluster_id=7, member_id=1, standing=Standing.MEMBER, last_index=50)
+OWN = Stored(
+    cluster_id=7,
+    member_id=1,
+    standing=Standing.MEMBER,
+    last_index=50,
+    term=4,
+    voters=frozenset((1, 2, 3)),
+)
 CLONE, ALONE = OWN._replace(standing=Standing.OTHER), OWN._replace(is_alone=True)
 EVICTED = LED._replace(standing=Standing.REMOVED_AUTOMATICALLY)
+WITNESS = LED._replace(acknowledged=51, last_term=4)
+FORCED = LED._replace(standing=Standing.REMOVED)
 
 
 @pytest.mark.parametrize(
     ("stored", "reports", "action"),
     [
         (OWN, [], Action.RUN),
-        (OWN, [LED._replace(acknowledged=50, lists_urls=True)], Action.RUN),
-        (OWN, [LED._replace(acknowledged=51)], Action.REJOIN),
-        (OWN, [LED._replace(acknowledged=51), LED._replace(member_id=1)], Action.REFUSE),
-        (OWN, [EVICTED], Action.REJOIN),
-        (OWN, [EVICTED._replace(has_leader=False)], Action.WAIT),
+        (OWN, [WITNESS._replace(acknowledged=50, lists_urls=True)], Action.RUN),
+        (OWN, [WITNESS], Action.WAIT),
+        (OWN, [WITNESS._replace(last_term=3)], Action.RUN),
+        (OWN, [WITNESS, LED._replace(member_id=1)], Action.REFUSE),
+        (OWN, [EVICTED], Action.WAIT),
         (OWN, [EVICTED._replace(cluster_id=8)], Action.RUN),
-        (OWN, [LED._replace(standing=Standing.REMOVED)], Action.REMOVED),
+        (OWN, [FORCED], Action.RUN),
+        (OWN, [FORCED, FORCED._replace(member_id=3)], Action.REMOVED),
         (CLONE, [], Action.WAIT),
         (CLONE, [LED._replace(cluster_id=8)], Action.WAIT),
-        (CLONE, [LED._replace(member_id=1)], Action.REJOIN),
+        (CLONE, [LED._replace(member_id=1)], Action.WAIT),
         (CLONE, [LED._replace(standing=Standing.MEMBER)], Action.RUN),
-        (ALONE, [LED._replace(lists_urls=True, acknowledged=51)], Action.REFUSE),
+        (ALONE, [WITNESS._replace(lists_urls=True)], Action.REFUSE),
         (ALONE, [LED._replace(lists_urls=True, cluster_id=8)], Action.REFUSE),
         (ALONE, [SURVIVOR._replace(lists_urls=True)], Action.RUN),
     ],
@@ -132,7 +146,67 @@ def test_a_member_with_data_checks_its_identity(stored, reports, action):
 
 
 def test_data_that_does_not_name_its_member_yet_runs_only_once_the_cluster_confirms_the_id():
-    stored = Stored(7, 1, Standing.UNKNOWN, 0)
+    stored = Stored(7, 1, Standing.UNKNOWN, 0, 0, frozenset())
     cases = ([], [LED], [LED._replace(standing=Standing.MEMBER)], [Report(is_ready=True)])
     actions = [decide_identity(stored, reports, joins=True).action for reports in cases]
     assert actions == [Action.WAIT, Action.WAIT, Action.RUN, Action.RUN]
+
+
+@pytest.mark.parametrize(
+    ("stored", "report", "confirmed", "action"),
+    [
+        (CLONE, LED, Standing.OTHER, Action.REJOIN),
+        (CLONE, LED, Standing.MEMBER, Action.RUN),
+        (CLONE, FORCED, Standing.UNKNOWN, Action.WAIT),
+        (CLONE, FORCED._replace(shares_timeline=True), Standing.UNKNOWN, Action.REJOIN),
+        (OWN, WITNESS, Standing.MEMBER, Action.REJOIN),
+        (OWN, WITNESS, Standing.UNKNOWN, Action.WAIT),
+        (OWN, EVICTED, Standing.UNKNOWN, Action.REJOIN),
+        (OWN, EVICTED, Standing.MEMBER, Action.RUN),
+    ],
+)
+def test_only_a_confirmed_member_list_lets_a_member_rejoin(stored, report, confirmed, action):
+    assert decide_identity(stored, [report], joins=True).action is Action.WAIT
+    assert decide_identity(stored, [report], joins=True, confirmed=confirmed).action is action
+
+
+def test_a_member_of_another_cluster_or_history_confirms_nothing():
+    others = [SURVIVOR, FORCED, LED._replace(cluster_id=8)]
+    others.append(LED._replace(standing=Standing.OTHER_HISTORY))
+    assert not any(may_confirm(OWN, report) for report in others)
+    assert all(may_confirm(OWN, report) for report in (LED, EVICTED, Report(is_ready=True)))
+
+
+@pytest.mark.parametrize("size", range(2, 8))
+def test_a_removal_is_proven_by_a_quorum_of_the_remaining_voters(size):
+    stored = OWN._replace(voters=frozenset(range(1, size + 1)))
+    for count in range(size):
+        reports = [FORCED._replace(member_id=2 + n) for n in range(count)]
+        is_quorum = count > (size - 1) // 2
+        # A member responds at two URLs, and a member that is not a known voter does not count.
+        reports += [*reports, FORCED._replace(member_id=99)]
+        assert (proven_removal(stored, reports) is Standing.REMOVED) == is_quorum
+
+
+def test_one_report_proves_a_removal_only_within_the_same_timeline():
+    assert proven_removal(OWN, [EVICTED]) is None
+    for report in (FORCED, EVICTED):
+        assert proven_removal(OWN, [report._replace(shares_timeline=True)]) is report.standing
+
+
+@pytest.mark.parametrize(
+    ("voters", "running", "is_rejected"),
+    [
+        ((1, 2, 3), (), False),
+        ((1, 2, 3), (2,), True),
+        ((1, 2, 3, 4, 5), (2,), False),
+        ((1, 2, 3, 4, 5), (2, 3), True),
+        ((1, 2, 3), (9,), False),  # a learner
+        ((2, 3, 4), (2,), False),
+        ((2, 3, 4), (2, 4), True),
+        ((2,), (2,), True),
+    ],
+)
+def test_force_new_cluster_is_rejected_if_the_survivors_are_a_quorum(voters, running, is_rejected):
+    members = [MemberInfo(n, (f"u{n}",), is_learner=n == 9) for n in (*voters, 9)]
+    assert bool(force_obstacle(1, {f"u{n}": members for n in running})) == is_rejected

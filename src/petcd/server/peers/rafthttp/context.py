@@ -80,8 +80,8 @@ class Context:
     events: PeerEvents
     log: Log
     counters: NetworkCounters
-    removed: Callable[[], None]
-    """Called when a peer reports that this member was removed from the cluster."""
+    removed: Callable[[int], None]
+    """Called with a peer's ID when that peer reports that this member was removed."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS
     removal_is_logged: bool = False
     """Whether this member has already logged its own removal from the cluster. Every peer reports

@@ -85,8 +85,8 @@ class PeerNetwork:
         self.flush_writes: Callable[[], None] | None = None
         """Called at the end of `send`. It makes the peer port's HTTP listener write the buffered
         Raft messages to its sockets immediately."""
-        self.on_removed: Callable[[], None] = lambda: None
-        """Called, possibly many times, when a peer reports that this member was removed."""
+        self.on_removed: Callable[[int], None] = lambda peer_id: None
+        """Called with a peer's ID each time that the peer reports this member's removal."""
         self.context = Context(
             identity,
             self._loop,
@@ -94,7 +94,7 @@ class PeerNetwork:
             events,
             log,
             self.counters,
-            lambda: self.on_removed(),
+            lambda peer_id: self.on_removed(peer_id),
             timeouts,
         )
         self._peers: dict[int, Peer] = {}

@@ -92,4 +92,4 @@ class Pipeline:
         self._counters.sent_failures += 1
         self._context.events.unreachable(self._peer_id)
         if isinstance(error, MemberRemoved):
-            self._context.removed()
+            self._context.removed(self._peer_id)
