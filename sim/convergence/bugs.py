@@ -46,7 +46,8 @@ def _always_run(
 def _trust_has_leader(
     stored: Stored, reports: Sequence[Report], *, joins: bool, confirmed: Standing | None = None
 ) -> Decision:
-    confirmed = stored.standing if any(report.has_leader for report in reports) else None
+    if stored.standing is Standing.OTHER and any(report.has_leader for report in reports):
+        confirmed = Standing.OTHER
     return _decide_identity(stored, reports, joins=joins, confirmed=confirmed)
 
 
@@ -58,12 +59,12 @@ BUGS = {
     "links are not checked": Bug(
         Patch(reconciling, "_broken_links", lambda cluster, learner: iter(())),
         "an unreachable member votes",
-        first_seed=8,
+        first_seed=11,
     ),
     "every learner holds the learner slot": Bug(
         Patch(reconciling, "learner_limit", _local_limit),
         "no convergence",
-        first_seed=30,
+        first_seed=33,
     ),
     "a dead voter is never swapped": Bug(
         Patch(reconciling.Observed, "is_dead", lambda self, member: False),
@@ -73,7 +74,7 @@ BUGS = {
     "a standby learner counts as an abandoned join": Bug(
         Patch(reconciling, "is_meant_to_vote", lambda member: True),
         "a standby learner is gone",
-        first_seed=35,
+        first_seed=48,
     ),
     "the local learner limit applies to entries": Bug(
         Patch(Membership, "check_add", lambda self, member, learners_max: _check_add(self, member)),
@@ -98,7 +99,7 @@ BUGS = {
     "a removed member never rejoins": Bug(
         Patch(Membership, "was_removed_automatically", lambda self, member_id: False),
         "no convergence",
-        first_seed=41,
+        first_seed=60,
     ),
     "timelines are not compared": Bug(
         Patch(timeline, "are_conflicting", lambda one, other: False),

@@ -2,6 +2,11 @@
 
 Both are the first eight bytes, big endian, of a SHA-1 hash. All members of a cluster must compute
 the same IDs from the same `--initial-cluster`, so the algorithm is part of the protocol.
+
+The IDs of a static bootstrap therefore repeat whenever its flags do. They are unique within their
+cluster, because the initial members have distinct peer URLs, and the timeline ID tells two such
+clusters apart (`core.member.timeline`). `--bootstrap-expect` and `--bootstrap-only` draw a token of
+at least 128 random bits instead. `joining.new_member_id` chooses the ID of a member that is added.
 """
 
 import hashlib
@@ -12,16 +17,14 @@ def _first_eight_bytes(data: bytes) -> int:
     return int.from_bytes(hashlib.sha1(data, usedforsecurity=False).digest()[:8], "big")
 
 
-def member_id(peer_urls: Iterable[str], token: str, added_unix_s: int | None = None) -> int:
+def member_id(peer_urls: Iterable[str], token: str, salt: int | None = None) -> int:
     """Compute a member's ID from its peer URLs and the cluster token.
 
-    `added_unix_s` is the time at which the member is added to a running cluster, and None for an
-    initial member. The time is part of the hash, so that a member that is removed and re-added with
-    the same URLs gets a new ID.
+    `salt` is None for an initial member. For a member that is added later, etcd uses the time.
     """
     text = "".join(sorted(peer_urls)) + token
-    if added_unix_s is not None:
-        text += str(added_unix_s)
+    if salt is not None:
+        text += str(salt)
     return _first_eight_bytes(text.encode())
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from petcd.core.cluster.ids import member_id
-from petcd.core.cluster.membership import MemberInfo
+from petcd.core.cluster.membership import MemberInfo, Membership
 from petcd.core.cluster.quorum_check import quorum, voters_of
 
 # The leader replaces a member only after this many election timeouts without a response.
@@ -51,6 +51,24 @@ def marked_for_promotion(plain_id: int) -> int:
     """
     high = plain_id >> _MARK_BITS
     return high << _MARK_BITS | member_id((), str(high)) & (1 << _MARK_BITS) - 1
+
+
+def new_member_id(
+    membership: Membership, peer_urls: Sequence[str], salt: int, *, is_marked: bool
+) -> int:
+    """Return an ID that the cluster has never had, with or without the mark for promotion.
+
+    `salt` is random, because a clock can repeat, and a restore forgets the removed IDs. Within one
+    history, an ID never repeats: `Membership.check_add` also rejects the ID of a concurrent change.
+    """
+    while True:
+        plain_id = member_id(peer_urls, "", salt)
+        marked_id = marked_for_promotion(plain_id)
+        new_id = marked_id if is_marked else plain_id
+        is_used = membership.get(new_id) is not None or membership.is_removed(new_id)
+        if new_id and plain_id != marked_id and not is_used:
+            return new_id
+        salt += 1
 
 
 def is_meant_to_vote(member: MemberInfo) -> bool:

@@ -91,12 +91,7 @@ class StatefulSet:
     async def _follow(self, engine: Engine) -> None:
         record = None
         while True:
-            retired: list[int] = []
             try:
-                if engine.reconciler.waiting:
-                    members = engine.member.membership.members()
-                    replicas = _replicas(await self._statefulset())
-                    retired = [m.id for m in members if 0 < replicas <= self._ordinal(m.name)]
                 if record is None:
                     record = await self._request(
                         "api/v1", f"configmaps/{self._name}", _BOOTSTRAPPED
@@ -105,8 +100,20 @@ class StatefulSet:
                     await self._publish_client_ca(name)
             except _FAILURES as error:
                 self._report("cannot use the Kubernetes API", reason(error))
-            engine.reconciler.retired = retired
+            engine.reconciler.retired = await self._retired(engine)
             await asyncio.sleep(POLL_S)
+            # The StatefulSet may be scaled up again while a request hangs.
+            engine.reconciler.retired = []
+
+    async def _retired(self, engine: Engine) -> list[int]:
+        """Return the members beyond the number of replicas, if the reconciler may need them."""
+        members = engine.member.membership.members()
+        try:
+            replicas = _replicas(await self._statefulset()) if engine.reconciler.waiting else 0
+        except _FAILURES as error:
+            self._report("cannot use the Kubernetes API", reason(error))
+            return []
+        return [m.id for m in members if 0 < replicas <= self._ordinal(m.name)]
 
     async def _publish_client_ca(self, configmap: str) -> None:
         """Publish only the file's certificates, because a PEM file can also contain keys."""

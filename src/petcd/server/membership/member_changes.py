@@ -20,10 +20,9 @@ from petcd.core.cluster import (
     MemberNotFound,
     NotALearner,
     format_id,
-    member_id,
     promotion,
 )
-from petcd.core.cluster.joining import marked_for_promotion
+from petcd.core.cluster.joining import new_member_id
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
 from petcd.core.cluster.membership import AUTOMATIC, LEARNERS_MAX, annotated
 from petcd.core.cluster.quorum_check import (
@@ -105,7 +104,7 @@ class MemberChanges:
         self._membership = member.membership
         self._connections = connections
         self._loop = environment.loop
-        self._wall_ns = environment.wall_ns
+        self._randrange = environment.randrange
         self._calls = calls
         self._learners = learners  # None if the network cannot carry hash requests
         self._log = log
@@ -131,9 +130,9 @@ class MemberChanges:
         The outcome is (new member, all members). With `is_marked`, the new member's ID shows that
         the member will request its own promotion. `learners_max` overrides `--max-learners`.
         """
-        plain_id = member_id(peer_urls, "", self._wall_ns() // 10**9)
+        salt = self._randrange(1 << 64)
         added = MemberInfo(
-            id=marked_for_promotion(plain_id) if is_marked else plain_id,
+            id=new_member_id(self._membership, peer_urls, salt, is_marked=is_marked),
             peer_urls=tuple(peer_urls),
             is_learner=is_learner,
         )

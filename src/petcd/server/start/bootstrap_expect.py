@@ -44,6 +44,7 @@ async def agree_on_members(
 
     Raises ConfigError and OSError.
     """
+    # 128 random bits. The nonce is stored for one bootstrap only (see `confirm_members`).
     nonce, expected = _read(config)[0] or secrets.token_hex(16), config.bootstrap_expect
     _write(config, nonce=nonce)
     urls = tuple(sorted(config.initial_advertise_peer_urls))

@@ -14,6 +14,7 @@ from petcd.core.cluster import (
     member_id,
     parse_id,
 )
+from petcd.core.cluster.joining import is_joining, new_member_id
 from petcd.storage.memory import MemoryBackend
 
 ONE = MemberInfo(1, ("http://a:2380",), "one", ("http://a:2379",))
@@ -110,3 +111,16 @@ def test_only_a_learner_is_promoted():
     cluster.check_promote(3)
     cluster.promote(3)
     assert not cluster.members()[1].is_learner
+
+
+@pytest.mark.parametrize("is_marked", [False, True])
+def test_a_new_id_differs_from_current_and_removed_ids_even_with_the_same_salt(is_marked):
+    members, ids = membership(), set()
+    for count in range(4):
+        new_id = new_member_id(members, ["http://a"], 5, is_marked=is_marked)
+        ids.add(new_id)
+        members.add(learner := MemberInfo(new_id, ("http://a",), is_learner=True))
+        assert is_joining(learner) == is_marked
+        if count % 2:
+            members.remove(new_id)
+    assert len(ids) == 4

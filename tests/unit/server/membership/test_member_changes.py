@@ -427,3 +427,13 @@ def test_a_leader_that_stops_tries_again_when_the_call_to_take_over_is_lost(trio
     trio.net.dropped_kinds = set()
     trio.run_until(lambda: left, 2.0)
     assert trio.leader() not in (None, leader)
+
+
+def test_a_member_that_is_added_again_gets_a_new_id_although_the_clock_repeats(trio):
+    leader, ids = trio.leader(), set()
+    for _ in range(3):
+        trio.wall_start_ns = 1_700_000_000 * 10**9 - int(trio.loop.now_s * 1e9)
+        added, _ = do(trio, leader, "add", ["http://d:2380"], True)
+        ids.add(added.id)
+        do(trio, leader, "remove", added.id)
+    assert len(ids) == 3
