@@ -94,7 +94,7 @@ BUGS = {
     "a cached has_leader counts as a quorum": Bug(
         Patch(startup, "decide_identity", _trust_has_leader),
         "no convergence",
-        first_seed=1,
+        first_seed=6,
     ),
     "a removed member never rejoins": Bug(
         Patch(Membership, "was_removed_automatically", lambda self, member_id: False),
