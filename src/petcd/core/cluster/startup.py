@@ -3,7 +3,7 @@
     no data, --bootstrap-expect   `decide_bootstrap`   BOOTSTRAP, JOIN or WAIT
     no data, --bootstrap-only     `bootstrap_obstacle`
     data                          `decide_identity`    RUN, REJOIN, WAIT, REMOVED or REFUSE
-    data, --force-new-cluster     `force_obstacle`
+    data, --force-new-cluster     `force_obstacle`, and later `is_split_off`
 
 Bootstrapping. Each empty data directory has a random nonce. Only the member with the lowest name
 proposes the initial members, and only after all of them have reported the same set of nonces. The
@@ -383,3 +383,13 @@ def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> st
                 "has a quorum, or has one once this member starts without the flag"
             )
     return ""
+
+
+def is_split_off(before: Stored, reports: Sequence[Report]) -> bool:
+    """Whether a quorum of the voters that --force-new-cluster removed works, and lists this member.
+
+    `before` describes the member's data before the removals were applied.
+    """
+    ours = [report for report in reports if report.cluster_id == before.cluster_id]
+    working = {report.member_id for report in ours if report.has_leader and report.lists_urls}
+    return len(working & before.voters - {before.member_id}) >= quorum(len(before.voters))

@@ -2,7 +2,8 @@
 
 The check runs before the flag rewrites the WAL, and uses only requests that etcd also serves. A
 member that does not respond counts as lost, because the flag exists for lost members. If that is
-wrong, the other members keep their quorum and their data (see `identity_review`).
+wrong, the other members keep their quorum and their data, and this member exits when it finds
+them (see `identity_review`).
 """
 
 import asyncio
@@ -19,6 +20,7 @@ from petcd.server.peers.rafthttp.remote_requests import (
     ClusterUnknown,
     get_cluster_from_remote_peers,
 )
+from petcd.server.start.initial_cluster import parse_initial_cluster
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
 from petcd.wire.internal import Metadata
@@ -58,12 +60,19 @@ async def _obstacle_at_peers(
             if found.cluster_id == own.ClusterID:
                 lists[url] = found.members
 
-    for _ in range(2):  # The second round reaches the members that the stored list lacks.
-        urls = {url for each in known if each.id != own.NodeID for url in each.peer_urls} - asked
-        await asyncio.gather(*map(ask, urls))
+    def urls_of(members: Iterable[MemberInfo]) -> set[str]:
+        return {url for each in members if each.id != own.NodeID for url in each.peer_urls}
+
+    urls = urls_of(known)
+    # A member that has been forced before has no peers, and no longer adds to their quorum.
+    own_id = own.NodeID if urls else 0
+    with suppress(ConfigError):
+        urls.update(*parse_initial_cluster(config.initial_cluster).values())
+    for _ in range(2):  # The second round reaches the members that were added later.
+        await asyncio.gather(*map(ask, urls - asked))
         asked |= urls
-        known = [member for members in lists.values() for member in members]
-    return force_obstacle(own.NodeID, lists)
+        urls = urls_of(member for members in lists.values() for member in members)
+    return force_obstacle(own_id, lists)
 
 
 async def _obstacle_at_join_urls(config: ServerConfig) -> str:

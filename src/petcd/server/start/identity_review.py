@@ -10,6 +10,7 @@ until a quorum has accepted the member, and then once per request timeout.
 | A peer rejects the member as removed. | a proof of the removal |
 | The member list has other peer URLs than the flags. | the original, of which this is a copy |
 | The member has --join, but no peers. | a cluster with another history |
+| --force-new-cluster has removed the peers, and none was added. | a quorum of those peers |
 
 The review never sets data aside. A member that needs a new ID restarts, and `identity` then obtains
 a confirmation to which the member itself cannot contribute.
@@ -22,7 +23,14 @@ from contextlib import suppress
 
 from petcd.core.cluster import format_id
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
-from petcd.core.cluster.startup import Action, Decision, Report, Standing, proven_removal
+from petcd.core.cluster.startup import (
+    Action,
+    Decision,
+    Report,
+    Standing,
+    is_split_off,
+    proven_removal,
+)
 from petcd.core.member import Member
 from petcd.core.raft.errors import AcknowledgedEntriesLost
 from petcd.server.config.settings import ServerConfig
@@ -34,6 +42,11 @@ from petcd.server.start.opening import DataUnusable
 from petcd.transport.http1.client import HttpClient
 
 _REMOVED_AUTOMATICALLY = "the cluster has automatically removed this member"
+_SPLIT_OFF = (
+    "--force-new-cluster has split this member from a cluster that still has a quorum. Remove the "
+    "flag. Then move the data directory away and join that cluster, or stop that cluster to keep "
+    "this data"
+)
 
 
 class IdentityReview:
@@ -61,6 +74,11 @@ class IdentityReview:
         self._die, self._log = die, log
         self._joins = bool(config.join.urls)
         self._check = IdentityCheck(config, member, peers)
+        # The member has not applied the removals of --force-new-cluster yet.
+        self._at_start = self._check.stored()
+        self._forced_urls = (
+            self._check.other_urls(of_peers=True) if config.force_new_cluster else []
+        )
         self._rejected_s: dict[int, float] = {}  # when each peer last reported the removal
         self._warned_s = -math.inf
         self._has_news = asyncio.Event()
@@ -114,7 +132,7 @@ class IdentityReview:
             return True
         membership, urls = self._member.membership, self._config.initial_advertise_peer_urls
         if len(membership.members()) == 1:
-            return self._joins
+            return self._joins or bool(self._forced_urls)
         return membership.local is not None and set(membership.local.peer_urls).isdisjoint(urls)
 
     async def _review(self) -> None:
@@ -127,6 +145,9 @@ class IdentityReview:
             self._has_news.clear()
             if not self._has_doubt():
                 continue
+            if await self._is_split_off():
+                self._end(Decision(Action.REFUSE, _SPLIT_OFF))
+                return
             reports = await self._ask()
             removal = self._removal([*self._rejections(), *reports.values()])
             decision = removal or await self._check.decide(reports)
@@ -134,6 +155,10 @@ class IdentityReview:
                 self._end(decision)
                 return
             self._warn_of_rejections()
+
+    async def _is_split_off(self) -> bool:
+        reports = await self._check.ask(self._forced_urls) if self._forced_urls else {}
+        return is_split_off(self._at_start, list(reports.values()))
 
     def _warn_of_rejections(self) -> None:
         if (rejecting := self._rejecting()) and self._loop.time() - self._warned_s >= REPORT_S:

@@ -411,12 +411,15 @@ def test_a_majority_outlives_a_member_that_was_forced_while_it_was_down(machines
     flags = form(members)
     for each in members:
         each.stop()
-    c.start(*flags, "--force-new-cluster").ready()
+    c.start("--force-new-cluster").ready()
     a.start(*flags)
     wait_until(lambda: a.run.done() or "no quorum confirms the removal" in caplog.text)
     b.start().ready(), a.ready().put()
-    assert len(a.member_ids()) == 3 and not any(each.run.done() for each in members)
+    assert "split this member from a cluster" in c.run.result(TIMEOUT_S).why
+    assert len(a.member_ids()) == 3 and not a.run.done() and not b.run.done()
     assert "data directory away" not in caplog.text
+    with pytest.raises(ConfigError, match="members of its cluster are running"):
+        c.start("--force-new-cluster", f"--initial-cluster=a={a.peer}").run.result(TIMEOUT_S)
 
 
 def test_a_removed_member_stops_although_it_reaches_only_one_peer(machines):

@@ -17,6 +17,7 @@ from petcd.core.cluster.startup import (
     decide_bootstrap,
     decide_identity,
     force_obstacle,
+    is_split_off,
     may_confirm,
     nonces_seen,
     proven_removal,
@@ -210,3 +211,11 @@ def test_one_report_proves_a_removal_only_within_the_same_timeline():
 def test_force_new_cluster_is_rejected_if_the_survivors_are_a_quorum(voters, running, is_rejected):
     members = [MemberInfo(n, (f"u{n}",), is_learner=n == 9) for n in (*voters, 9)]
     assert bool(force_obstacle(1, {f"u{n}": members for n in running})) == is_rejected
+
+
+def test_a_forced_member_yields_only_to_a_working_quorum_that_lists_it():
+    own, two, three = (LED._replace(member_id=n, lists_urls=True) for n in (1, 2, 3))
+    assert is_split_off(OWN, [two, three])
+    changes = ({"has_leader": False}, {"lists_urls": False}, {"cluster_id": 8}, {"member_id": 9})
+    for third in (own, two, *(three._replace(**change) for change in changes)):
+        assert not is_split_off(OWN, [two, third])
