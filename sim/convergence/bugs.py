@@ -74,7 +74,7 @@ BUGS = {
     "a standby learner counts as an abandoned join": Bug(
         Patch(reconciling, "is_meant_to_vote", lambda member: True),
         "a standby learner is gone",
-        first_seed=48,
+        first_seed=74,
     ),
     "the local learner limit applies to entries": Bug(
         Patch(Membership, "check_add", lambda self, member, learners_max: _check_add(self, member)),
@@ -99,7 +99,7 @@ BUGS = {
     "a removed member never rejoins": Bug(
         Patch(Membership, "was_removed_automatically", lambda self, member_id: False),
         "no convergence",
-        first_seed=60,
+        first_seed=66,
     ),
     "timelines are not compared": Bug(
         Patch(timeline, "are_conflicting", lambda one, other: False),
