@@ -29,7 +29,8 @@ the response can also be delayed after it was sent.
 A renewal waits for committed entries to be applied only if those entries may grant or revoke the
 renewed lease (see `Member.is_lease_current`).
 
-Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd's wire format.
+Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd's wire format,
+except for the batches of `petcd.server.peers.renewal_batches`.
 """
 
 from __future__ import annotations
@@ -48,6 +49,7 @@ from petcd.core.member.errors import NoLeader, Stopped, TimedOut, TimedOutByLead
 from petcd.server.cycle.linear_reads import LinearReads
 from petcd.server.cycle.proposals import Proposals
 from petcd.server.peers.network import PeerCalls
+from petcd.server.peers.renewal_batches import RenewalBatches
 from petcd.server.process.loop_and_clocks import Loop
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import internal_request
@@ -64,7 +66,6 @@ from petcd.wire.lease import (
 )
 from petcd.wire.stepwise import decode_steps, encode_steps, is_light
 
-RENEW_PATH = "/leases"
 TIME_TO_LIVE_PATH = "/leases/internal"
 # Delay between retries while the leader does not respond. etcd's value.
 RETRY_S = 0.05
@@ -124,6 +125,7 @@ class Leases:
         self._scheduler = scheduler
         self._loop = loop
         self._calls = calls
+        self._batches = RenewalBatches(member, calls, request_timeout_s)
         self._timeout_s = request_timeout_s
         self._unanswered: list[_LeaderRequest[Any]] = []  # waiting for a retry
 
@@ -139,7 +141,7 @@ class Leases:
 
         def ask(leader_id: int, timeout_s: float, answered: Callable[[int, bytes], None]) -> None:
             body = LeaseKeepAliveRequest(ID=lease_id).encode()
-            self._calls.ask(leader_id, RENEW_PATH, body, timeout_s, answered)
+            self._batches.ask(leader_id, body, timeout_s, answered)
 
         until_s = self._loop.time() + self._timeout_s
         self._dispatch(_LeaderRequest(here, ask, parse_renewal, until_s, finish, context))

@@ -1,12 +1,16 @@
 """A lease or v2 key lives while its renewals reach the leader, and as long as it was promised."""
 
 import random
+from collections import deque
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, V2
 from petcd.core.raft.kinds import MessageType
+from petcd.server.peers.renewal_batches import BATCH, RENEW_PATH
+from petcd.transport.http1.client import IDLE_CONNECTIONS_MAX
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 from petcd.wire.v2request import Request
 from tests.unit.server.cycle.test_apply_queue import LongEntry, propose, renew
@@ -86,6 +90,70 @@ def test_a_client_that_waits_for_each_response_keeps_a_lease_shorter_than_the_ro
         trio.run_until(lambda outcome=outcome: outcome, 10.0)
         assert outcome == [TTL_S]
         trio.run(1.0)
+
+
+def limit_connections(cluster, count):
+    """Queue the requests to peer ports that exceed `count` at a time, as `PeerPort` does."""
+    ask, waiting, free = cluster.net.ask, deque(), [count]
+
+    def send():
+        while waiting and free[0]:
+            *request, done = waiting.popleft()
+            free[0] -= 1
+            ask(*request, partial(answered, done))
+
+    def answered(done, status, body):
+        free[0] += 1
+        done(status, body)
+        send()
+
+    cluster.net.ask = lambda *request: (waiting.append(request), send())
+
+
+def test_a_follower_renews_more_leases_over_slow_links_than_it_has_connections(trio):
+    leases = range(1, 4 * IDLE_CONNECTIONS_MAX)
+    for lease_id in leases:
+        propose(trio[trio.leader()], LEASE_GRANT, LeaseGrantRequest(ID=lease_id, TTL=6))
+    limit_connections(trio, IDLE_CONNECTIONS_MAX)
+    congest(trio, 0.45)
+    trio.run(1.5)
+    follower, outcomes = trio[trio.followers()[0]], []
+    for _ in range(4):
+        outcomes += [renew(follower, lease_id) for lease_id in (*leases, 9_999)]
+        trio.run(3.0)
+    assert len(follower.member.lessor) == len(leases)
+    trio.run(2.0)
+    assert outcomes == ([[6]] * len(leases) + [[0]]) * 4
+
+
+def test_batched_renewals_are_retried_if_the_leader_does_not_know_batches(trio):
+    grant(trio, 1, 60)
+    requests = trio[trio.leader()].engine.peer_requests
+    requests.handle = lambda target, body, respond: requests._renew(body, respond)
+    outcomes = [renew(trio[trio.followers()[0]], 1) for _ in range(200)]
+    trio.run(1.0)
+    assert outcomes == [[60]] * 200
+
+
+@pytest.mark.parametrize("parts", [b"", b"\x05\x08", b"\x02\x08\x01" * 129])
+def test_a_malformed_batch_of_renewals_is_rejected(trio, parts):
+    statuses, requests = [], trio[trio.leader()].engine.peer_requests
+    requests.handle(RENEW_PATH, BATCH + parts, lambda status, body: statuses.append(status))
+    assert statuses == [400]
+
+
+def test_waiting_renewals_go_to_the_next_leader(trio):
+    grant(trio, 1, 60)
+    old, follower, unanswered = trio.leader(), trio[trio.followers()[0]], []
+    ask, trio.net.ask = trio.net.ask, lambda *request: unanswered.append(request[-1])
+    outcomes = [renew(follower, 1) for _ in range(200)]
+    trio.net.cut(old)
+    trio.run_until(lambda: follower.member.leader_id not in (0, trio[old].id))
+    trio.net.ask = ask
+    for done in unanswered:
+        done(0, b"")
+    trio.run(1.0)
+    assert outcomes == [[60]] * 200
 
 
 def test_the_remaining_ttl_is_reported_over_slow_links(trio):

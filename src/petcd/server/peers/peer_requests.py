@@ -1,7 +1,7 @@
 """Handles requests from other members on the peer port, other than Raft messages.
 
     POST /members/promote/<decimal id>   promote a learner (leader only)
-    POST /leases                         renew a lease (leader only)
+    POST /leases                         renew a lease, or a batch of leases (leader only)
     POST /leases/internal                query a lease's remaining TTL (leader only)
     POST /petcd/replace                  remove the old ID of a joining member (leader only)
     POST /petcd/links                    probe the links to other members, for the leader
@@ -21,13 +21,9 @@ from petcd.server.autopilot.joins import REPLACE_PATH, Joins
 from petcd.server.autopilot.leadership import Leadership
 from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
 from petcd.server.autopilot.links import LINKS_PATH
-from petcd.server.lease_renewal import (
-    RENEW_PATH,
-    TIME_TO_LIVE_PATH,
-    Leases,
-    renewal_response,
-)
+from petcd.server.lease_renewal import TIME_TO_LIVE_PATH, Leases, renewal_response
 from petcd.server.membership.member_changes import PROMOTE_PATH, MemberChanges, promotion_response
+from petcd.server.peers.renewal_batches import BATCH, RENEW_PATH, serve_batch
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import LeaseInternalRequest
 from petcd.wire.lease import LeaseKeepAliveRequest
@@ -71,7 +67,9 @@ class PeerRequests:
 
     def handle(self, target: str, body: bytes, respond: Respond) -> None:
         """Handle a POST request. `respond` may be called immediately or later."""
-        if target == RENEW_PATH:
+        if target == RENEW_PATH and body.startswith(BATCH):
+            serve_batch(body, self._renew, respond)
+        elif target == RENEW_PATH:
             self._renew(body, respond)
         elif target == TIME_TO_LIVE_PATH:
             self._time_to_live(body, respond)
