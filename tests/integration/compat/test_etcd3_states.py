@@ -1,6 +1,7 @@
 """The drop-in's behavior in unusual cluster states."""
 
 import os
+import uuid
 
 import pytest
 from fake_servers import serving
@@ -40,6 +41,11 @@ def test_a_lock_is_waited_for_though_the_history_of_its_holder_is_compacted():
             client.compact(client.get("a")[1].mod_revision)
             assert not client.lock("name").acquire(timeout=0.05)
         assert client.lock("name").acquire(timeout=5)
+
+
+def test_the_value_of_a_lock_depends_on_neither_the_clock_nor_the_mac_address():
+    lock = etcd3.locks.Lock("name", etcd_client=None)
+    assert uuid.UUID(bytes=lock.uuid).version == 4
 
 
 def test_a_with_statement_raises_instead_of_running_without_the_lock(monkeypatch):

@@ -64,7 +64,10 @@ def make_backup(flags: FlagSet, console: Console) -> str:
 
 
 def _new_id() -> int:
-    """Return a random non-zero member or cluster ID."""
+    """Return a non-zero member or cluster ID.
+
+    The ID is 64 random bits, because copies of one directory share everything else.
+    """
     return int.from_bytes(os.urandom(8)) or 1
 
 

@@ -73,7 +73,8 @@ class Lock:
         self.etcd_client = etcd_client
         self.key = self.lock_prefix + name
         self.lease: Lease | None = None
-        self.uuid = uuid.uuid1().bytes
+        # 122 random bits. A time-based UUID can repeat in containers that share a MAC address.
+        self.uuid = uuid.uuid4().bytes
         self._entered_in_process = 0
 
     def acquire(self, timeout: float | None = TIMEOUT_S) -> bool:

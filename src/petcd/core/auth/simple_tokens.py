@@ -7,6 +7,9 @@ from that entry, so a token is valid on all members. Tokens are kept only in mem
 therefore does not know a token if the member has restarted since the login, or if it caught up from
 a snapshot and never applied the login entry. The client must then log in again.
 
+No two logins of one history share an index. After a restore an index can repeat, and then the
+random letters (136 bits, see `petcd.server.login.tokens`) tell the tokens apart.
+
 Current etcd releases end the token with the index of the previous entry instead. A member accepts
 both forms, so that a client can use one token with petcd and etcd members.
 

@@ -230,7 +230,10 @@ class WatchClient:
         self.send(response.encode())
 
     def _free_id(self) -> int:
-        """Allocate the next watch ID, skipping IDs that the client chose itself."""
+        """Allocate the next watch ID, skipping IDs that the client chose itself.
+
+        An ID is valid only on its stream, and the counter only increases, so no such ID repeats.
+        """
         while self._next_id in self._watches:
             self._next_id += 1
         self._next_id += 1

@@ -233,7 +233,9 @@ class Mailbox:
             )
 
     def _is_copy(self, message: Message) -> bool:
-        """Whether this batch of forwarded proposals is a duplicate."""
+        """Whether this batch of forwarded proposals adds nothing: it is empty or a duplicate."""
+        if not message.entries:
+            return True
         request_id = _request_id(message)
         name = (message.from_, request_id, message.entries[0].data[-STAMP_BYTES:])
         if not request_id:

@@ -49,7 +49,8 @@ class RequestIds:
         self._wall_ns = wall_ns
         self._now_s = now_s
         self._prefix = randrange(_PREFIX_MASK + 1)
-        self._suffix = wall_ns() // 1_000_000 << 8 | randrange(256)
+        self._first_count = randrange(256)
+        self._suffix = 0
         self._current_until_s = float("-inf")
         self._lease_id = _LEASE_ID_MIN + randrange(_LEASE_ID_MAX - _LEASE_ID_MIN)
 
@@ -64,7 +65,7 @@ class RequestIds:
         now_s = self._now_s()
         if now_s >= self._current_until_s:
             self._current_until_s = now_s + _RESOLUTION_S
-            self._suffix = max(self._suffix, self._wall_ns() // 1_000_000 << 8)
+            self._suffix = max(self._suffix, self._wall_ns() // 1_000_000 << 8 | self._first_count)
             used = [member_id & _PREFIX_MASK for member_id in self._member_ids()]
             while self._prefix in used:
                 self._prefix = (self._prefix + 1) & _PREFIX_MASK

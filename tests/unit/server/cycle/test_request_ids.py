@@ -51,6 +51,11 @@ def test_an_id_has_the_time_that_the_backups_of_released_members_read():
     assert process.take_after(3_600_000) >> 8 & (1 << 40) - 1 == process.wall_ms % (1 << 40)
 
 
+def test_processes_with_the_same_clock_and_prefix_start_at_different_counters():
+    first, second = (Process(lambda count, n=n: n if count == 256 else 7) for n in (3, 200))
+    assert first.take_after(5) != second.take_after(5)
+
+
 def test_the_prefix_is_one_that_no_etcd_or_released_member_uses():
     process = Process(lambda count: count - 1, member_ids=(0xAFFFF, 0xBFFFF, 0x10000))
     assert process.take_after(0) >> 48 == 1
@@ -154,3 +159,10 @@ def test_a_grant_gets_another_id_if_the_chosen_lease_exists(trio, monkeypatch):
     LeaseService(node.engine.runtime).grant(call, LeaseGrantRequest(TTL=100).encode())
     trio.run_until(lambda: responses)
     assert LeaseGrantResponse.decode(responses[0]).ID == 6
+
+
+def test_a_forwarded_proposal_without_entries_is_dropped(trio):
+    leader, follower = trio[trio.leader()], trio[trio.followers()[0]]
+    leader.engine.mailbox.received(Message(MessageType.PROP, leader.id, follower.id))
+    trio.run(0.1)
+    assert leader.running and not leader.deaths

@@ -215,7 +215,10 @@ class Writer:
             return
 
     def new_name(self, lease: Lease) -> str:
-        """Return an ID for the current write that is unique across all writers."""
+        """Return an ID for the current write that is unique across all writers.
+
+        The server grants each writer a lease of its own, and a writer's number only increases.
+        """
         return f"{lease.id:x}-{self._number}"
 
     def headroom(self) -> Txn:

@@ -16,7 +16,8 @@ from typing import Final
 from sortedcontainers import SortedList
 
 # The high bits of v2 lease IDs ("v2" in ASCII). The low bits are the revision at which the node was
-# written, so IDs never repeat.
+# written, and a revision writes at most one node with a TTL, so IDs never repeat in one history.
+# The grant skips an ID that a client has chosen for a lease of its own.
 LEASE_BASE: Final = 0x7632 << 48
 # A v2 node's lease is granted for this many seconds longer than the node's TTL.
 LEASE_GRACE_S: Final = 60

@@ -290,7 +290,11 @@ class V2View:
         return self._create(self.next_in_order(path), request)
 
     def next_in_order(self, path: bytes) -> bytes:
-        """Return the path that a POST to `path` would create, named after the next revision."""
+        """Return the path that a POST to `path` would create, named after the next revision.
+
+        Revisions only increase, so no two POSTs create the same name. If another kind of write or
+        an import has taken the name, the POST fails instead of overwriting that node.
+        """
         return paths.below(path) + b"%020d" % (self.store.revision + 1)
 
     def _place(

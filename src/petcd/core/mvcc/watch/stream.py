@@ -255,7 +255,11 @@ class WatchStream:
                 yield
 
     def _free_id(self) -> int:
-        """Allocate the next automatic watch ID, skipping IDs that are in use."""
+        """Allocate the next automatic watch ID, skipping IDs that are in use.
+
+        An ID is valid only on its stream, and the counter only increases, so no automatic ID
+        repeats.
+        """
         while self._next_id in self._watchers:
             self._next_id += 1
         self._next_id += 1
