@@ -61,9 +61,9 @@ def snapshot_age_ms(branch: Timeline, snapshot: BackupFile) -> int:
 
     Each duration is measured within one run, whose clock never jumps. The runs of one writer cannot
     overlap, so their durations add up. Different writers can run at the same time, so a writer adds
-    to another writer's total only from its first revision that the other writer never saw. That
-    order needs no clock. A writer that lags sees revisions late, so the clocks must confirm the
-    order too. A wrong clock can therefore only lower the age.
+    to another writer's total only from its first index that the other writer never saw. That order
+    needs no clock, and also exists if no write creates a revision. A writer that lags sees entries
+    late, so the clocks must confirm the order too. A wrong clock can therefore only lower the age.
     """
     writers: dict[str, list[list[BackupFile]]] = {}
     for files in sorted(branch.by_run().values(), key=lambda files: files[-1].end):
@@ -75,21 +75,21 @@ def snapshot_age_ms(branch: Timeline, snapshot: BackupFile) -> int:
             total.age_ms + sum(_duration_ms(branch, files, after=total) for files in runs)
             for total in totals
         )
-        totals.append(_Total(age_ms, runs[-1][-1].end.revision, branch.known_until_ms(runs[-1])))
+        totals.append(_Total(age_ms, runs[-1][-1].end.index, branch.known_until_ms(runs[-1])))
     return max(total.age_ms for total in totals)
 
 
 class _Total(NamedTuple):
-    """The age of a snapshot when a writer stopped, and that writer's last revision and time."""
+    """The age of a snapshot when a writer stopped, and that writer's last index and time."""
 
     age_ms: int
-    revision: int
+    last_index: int
     until_ms: int
 
 
 def _duration_ms(branch: Timeline, files: list[BackupFile], *, after: _Total) -> int:
     """Return for how long the run with `files` has continued after another writer stopped."""
-    first = next((file for file in files if file.end.revision > after.revision), None)
+    first = next((file for file in files if file.end.index > after.last_index), None)
     if first is None:
         return 0
     since_ms = max(first.end.time_ms, branch.runs[first.run].began_ms, after.until_ms)

@@ -35,6 +35,16 @@ def test_the_time_of_members_that_replace_each_other_adds_up(tmp_path: Path, ove
     assert branch.ranges()[0].first.index == 40 - overlap
 
 
+def test_the_time_adds_up_if_no_write_creates_a_revision(tmp_path: Path) -> None:
+    """For example, the cluster has only v2 data."""
+    history = [HISTORY[0]._replace(mark=one.mark._replace(revision=1)) for one in HISTORY]
+    for number in range(5):
+        backup = Backup(tmp_path, history, f"m{number}")
+        backup.snapshot(20 * number)
+        backup.segments(20 * number, 20 * number + 20, size=2)
+    assert 85 <= age_of(tmp_path) <= 100
+
+
 @pytest.mark.parametrize("signs", [(0, 0, 1, 0, 0), (0, 0, -1, 0, 0), (-2, -1, 0, 1, 2)])
 def test_wrong_clocks_neither_add_time_nor_stop_retention(
     tmp_path: Path, signs: tuple[int, ...]
