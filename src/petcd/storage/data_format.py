@@ -19,8 +19,8 @@ import os
 from contextlib import suppress
 from typing import Final
 
+from petcd.base.output_file import OutputFile
 from petcd.storage.errors import DataDirNewer, DataDirUnusable
-from petcd.storage.files import replace_file
 
 FORMAT: Final = 2
 _FIRST_VERSIONS: Final = {1: "0.1.0", 2: "0.3.0"}
@@ -58,5 +58,8 @@ def write_format(member: str, number: int = FORMAT) -> bool:
     with suppress(FileNotFoundError), open(path, "rb") as current:
         if current.read(_LINE_BYTES_MAX) == line:
             return False
-    replace_file(path, line)
+    # `replace_file` keeps the owner, which fails if the member has only group access to its files.
+    with OutputFile(path) as output:
+        output.file.write(line)
+        output.publish()
     return True

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from petcd.storage.data_format import write_format
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import DataDirForeign, DataDirNewer, DataDirUnusable
 from petcd.version import PETCD_VERSION
@@ -20,6 +21,20 @@ def test_a_new_directory_says_its_format(tmp_path: Path) -> None:
     DataDir(path=str(tmp_path)).close()
     assert (tmp_path / "member" / "format").read_text() == "2 0.3.0\n"
     DataDir(path=str(tmp_path)).close()
+
+
+def test_a_format_file_of_another_owner_is_replaced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Kubernetes' `fsGroup` lets a member write files that another user has restored."""
+
+    def reject(*_: object) -> None:
+        raise PermissionError
+
+    write_format(str(tmp_path), 1)
+    monkeypatch.setattr(os, "chown", reject)
+    assert write_format(str(tmp_path))
+    assert (tmp_path / "format").read_text() == "2 0.3.0\n"
 
 
 def test_a_directory_without_a_number_has_format_1(tmp_path: Path) -> None:
