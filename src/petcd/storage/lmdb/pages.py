@@ -135,6 +135,9 @@ class _Walk:
 
     def run(self) -> str:
         meta = self._newest_meta()
+        other = self._page_bytes - meta
+        # Read these first: `database_copy` may check a file whose next commit overwrites `other`.
+        own, previous = transaction_at(self._pages, meta), transaction_at(self._pages, other)
         last, _ = ENDS.unpack_from(self._pages, meta + ENDS_AT)
         if last > self._length // self._page_bytes + _UNWRITTEN_MAX:
             raise self._corrupt(meta, f"the last page number {last} is out of range")
@@ -143,14 +146,12 @@ class _Walk:
         self._tree(meta + MAIN_AT)
         for record in self._subtrees:
             self._tree(record)
-        other = self._page_bytes - meta
         try:
             newest_key = self._free_list(meta)
         except BackendCorrupt as corruption:
             if self._commits(meta) <= self._commits(other):
                 raise
             return f"the free list: {corruption.why}"
-        own, previous = transaction_at(self._pages, meta), transaction_at(self._pages, other)
         # Each commit but the first frees the previous root.
         if own != previous + 1 or (own > 1 and newest_key != own):
             why = f"the transaction numbers {previous}, {own} and {newest_key} are corrupt"

@@ -15,6 +15,7 @@ from petcd.server.start.bootstrap import open_database
 from petcd.storage.backend import BUCKETS
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt
+from petcd.storage.lmdb import pages
 from petcd.storage.lmdb.backend import LmdbBackend, write_database
 from petcd.storage.lmdb.pages import check_pages
 from tests.support.commands import run
@@ -183,6 +184,21 @@ def test_the_root_of_an_earlier_commit_is_not_mistaken_for_a_corrupt_free_list(i
     store(directory, data)
     with pytest.raises(BackendCorrupt, match="is in use"):
         open_database(directory, LOG)
+
+
+def test_a_commit_during_the_check_is_no_corruption(intact, directory, monkeypatch):
+    """`snapshot status` and `snapshot restore` accept the database of a running member."""
+    store(directory, intact[0])
+    with closing(LmdbBackend(directory.db_path)) as backend:
+        free_list = pages._Walk._free_list
+
+        def commit_first(walk, meta):
+            backend.put(b"key", b"0000", b"changed")
+            backend.commit()
+            return free_list(walk, meta)
+
+        monkeypatch.setattr(pages._Walk, "_free_list", commit_first)
+        assert check_pages(backend.path) == ""
 
 
 def test_verify_reports_a_corrupt_free_list_and_defrag_repairs_it(tmp_path):
