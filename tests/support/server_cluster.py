@@ -32,10 +32,6 @@ class ServerCluster:
         """Run a coroutine on the loop of the servers."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(timeout_s)
 
-    def spawn(self, name, **settings):
-        """Start a server without waiting. Returns the future of its start."""
-        return asyncio.run_coroutine_threadsafe(self.make(name, **settings).start(), self._loop)
-
     def make(self, name, **settings):
         """A server that is not started yet."""
         named = settings.pop("initial_cluster", None) or ",".join(

@@ -33,7 +33,7 @@ from petcd.base.scheduler import URGENT, Scheduler
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member.errors import Stopped
 from petcd.server.audit import AuditLog
-from petcd.server.audit.http_requests import audit_http
+from petcd.server.audit.http_requests import audit_http, audit_snapshot
 from petcd.server.audit.log import AuditFile
 from petcd.server.autopilot.joined_member import become_voter
 from petcd.server.client_services import ClientServices
@@ -158,6 +158,7 @@ class Server:
             audit=audit_http(self._audit),
             timeline=opened.member.applier.timeline,
         )
+        port.network.context.audit_snapshot = partial(audit_snapshot, self._audit)
         network, calls = process.network(port)
         review = self._review_identity(opened, port)
         engine = self._engine = Engine(

@@ -5,7 +5,8 @@
     lines                  formats the lines, in the worker
     reading                reads the newest lines back, for the console
 
-Actions that members take by themselves, such as revoking an expired lease, are not logged.
+Actions that members take by themselves, such as revoking an expired lease, are not logged. The
+exception is a Raft snapshot, because it sends the whole store to another host.
 """
 
 from petcd.server.audit.log import AuditLog

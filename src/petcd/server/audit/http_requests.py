@@ -101,6 +101,27 @@ def named_user(request: HttpRequest) -> str:
     return "" if found is None else found[0]
 
 
+class SentSnapshot(NamedTuple):
+    """An upload of the database to the peer at `url`. `error` is empty if the upload succeeded."""
+
+    at_s: float
+    url: str
+    error: str
+
+    def line(self) -> str:
+        """Return the audit log line, including the newline."""
+        fields: Fields = (
+            {"outcome": "failed", "error": self.error} if self.error else {"outcome": "204"}
+        )
+        return line_start(self.at_s, "", self.url, "POST /raft/snapshot") + rest_of_line(fields)
+
+
+def audit_snapshot(log: AuditLog | None, url: str, error: str) -> None:
+    """Record the upload of a Raft snapshot, if there is an audit log."""
+    if log is not None:
+        log.note(SentSnapshot(time.time(), url, error), len(error))
+
+
 def audit_http(log: AuditLog | None) -> AuditHttp | None:
     """Return the function that records a request in `log`, or None if there is no audit log."""
     return None if log is None else partial(_AuditedResponder, log)

@@ -35,7 +35,7 @@ REPAIRING: Final = "this member is repairing its corrupt database"
 STALL_S: Final = 60.0
 # The donor writes the whole snapshot to its own disk between sending the response headers and
 # sending the first body byte. The timeout for that wait is therefore longer: `STALL_S` multiplied
-# by this factor.
+# by this factor, as long as the donor responds to other requests.
 PREPARING_STALLS: Final = 30
 
 
@@ -105,6 +105,8 @@ class StateDownloads:
                 is_preparing = sink.response is not None and not sink.taken_bytes
                 if stalls > (PREPARING_STALLS if is_preparing else 0):
                     raise Unreachable(f"timed out waiting for data from {url}")
+                if stalls:  # Raises an error if the donor is frozen, so that another one is tried.
+                    await self._client.fetch(url, "GET", "/raft/probing", timeout_s=STALL_S)
                 taken_bytes = sink.taken_bytes
                 await asyncio.wait([sink.done], timeout=STALL_S)
             return sink.done.result()

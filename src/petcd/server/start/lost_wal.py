@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import urlencode
 
-from petcd.client import methods
 from petcd.client.errors import ClientError
 from petcd.core.cluster import format_id
 from petcd.core.cluster.startup import Report, Standing
@@ -19,11 +18,11 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.integrity.intact_rows import read_hints
 from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.start.join_link import join_link
+from petcd.server.start.joining import list_members
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import WalError
 from petcd.storage.wal.reader import read_metadata
 from petcd.transport.http1.client import HttpClient
-from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import Metadata
 
@@ -40,14 +39,10 @@ async def may_rejoin(config: ServerConfig, data_dir: DataDir, peers: HttpClient)
         own = Metadata.decode(read_metadata(data_dir.wal_path))
         hints = read_hints(data_dir.db_path, cluster_id=own.ClusterID, member_id=own.NodeID)
         if hints.timeline and (urls := await _urls_of_cluster(config, own, hints.timeline.claim())):
-            async with join_link(
-                replace(config, join=replace(config.join, urls=urls)), peers
-            ) as link:
-                body = await link.call(
-                    methods.MEMBER_LIST, MemberListRequest(linearizable=True).encode()
-                )
-            header = MemberListResponse.decode(body).header
-            return header is not None and header.cluster_id == own.ClusterID
+            at_urls = replace(config, join=replace(config.join, urls=urls))
+            async with join_link(at_urls, peers) as link:
+                cluster_id, _ = await list_members(link)
+            return cluster_id == own.ClusterID
     return False
 
 

@@ -157,7 +157,7 @@ def test_a_lock_file_that_a_backup_holds_goes_with_the_damaged_database(
     assert not lock.exists()
 
 
-def test_a_donor_may_take_long_before_the_first_byte_and_not_after_it(
+def test_a_responsive_donor_may_take_long_before_the_first_byte_and_not_after_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(state_download, "STALL_S", 0.0)
@@ -174,6 +174,12 @@ def test_a_donor_may_take_long_before_the_first_byte_and_not_after_it(
         assert not task.done() and stream.headers[b"x-server-from"] == b"1"
         stream.sink.body(b"some")
         with pytest.raises(Unreachable, match="timed out waiting for data from http://m2"):
+            await task
+        client.answer = lambda *_: Unreachable("frozen")
+        task = asyncio.create_task(downloads.download(2, "http://m2", str(tmp_path / "state")))
+        await asyncio.sleep(0)
+        client.streams[1].answers(200, b"", (b"x-etcd-cluster-id", b"9"))
+        with pytest.raises(Unreachable, match="frozen"):
             await task
 
     asyncio.run(download())

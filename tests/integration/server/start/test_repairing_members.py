@@ -1,5 +1,6 @@
 """Whole members on loopback repair their databases without a leader, a quorum or a recent donor."""
 
+import asyncio
 import http.client
 import json
 import queue
@@ -31,15 +32,25 @@ class Site(ServerCluster):
         self.directory, self._starts = directory, {}
 
     def spawn(self, name, **settings):
-        self._starts[name] = super().spawn(name, **settings)
-        return self._starts[name]
+        """Starts a member without waiting, and returns the future of its start."""
+        server = self.make(name, **settings)
+
+        async def start():
+            self._starts[name] = asyncio.current_task()
+            await server.start()
+
+        return asyncio.run_coroutine_threadsafe(start(), self._loop)
 
     def start(self, *names, **settings):
         for start in [self.spawn(name, **settings) for name in names]:
             start.result(TIMEOUT_S)
 
     def stop(self, name):
-        self._starts[name].cancel()
+        async def end_start():
+            self._starts[name].cancel()
+            await asyncio.wait([self._starts[name]])
+
+        self.run(end_start(), TIMEOUT_S)
         super().stop(name)
 
     def stop_all(self):
@@ -216,6 +227,18 @@ def test_a_caller_with_the_ids_of_a_member_gets_no_database(make):
         assert site.log_of(name).count("denied a request for the database") == 6
         audit_log = site.directory / f"{name}.audit"
         wait_until(lambda path=audit_log: path.read_text().count("GET /members/state") == 6)
+
+
+def test_a_raft_snapshot_is_audited(make):
+    site, settings = make("ab"), {"snapshot_count": 2, "snapshot_catchup_entries": 1}
+    audit_log, alone = site.directory / "audit", f"a={site.peer_urls['a']}"
+    site.start("a", initial_cluster=alone, audit_log=str(audit_log), **settings)
+    wait_until(lambda: site.put("a") or site.engine("a").member.raft_storage.first_index() > 2)
+    request = members.MemberAddRequest(peerURLs=[site.peer_urls["b"]], isLearner=True)
+    site.ask("a", lambda call: call(methods.MEMBER_ADD, request, members.MemberAddResponse))
+    site.start("b", initial_cluster_state="existing")
+    line = f'"remote":"{site.peer_urls["b"]}","call":"POST /raft/snapshot","outcome":"204"'
+    wait_until(lambda: line in audit_log.read_text(), audit_log.read_text)
 
 
 def test_with_authentication_only_members_get_the_keys_of_recent_requests(make):

@@ -83,6 +83,8 @@ class Context:
     removed: Callable[[int], None]
     """Called with a peer's ID when that peer reports that this member was removed."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS
+    audit_snapshot: Callable[[str, str], None] = lambda url, error: None
+    """Called after each snapshot upload with the peer URL, and with the error or ""."""
     removal_is_logged: bool = False
     """Whether this member has already logged its own removal from the cluster. Every peer reports
     the removal on every connection attempt, but it is logged only once."""

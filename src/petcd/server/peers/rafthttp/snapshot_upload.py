@@ -89,8 +89,10 @@ class SnapshotUploader:
         # Catch every exception, because Raft pauses replication to this peer until the result of
         # the upload is reported.
         except Exception as error:
+            self._context.audit_snapshot(url, str(error) or repr(error))
             self._failed(url, message, size_bytes, error)
         else:
+            self._context.audit_snapshot(url, "")
             self._status.activate()
             self._counters.sent_bytes += size_bytes
             counters.successes += 1
