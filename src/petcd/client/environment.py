@@ -24,7 +24,7 @@ PROTECTIVE = (
 # The other variables that the client reads. Their defaults are safe, so a blank value is ignored.
 HARMLESS = ("INSECURE_SKIP_TLS_VERIFY", "DISCOVERY_SRV_NAME", "COMMAND_TIMEOUT")
 # Other names for the same settings, most of which etcdctl reads only for the v2 API.
-_OTHER_NAMES = {"CA": "CACERT", "CA_FILE": "CACERT", "USERNAME": "USER", "PEERS": "ENDPOINTS"}
+_OTHER_NAMES = {"USERNAME": "USER", "PEERS": "ENDPOINTS"}
 
 
 def client_arguments(environment: Mapping[str, str]) -> dict[str, Any]:

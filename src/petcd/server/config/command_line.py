@@ -32,6 +32,7 @@ def parse_arguments(arguments: Sequence[str]) -> tuple[Settings, list[str]]:
                 if swallowed := find_flag(flag_name_in(text)):
                     for each in (flag, swallowed):
                         settings.note_mistake(each, swallowed_text(name, swallowed.name))
+                    flag = swallowed  # whose value may be the next word
     except FlagFault as error:
         raise ConfigError(_fault_text(error, flag), 2) from None
     except ValueError as error:
@@ -46,7 +47,7 @@ def parse_arguments(arguments: Sequence[str]) -> tuple[Settings, list[str]]:
 
 
 def _is_secret(flag: Flag | None) -> bool:
-    return flag is not None and flag.guard is not None and flag.guard.is_secret
+    return flag is not None and flag.is_secret
 
 
 def _fault_text(error: FlagFault, previous: Flag | None) -> str:

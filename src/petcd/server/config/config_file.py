@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from petcd.base.go_text.redaction import redact_name
+from petcd.base.go_text.redaction import MASK, redact_name
 from petcd.base.guards import replaced_text
 from petcd.base.near_names import nearest
 from petcd.base.saved_text import UnreadableText, decode, invisible_hint
@@ -108,7 +108,11 @@ def _unknown_key(
         settings.note_mistake(flag, text, etcd_differs=value is not None)
         return []
     flag, named = _meant(keys)
-    text = f"unknown key in {path}: {'.'.join(map(redact_name, named))}"
+    shown = list(map(redact_name, named))
+    # In braces, a password or its part after a comma is read as a key without a value.
+    if flag is None and value is None and _has_password(document):
+        shown[-1] = MASK
+    text = f"unknown key in {path}: {'.'.join(shown)}"
     # A key under an anchor takes effect where the anchor is merged.
     if flag is None or flag.guard is None or value == _lookup(document, flag.yaml_path):
         return [text]
@@ -117,6 +121,10 @@ def _unknown_key(
     text += f"; use {'.'.join(flag.yaml_path)}"
     settings.note_mistake(flag, text, etcd_differs=is_case, is_unset=True)
     return []
+
+
+def _has_password(document: Mapping[str, Any]) -> bool:
+    return any(key.lower().endswith("password") for keys, _ in _entries(document) for key in keys)
 
 
 def _meant(keys: KeyPath) -> tuple[Flag | None, KeyPath]:

@@ -17,6 +17,8 @@ from petcd.server.config.password_sources import ROOT_FLAG, ROOT_VARIABLES
 _ALLOW_OPEN = "ALLOW_NONE_AUTHENTICATION"
 # The variables that Kubernetes sets for each service, such as a service that is named "etcd".
 _SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)")
+# The prefix `ETCD_` with a typo. The prefixes of etcdctl and etcdutl are excluded.
+_PREFIX = re.compile(r"\W*p?(etcd(?!ctl|utl)|(ectd|etdc|tecd|etc|etd|ecd)_)", re.IGNORECASE)
 
 
 def apply_environment(settings: Settings, environment: Mapping[str, str]) -> None:
@@ -50,9 +52,9 @@ def check_variables(settings: Settings, environment: Mapping[str, str]) -> list[
         if name in by_variable:
             if not text.strip():
                 settings.note_blank(by_variable[name], name, text)
-        elif "ALLOW" in name.upper() and nearest(name, [_ALLOW_OPEN]):
+        elif "AUT" in name.upper() and nearest(name, [_ALLOW_OPEN]):
             _check_allow_open(settings, name, text)
-        elif "ETCD" in name.upper() and name not in ROOT_VARIABLES:
+        elif _PREFIX.match(name) and name not in ROOT_VARIABLES:
             notes += _unknown_variable(settings, name, environment)
     return notes
 
@@ -71,8 +73,8 @@ def _unknown_variable(settings: Settings, name: str, environment: Mapping[str, s
     if link := _SERVICE_LINK.fullmatch(name):
         if f"{link[1]}_SERVICE_HOST" in environment:
             return []
-    elif re.match(r"\W*p?etcd(?!ctl|utl)", name, re.IGNORECASE):
-        flag = FLAGS.get(nearest(shown, FLAGS))
+    else:
+        flag = FLAGS.get(nearest(_PREFIX.sub("", shown, count=1), FLAGS))
         if flag is not None and flag.guard is not None:
             right = " or ".join(ROOT_VARIABLES) if flag is ROOT_FLAG else flag.variable
             settings.note_mistake(flag, f"{warning}; use {right}", is_unset=True)

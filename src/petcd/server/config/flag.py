@@ -41,6 +41,11 @@ class Flag:
     guard: Guard | None = field(kw_only=True)
 
     @property
+    def is_secret(self) -> bool:
+        """Whether the flag's value must appear in no message."""
+        return self.guard is not None and self.guard.is_secret
+
+    @property
     def variable(self) -> str:
         """The name of the flag's environment variable."""
         return "ETCD_" + self.name.upper().replace("-", "_")

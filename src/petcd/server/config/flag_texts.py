@@ -22,6 +22,8 @@ CHOICES = {
 
 
 _WITH_UNIT = re.compile(r"(\d{1,12})\s*([A-Za-z]+)")
+# A word after the first that has the form of a flag, or of a variable or YAML key with its value.
+_LATER_SETTING = re.compile(r"\s(?:--?([a-z][-a-z0-9]+)|ETCD_(\w+)=|([a-z][-a-z0-9]+)[:=])")
 _SIZES = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 
 
@@ -58,6 +60,8 @@ class Settings:
         self._texts = {flag.name: flag.default for flag in FLAGS.values()}
         self.given: set[str] = set()
         self.mistakes: list[Mistake] = []
+        self.misplaced_secret = ""
+        """Names a value that contains a secret setting. No message may quote such a value."""
 
     def read(self, flag: Flag, text: str, source: str) -> None:
         """Store the value that the flag, variable or key `source` has. Raises ValueError."""
@@ -67,6 +71,20 @@ class Settings:
             self.note_mistake(flag, replaced_text(source))
         if is_blank(text):
             self.note_blank(flag, source, text)
+        if flag.name != "backup-hook" and not flag.is_secret:
+            self._note_later_settings(source, text)
+
+    def _note_later_settings(self, source: str, text: str) -> None:
+        """Record the settings that a misplaced quote or indentation has made part of a value."""
+        for found in _LATER_SETTING.findall(text):
+            name = "".join(found).lower().replace("_", "-")
+            is_root = name in ("root-password", "root-password-file")
+            if inner := find_flag("initial-root-password-file" if is_root else name):
+                problem = f"the value of {source} contains the setting {inner.name}"
+                problem += "; correct the quotes or the indentation"
+                self.note_mistake(inner, problem)
+                if is_root or inner.is_secret:
+                    self.misplaced_secret = problem
 
     def note_blank(self, flag: Flag, source: str, text: str) -> None:
         """Record that `source` has the blank value `text`, if the flag is protective."""

@@ -14,7 +14,8 @@ LIMIT_FLAGS = ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits")
 # What a name contains if it is several pairs or names, or if a shell or a template has left its
 # syntax in the name. A key prefix such as `/year=2026/` or `my app/` has none of these forms.
 _MISREAD = re.compile(
-    r"""[=:]\s*\d+\s*[\s|&:\uff0c\uff1b]|;|\s/|^[-#]\s|^["'\u201c\u2018\[{<]|\$[{(A-Z]|=$|.\*$"""
+    r"[=:]\s*\d+\s*[\s|&:\\\uff0c\uff1b\u3001]|=\d\w*\s|;|\s/|^[-#]\s"
+    r"""|^["'\u201c\u2018\[{<]|\$[{(A-Z]|=$|.\*$|/\*/"""
 )
 
 OVERLOAD = (
@@ -68,8 +69,12 @@ def read_limits(pairs: tuple[str, ...]) -> dict[str, int]:
     return limits
 
 
-def misread_name(name: str) -> str:
-    """Return why the name in a NAME=N pair is not the intended user or prefix, or ""."""
+def misread_name(flag: str, name: str) -> str:
+    """Return why the name in a NAME=N pair of `flag` would not limit what was meant, or ""."""
+    if flag == "user-rate-limits" and name == "root":
+        return "the user root is exempt from limits; connect as another user, and limit that user"
+    if flag != "user-rate-limits" and name == "*":
+        return "'*' is no wildcard in a prefix; list each prefix"
     is_invisible = not {"Cc", "Cf"}.isdisjoint(map(unicodedata.category, name))
     if not (is_invisible or _MISREAD.search(name)):
         return ""

@@ -47,8 +47,9 @@ def find_mistakes(settings: Settings, *, has_root_password: bool) -> list[Mistak
 
 def _check_lists(settings: Settings) -> None:
     for name in LIMIT_FLAGS:
-        for text in filter(None, map(misread_name, read_limits(settings.value(name)))):
-            settings.note_mistake(FLAGS[name], f"--{name}: {text}")
+        for limited in read_limits(settings.value(name)):
+            if text := misread_name(name, limited):
+                settings.note_mistake(FLAGS[name], f"--{name}: {text}")
         if settings.has_value(name) and settings.text("proxy") != "off":
             text = f"--{name} has no effect with --proxy; set it on the members instead"
             settings.note_mistake(FLAGS[name], text)

@@ -234,6 +234,17 @@ class ServerConfig:
 def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> ServerConfig:
     """Read and validate the configuration from all sources. Raises ConfigError."""
     settings, notes = read_settings(arguments, environment)
+    try:
+        return _validated(settings, notes, environment)
+    except ConfigError:
+        if not settings.misplaced_secret:
+            raise
+    raise ConfigError(settings.misplaced_secret)
+
+
+def _validated(
+    settings: Settings, notes: list[str], environment: Mapping[str, str]
+) -> ServerConfig:
     notes += apply_gates(settings) + apply_fallbacks(settings)
     notes += notes_on_tokens(settings)
     notes += reject_unsupported(settings) + notes_on_tls(settings)

@@ -77,6 +77,7 @@ def misspellings(name):
         name.title(),
         name.removesuffix("s") if name.endswith("s") else f"{name}s",
         name[:2] + name[3:],
+        name[:-2] + name[-1] + name[-2],
         f"{name}-path",
     } - {name}
 
@@ -94,7 +95,12 @@ def mistakes_in(flag):
             yield Input(variables={spelled: one}, file="name: default")
     for spelled in (variable.lower(), f"P{variable}", f" {variable}"):
         yield Input(variables={spelled: one})
+    for prefix in ("ECTD_", "ETDC_", "ETC_", "ETCD"):
+        yield Input(variables={variable.replace("ETCD_", prefix): one})
     yield Input(("--initial-cluster-token", f"{name}={one}"))
+    yield Input((f"--initial-cluster-token=a {name}={one}",))
+    yield Input(variables={"ETCD_INITIAL_CLUSTER_TOKEN": f"a\n{variable}={one}"})
+    yield Input(file=f"initial-cluster-token: a\n  {flag.name}:{one}")
     if flag.name == "config-file":
         return
     yield Input((f"{name}={one}",), {variable: two})
@@ -162,7 +168,18 @@ ERRORS = [
             Input(file="initial-root-password-file:"),
             Input(file="root-password: a"),
             Input(file="auth:\n  root:\n    password: a"),
-            Input(variables={"ETCD_ROOT_PWD": "a"}),
+            *(
+                Input(file=f"{key}: a")
+                for key in ("inital-root-passwd", "initial-password-file", "initial-root-file")
+            ),
+            Input(file="initial-admin-password-file: a"),
+            *(
+                Input(variables={name: "no"})
+                for name in ("ETCD_ROOT_PWD", "ETCD_ROOT_PW", "ECTD_ROOT_PASSWORD")
+            ),
+            Input(variables={"ETCD_INITIAL_CLUSTER_TOKEN": "a ETCD_ROOT_PASSWORD=b"}),
+            Input(variables={"ALLOW_NONE_AUTH": "no"}),
+            Input(variables={"ALOW_NONE_AUTHENTICATION": "no"}),
             *(Input(variables={"ALLOW_NONE_AUTHENTICATION": no}) for no in ("no", "", "False")),
         )
     ),
@@ -171,8 +188,13 @@ ERRORS = [
         for text in (
             *("\n  /a/=2\n  /b/=2", "|\n  a=2\n  b=2", "a=2;b=2", "/a/ /b/=2"),
             *("/a/*=2", "/a/==2", "${TENANT}=2", "'\"/a/\"=2'", "\u200b/a/=2", "a=2 | b=2"),
+            *("/a/=2\\n/b/=2", "a=2KB b=2", "a=2\u3001b=2", "'*=2'", "/tenants/*/data/=2"),
         )
     ),
+    ("prefix-bytes-limits", Input(file="prefix-bytes: /a/=5")),
+    ("prefix-bytes-limits", Input(file="prefix-size-limits: /a/=5")),
+    ("user-rate-limits", Input(file="user-rates: ann=5")),
+    ("user-rate-limits", Input(("--user-rate-limits=root=5",))),
     ("user-rate-limits", Input(variables={"ETCD_RATE_LIMIT": "ann=5"})),
     ("user-rate-limits", Input(("--proxy=on", "--user-rate-limits=ann=5"))),
     ("backup-key-file", Input(file="backup:\n  key-file: one")),
@@ -221,6 +243,9 @@ def service_links(*services):
         Input(("--prefix-keys-limits=/year=2026/=5, my app/=1,app:=2", "--user-rate-limits=*=5")),
         Input(file="prefix-keys-limits:\n- /a/=2\n- /b/=2\nclient-transport-security: {}"),
         Input(file="<<: {audit-log: a}\naudit-log: b"),
+        Input(("--backup-dir=a", "--backup-hook=upload --audit-log=b --key-file c")),
+        Input(("--data-dir=/etcd console/data", "--name=my console")),
+        Input(variables={"ETC_DIR": "a", "ETC_PATH": "a", "SETCD_X": "a"}),
     ],
 )
 def test_a_correct_configuration_has_no_warning(given):
@@ -235,6 +260,10 @@ def test_a_correct_configuration_has_no_warning(given):
         (Input(file="x: &x {y: *x}"), "unknown key"),
         (Input(variables={"ETCD_CONFIG_FILE": "other"}, file="name: a"), "ETCD_CONFIG_FILE"),
         (Input(variables={"ETCD_KEY_PREFIX": "/app"}), "unrecognized"),
+        *(
+            (Input(variables={f"ETCD_{name}": "7"}), "unrecognized")
+            for name in ("BACKUP_KEEP", "BACKUP_KEEP_FILES", "JOIN_PEERS", "PASSWORD", "ROOT")
+        ),
         (Input(file="cors:\n  http://a\n  http://b"), "separate the entries with commas"),
         (Input(("--host-whitelist=a,*",)), "allows everything"),
         (Input(("--trusted-ca-file=one",)), "served without TLS"),
@@ -272,9 +301,11 @@ def inputs_with_secret(flag):
     for words in (
         *([name, "a", SECRET], [name, "a", f"-{SECRET}"], [f"{name}=", SECRET]),
         *([f"{name} {SECRET}"], [f"-{name}={SECRET}"], [f"{flag.name}={SECRET}"]),
-        ["--max-wals", f"{name}={SECRET}"],
+        *(["--max-wals", f"{name}={SECRET}"], ["--name", name, SECRET]),
     ):
         yield Input(tuple(words))
+    for above in ("auto-compaction-retention: 1h", "user-rate-limits: a=5"):
+        yield Input(file=f"{above}\n  {flag.name}:{SECRET}")
     yield Input(variables={f"{flag.variable}X": SECRET, f"{flag.variable}: {SECRET}": "a"})
 
 
@@ -288,6 +319,8 @@ def inputs_with_secret(flag):
         ),
         Input(variables={"ETCD_JOIN": f"root:{SECRET}@host:1"}),
         Input(variables={"ETCD_ROOT_PASSWORD_FILE": SECRET}),
+        Input(file=f"password: {{{SECRET}}}"),
+        Input(file=f"{{join-password: a,{SECRET}}}"),
         Input(variables={f"ETCD_ROOT_PASSWORD {SECRET}": ""}),
     ],
 )
