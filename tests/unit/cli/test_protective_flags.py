@@ -169,6 +169,7 @@ def test_a_flag_cannot_be_declared_without_a_guard():
         ([f"---password={SECRET}"], {}),
         ([f"-password={SECRET}"], {}),
         ([f"-user=root:{SECRET}"], {}),
+        ([f"-uroot:{SECRET}"], {}),
         (["--dial-timeout", f"--password={SECRET}"], {}),
         (["--debug", f"--endpoints=http://root:{SECRET}@127.0.0.1:1", "--cacert=ca"], {}),
     ],
@@ -177,6 +178,24 @@ def test_no_message_contains_a_password(words, env):
     for program, command in ((etcdctl, GET), (petcd_runner, TREE)):
         ran = run(program, *command, *words, env=env)
         assert ran.code and SECRET not in ran.out + ran.err
+
+
+@pytest.mark.parametrize("program", [etcdctl, petcd_runner])
+def test_credentials_in_place_of_a_command_are_masked(program):
+    ran = run(program, "--endpoints", "--user", f"root:{SECRET}", "get")
+    assert 'unknown command "root:xxxxx"' in ran.err
+
+
+def test_the_status_of_an_endpoint_does_not_show_its_password():
+    # Without a port, the command does not connect.
+    words = (f"--endpoints=http://root:{SECRET}@127.0.0.1", "--command-timeout=1ms")
+    ran = run(etcdctl, "endpoint", "health", "-w", "table", *words)
+    assert "root:xxxxx@" in ran.out and SECRET not in ran.out + ran.err
+
+
+@pytest.mark.parametrize("name", ["ETCDCTL_CA", "ETCDCTL_CA_FILE"])
+def test_another_name_for_the_ca_stops_petcd(name):
+    assert f"{name} is unknown; use ETCDCTL_CACERT" in run(petcd_runner, *TREE, env={name: "a"}).err
 
 
 def test_a_key_that_is_given_in_place_of_its_path_is_not_printed():

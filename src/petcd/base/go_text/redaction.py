@@ -8,6 +8,7 @@ MASK = "xxxxx"
 _PASSWORD = re.compile(r'(://[^\s":/]*:)(?!//)(?:\\.|(?!://)[^\s"\\])*@')
 _TYPED_PASSWORD = re.compile(r":(?!//)(?:(?!://).)*@", re.DOTALL)
 _ASSIGNED = re.compile(r"((?:pas+w\w*|user(?:name)?|token)[=:\s]).+", re.DOTALL | re.IGNORECASE)
+_AFTER_USER = re.compile(r":(?!//).+", re.DOTALL)
 _AFTER_NAME = re.compile(r"[=:\s].*", re.DOTALL)
 # A private key in PEM format, the same in base64 as in a Kubernetes Secret, or a backup key.
 _KEY = re.compile(r"PRIVATE KEY|^LS0tLS1CRUdJTi|^[A-Za-z0-9+/]{43}=\s*$")
@@ -24,6 +25,11 @@ def redact_argument(text: str) -> str:
     The text may be a malformed URL with a password, or a password flag with its value.
     """
     return _ASSIGNED.sub(rf"\1{MASK}", _TYPED_PASSWORD.sub(f":{MASK}@", text))
+
+
+def redact_credentials(word: str) -> str:
+    """Mask an unknown command or flag, which may be the NAME:PASSWORD of a mistyped `--user`."""
+    return _AFTER_USER.sub(f":{MASK}", redact_argument(word))
 
 
 def redact_name(name: str) -> str:

@@ -37,6 +37,15 @@ TLS_FLAGS = ("cacert", "cert", "key", "insecure-transport")
 """The flags with which a user asks for TLS."""
 
 
+def _masked(endpoint: str) -> str:
+    """Mask the password in a URL. The commands print their endpoints, and do not use it."""
+    if "@" not in endpoint or not endpoint.startswith("http"):
+        return endpoint
+    from petcd.base.go_text.redaction import redact_urls  # slow to import
+
+    return redact_urls(endpoint)
+
+
 class Session:
     """One invocation of a command. In `args`, bytes that are not UTF-8 are surrogate-escaped."""
 
@@ -125,7 +134,7 @@ class Session:
             self._show_flags()
         self._endpoints = self._discovered() if flags.string("discovery-srv") else []
         if not self._endpoints:
-            self._endpoints = [text.strip() for text in flags.strings("endpoints")]
+            self._endpoints = [_masked(text.strip()) for text in flags.strings("endpoints")]
         for name in ("cert", "key", "cacert"):
             if name in flags.given and not flags.string(name):
                 raise CommandError(BAD_ARGUMENTS, f"empty string is passed to --{name} option")

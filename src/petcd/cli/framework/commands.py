@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from petcd.base.go_text.quoting import quote
-from petcd.cli.framework.flags import BOOL, HELP, Flag
+from petcd.cli.framework.flags import BOOL, HELP, Flag, shown_word
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -230,7 +230,7 @@ def _suggestion(group: Group, command_line: str, word: str) -> str:
         for entry in group.entries
         if isinstance(entry, Group) and any(child.name == word for child in entry.entries)
     ]
-    text = f"unknown command {quote(word)} for {quote(command_line)}"
+    text = f"unknown command {quote(shown_word(word))} for {quote(command_line)}"
     if names := nested or closest:
         return f"{text}; did you mean {' or '.join([quote(name) for name in names])}?"
     return f"{text}; see '{command_line} --help'"
@@ -257,7 +257,7 @@ def _first_argument(words: Sequence[str], known: Sequence[Flag]) -> int | None:
 
 
 def _cobra_error(root: Group, word: str) -> str:
-    text = f"unknown command {quote(word)} for {quote(root.name)}"
+    text = f"unknown command {quote(shown_word(word))} for {quote(root.name)}"
     similar = [entry.name for entry in root.entries if _is_similar(word, entry.name)]
     if similar:
         text += "\n\nDid you mean this?\n" + "".join([f"\t{name}\n" for name in similar])

@@ -232,7 +232,7 @@ class FlagSet:
             flag = self.shorts.get(letters[0])
             if flag is None:
                 shown = letters[0] if letters[0] != "'" else "\\'"
-                raise FlagError(f"unknown shorthand flag: '{shown}' in -{_redacted(letters)}")
+                raise FlagError(f"unknown shorthand flag: '{shown}' in -{shown_word(letters)}")
             rest = letters[1:]
             if rest[:1] == "=" and len(rest) > 1:
                 text, letters = rest[1:], ""
@@ -255,6 +255,13 @@ class FlagSet:
             message = f"invalid argument {quote(text)} for {quote(flag.spelled())} flag: {error}"
             # The reason repeats the text.
             raise FlagError(message.replace(quote(text), quote(_redacted(text)))) from None
+
+
+def shown_word(word: str) -> str:
+    """Return an unknown word of the command line without the password that it may contain."""
+    from petcd.base.go_text.redaction import redact_credentials  # slow to import
+
+    return redact_credentials(word)
 
 
 def _redacted(word: str) -> str:
