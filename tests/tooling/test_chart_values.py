@@ -138,6 +138,7 @@ def test_a_contradictory_value_is_rejected(path):
         ("podSecurityContext.enabled", True, "podSecurityContext.enabled"),
         ("extraEnv", [{"name": "ETCD_AUTH_TOKEN", "valeu": SECRET}], "extraEnv.valeu"),
         ("extraEnv", [{"name": "ETCD_CLIENT_CERT_AUTH", "value": SECRET}], "ETCD_CLIENT_CERT_AUTH"),
+        ("extraEnv", [{"name": "ETCD_CONFIG_FILE", "value": "/etcd.yaml"}], "ETCD_CONFIG_FILE"),
         ("restore.extraArgs", ["--require-auth=false"], "restore.extraArgs"),
         ("backup.keySecret", True, "backup.keySecret"),
     ],

@@ -55,5 +55,12 @@ reports the others, so that an existing release can still be upgraded.
     {{- end }}
   {{- end }}
 {{- end }}
+{{- range $values.extraEnv }}
+  {{- if eq .name "ETCD_CONFIG_FILE" }}
+    {{- $found = append $found (dict
+      "text" "extraEnv sets ETCD_CONFIG_FILE, so the members ignore the chart's TLS settings and URLs; remove it, and give each setting as a variable"
+      "isRunning" (has . $env)) }}
+  {{- end }}
+{{- end }}
 {{- toYaml $found }}
 {{- end -}}
