@@ -36,13 +36,15 @@ Why this preserves Raft's safety:
 These arguments assume that the donor has this member's history and correct data:
 
 * A donor whose **timeline** conflicts with this member's is rejected, as Raft would reject it. So
-  is a donor whose committed entry differs from the entry in the WAL. If the corruption has
-  destroyed the timeline ID, the donor must share an entry with the WAL, or have a majority.
+  is a donor whose log contradicts the WAL's committed entries. If the corruption has destroyed
+  the timeline ID, the donor must share an entry with the WAL, or have a majority. A majority does
+  not prove the timeline, but is the cluster that clients use, and lists this member's ID.
 * The donor verifies the **checksum** of every row that it sends. Rows can still be wrong, so each
   attempt compares the **hashes** of all responding members. If a majority of the voters has one
   hash, the donor is one of them. Without such a majority, neither a responding member nor an intact
-  row of the corrupt database may contradict the donor. A database that has passed its checksums,
-  and that only the CORRUPT alarm accuses, is replaced only with a majority.
+  row of the corrupt database may contradict the donor, and no CORRUPT alarm may apply to the donor:
+  the donor and its copy could outvote the last correct database. A database that has passed its
+  checksums, and that only the CORRUPT alarm accuses, is replaced only with a majority.
 
 `storage.checksums`, `storage.lmdb.pages` and `integrity.corruption_check` detect corruption, and
 `etcdctl member replace` replaces members. etcd members cannot be donors, but their hashes count.
@@ -238,7 +240,7 @@ class Repair:
                 except RepairFailed as error:
                     problems.append(f"member {format_id(donor.id)}: {error}")
                 except MemberRemoved:
-                    continue  # One report is no proof, because --force-new-cluster needs no quorum.
+                    continue  # Another donor may not have removed this member.
         finally:
             with suppress(FileNotFoundError):
                 os.unlink(path)

@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from glob import escape, glob
 from typing import NamedTuple
 
+from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.meta import load_applied, load_conf_state, save_wal_start
 from petcd.core.member.timeline import Timeline, are_conflicting
 from petcd.core.member.v2.markers import mark_noted
@@ -29,6 +30,7 @@ from petcd.storage.snapshots.store import STAGED, STAGED_LOCK
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay, read_wal, valid_snapshots
 from petcd.wire.internal import Metadata
+from petcd.wire.maintenance import AlarmType
 
 _OTHER_TIMELINE = "it belongs to another timeline"
 
@@ -133,6 +135,8 @@ def stage(
             position = Position(*load_applied(backend), load_conf_state(backend))
             start = _replay_start(data_dir.wal_path, intact, position)
             _check_history(data_dir.wal_path, intact, copy, backend, timeline, has_majority)
+            if not has_majority:
+                _check_no_alarm(backend, copy.donor_id)
             is_confirmed = has_majority and timeline is not None
             if not is_confirmed and (revision := differing_revision(data_dir.db_path, backend)):
                 raise RepairFailed(f"it differs from this member's intact revision {revision}")
@@ -164,7 +168,18 @@ def _replay_start(directory: str, intact: IntactWal, position: Position) -> tupl
         return wal.start
     if position.index <= intact.replay.hard_state.commit:
         raise RepairFailed(f"{_OTHER_TIMELINE}: its entry {position.index} has another term")
+    committed = intact.entry(intact.replay.hard_state.commit)
+    if position.term < (intact.start[1] if committed is None else committed.term):
+        raise RepairFailed(f"{_OTHER_TIMELINE}: its entry {position.index} has an earlier term")
     return None
+
+
+def _check_no_alarm(copy: LmdbBackend, donor_id: int) -> None:
+    """Raise RepairFailed if a CORRUPT alarm names the donor, or names no particular member."""
+    alarms = AlarmStore(copy)
+    alarms.load()
+    if any(alarm.memberID in (0, donor_id) for alarm in alarms.get(AlarmType.CORRUPT)):
+        raise RepairFailed("a CORRUPT alarm applies to that member; start another member")
 
 
 def _check_history(

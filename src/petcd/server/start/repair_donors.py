@@ -38,6 +38,7 @@ class _Peer(NamedTuple):
 
     info: MemberInfo
     voter_ids: frozenset[int]
+    lists_caller: bool
 
 
 async def find_donors(cluster: ClusterMembers, urls: Iterable[str], own_id: int) -> Donors:
@@ -46,6 +47,9 @@ async def find_donors(cluster: ClusterMembers, urls: Iterable[str], own_id: int)
     Raises RepairFailed if no member responds, or if the hashes differ and none has a majority.
     """
     peers, problems = await _responding(cluster, urls, own_id)
+    # A peer that does not list this member sends no database. After --force-new-cluster, that peer
+    # is also a majority of its own voters, and would hide the donors.
+    peers = [peer for peer in peers if peer.lists_caller] or peers
     found = await cluster.hashes([peer.info for peer in peers], 0, HASH_TIMEOUT_S)
     newest = {member_id: each for member_id, each in found.items() if each is not None}
     peers = [peer for peer in peers if peer.info.id in newest]
@@ -94,11 +98,12 @@ async def _responding(
             problems[url] = response.body[:200].decode("latin-1").strip()
             return
         voter_ids = frozenset(member.id for member in found.members if not member.is_learner)
+        lists_caller = any(member.id == own_id for member in found.members)
         for member in found.members:
             if member.id != own_id:
                 listed.update(member.peer_urls)
                 if url in member.peer_urls:
-                    peers[member.id] = _Peer(MemberInfo(member.id, (url,)), voter_ids)
+                    peers[member.id] = _Peer(MemberInfo(member.id, (url,)), voter_ids, lists_caller)
 
     while pending := listed - asked:
         asked |= pending

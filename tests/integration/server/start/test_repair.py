@@ -34,6 +34,7 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, StorageFailed
 from petcd.storage.lmdb.backend import LOCK, LmdbBackend
 from petcd.storage.lmdb.conversion import add_checksums
+from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshots.store import SnapshotFiles
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import read_wal
@@ -321,6 +322,30 @@ def test_without_a_majority_a_copy_must_match_the_intact_rows(
     stage_copy(data_dir, copy, timeline, has_majority=True)
 
 
+@pytest.mark.parametrize(
+    ("named", "has_majority", "is_rejected"),
+    [(2, False, True), (0, False, True), (3, False, False), (2, True, False)],
+)
+def test_a_donor_with_a_corrupt_alarm_needs_a_majority(
+    data_dir: DataDir, tmp_path: Path, named: int, has_majority: bool, is_rejected: bool
+) -> None:
+    """The donor and its copy would be a majority, and overwrite the last correct database."""
+    alarms = MemoryBackend()
+    AlarmStore(alarms).activate(named, AlarmType.CORRUPT)
+    rows = [(b"alarm", key, value) for key, value in alarms.scan(b"alarm", b"", None)]
+    copy = state_at(tmp_path, 3, 2, *rows)._replace(entry=fingerprint(ENTRIES[1]))
+    with pytest.raises(RepairFailed, match="CORRUPT alarm") if is_rejected else nullcontext():
+        stage_copy(data_dir, copy, has_majority=has_majority)
+
+
+def test_a_later_entry_of_an_earlier_term_belongs_to_another_timeline(
+    data_dir: DataDir, tmp_path: Path
+) -> None:
+    add_snapshot_record(data_dir, 3, 2)
+    with pytest.raises(RepairFailed, match="another timeline: its entry 7 has an earlier term"):
+        stage_copy(data_dir, state_at(tmp_path, 7, 1))
+
+
 def harm_log(data_dir: DataDir, cut: bool) -> None:
     """Tear its end, or flip a bit."""
     (segment,) = Path(data_dir.wal_path).glob("*.wal")
@@ -440,6 +465,23 @@ def test_donors_have_the_hash_of_a_majority_or_of_all_responding_members(
     ):
         donors = asyncio.run(finding)
         assert ({member.id for member in donors.members}, donors.has_majority) == expected
+
+
+def test_a_member_that_has_removed_all_others_is_no_majority() -> None:
+    """Member 3 has run with --force-new-cluster, and has written more than member 2."""
+    client = peers_with((7,))
+    others = client.answer
+
+    def answer(url: str, target: str, body: bytes) -> Any:
+        if url != "http://m3":
+            return others(url, target, body)
+        alone = b"[%b]" % MemberInfo(3, (url,)).to_json()
+        body = alone if target == "/members" else b'{"header":{"revision":9},"hash":8}'
+        return response(200, body, (b"x-etcd-cluster-id", b"9"))
+
+    client.answer = answer
+    donors = asyncio.run(find_donors(ClusterMembers(cast(Any, client), 9), ["http://m2"], 1))
+    assert ([member.id for member in donors.members], donors.has_majority) == ([2], False)
 
 
 def test_a_member_that_only_the_alarm_accuses_needs_a_majority_and_does_not_wait(
