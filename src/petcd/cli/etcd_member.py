@@ -40,7 +40,7 @@ PROGRESS_ROWS = 100_000
 LOG_INTERVAL_S = 10.0
 CORRUPTION_ADVICE = (
     "if the other members have a quorum, replace this member with `etcdctl member replace`; "
-    "otherwise run `petcd recover` on a member with an intact WAL, `petcd backup restore` or "
+    "otherwise run `petcd recover` on a surviving member, `petcd backup restore` or "
     "`etcdctl snapshot restore`; without a backup, `etcdutl snapshot salvage` exports the intact "
     "data"
 )

@@ -38,6 +38,7 @@ from petcd.transport.tls.contexts import ClientTls, TlsSettings
 from petcd.wire import kv, maintenance
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.fast.hot import internal_request
+from testkit.polling import wait_until
 from tests.support.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
@@ -376,6 +377,56 @@ def test_a_corrupt_database_is_rebuilt_only_from_a_wal_that_has_the_whole_log(ma
     code, output = site.recover("a")
     assert code == 1 and "cannot read the database" in output
     assert site.files(site.directory) == original
+
+
+def flip_in_wal(site, name, text):
+    (segment,) = (site.directory / name / "member/wal").glob("*.wal")
+    with segment.open("r+b") as file:
+        file.seek(file.read(1 << 20).index(text))
+        file.write(b"!")
+
+
+@pytest.mark.parametrize("names", ["a", "ab"])
+def test_a_corrupt_wal_record_is_not_needed_if_the_database_has_applied_it(make, names):
+    site = make(names)
+    site.append("a", put(b"unapplied"))
+    flip_in_wal(site, "a", b"key/01")
+    code, output = site.recover("a")
+    assert code == 0 and "the WAL is corrupt" in output, output
+    site.check_recovered(more_revisions=1)
+
+
+def test_a_corrupt_wal_record_that_the_database_lacks_stops_the_recovery(make):
+    site = make("a")
+    site.append("a", put(b"unapplied"), put(b"x"), put(b"y"))
+    flip_in_wal(site, "a", b"unapplied")
+    code, output = site.recover("a")
+    assert code == 1 and "WAL is corrupt" in output
+
+
+def test_a_member_with_a_corrupt_wal_is_not_recovered_next_to_a_quorum(make):
+    site = make()
+    flip_in_wal(site, "a", b"key/01")
+    assert site.recover("a", "--dry-run", "--survivor", "b=1/1")[0] == 0
+    code, output = site.recover("a", "--survivor", "b=1/1", "--survivor", "c=1/1")
+    assert code == 1 and "2 of its 3 voting members survived (b, c)" in output
+
+
+@pytest.mark.parametrize("is_database_corrupt", [False, True])
+def test_a_wal_that_the_scrub_has_rewritten_is_recovered(make, is_database_corrupt):
+    site = make("ab")
+    site.cluster.start("a", "b", scrub_interval_s=0.1)
+    flip_in_wal(site, "a", b"key/01")
+    wait_until(lambda: "rewrote the corrupt WAL" in site.cluster.log_of("a"), timeout_s=60)
+    request = kv.PutRequest(key=b"after", value=b"v")
+    site.ask("a", lambda call: call(methods.PUT, request, kv.PutResponse))
+    for name in "ab":
+        site.cluster.stop(name)
+    if is_database_corrupt:
+        (site.directory / "a/member/snap/db").write_bytes(b"corrupt" * 10_000)
+    code, output = site.recover("a")
+    assert code == 0 and "the WAL is corrupt" not in output, output
+    site.check_recovered(more_revisions=1)
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])

@@ -220,6 +220,8 @@ def _print_plan(session: Session, survivor: Survivor, peers: Sequence[Peer]) -> 
     line(f"Kept:     keys, leases, users and v2 data as of revision {revision}")
     if survivor.is_rebuilt:
         line("          (rebuilt from the WAL, because the database is corrupt)")
+    if survivor.has_corrupt_wal:
+        line("          (the WAL is corrupt, but only in entries that the database has applied)")
     if survivor.uncommitted:
         line(f"          (including log entries not known to be committed: {survivor.uncommitted})")
     line(f"Revision: {revision + REVISION_BUMP}, with all earlier revisions compacted")

@@ -51,7 +51,8 @@ def check(survivor: Survivor, peers: Sequence[Peer]) -> None:
             "this member never received the cluster's data; run petcd recover on another survivor"
         )
     # Members with corrupt databases are a quorum only together with an intact member.
-    has_donor = not survivor.is_rebuilt or any(peer.state in _INTACT for peer in peers)
+    is_intact = not (survivor.is_rebuilt or survivor.has_corrupt_wal)
+    has_donor = is_intact or any(peer.state in _INTACT for peer in peers)
     for members in (survivor.members, *(peer.members for peer in peers)) if has_donor else ():
         _check_no_quorum(members, survivor, peers)
     for peer in peers:
@@ -93,7 +94,9 @@ def _check_no_quorum(
 ) -> None:
     # A repairing member votes again as soon as any survivor runs.
     states = (*_INTACT, State.REPAIRING)
-    alive_ids = {survivor.local.id, *(peer.info.id for peer in peers if peer.state in states)}
+    alive_ids = {peer.info.id for peer in peers if peer.state in states}
+    if not survivor.has_corrupt_wal:
+        alive_ids.add(survivor.local.id)
     voters = [member for member in members if not member.is_learner]
     alive = sorted(name_of(voter) for voter in voters if voter.id in alive_ids)
     if len(alive) > len(voters) // 2:

@@ -28,7 +28,6 @@ from petcd.core.raft.types import ConfState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.bootstrap import UNREADABLE
 from petcd.server.start.member_directory import Position, write_member_dir
-from petcd.server.start.opening import wal_start
 from petcd.storage.datadir import RECOVERING, DataDir, check_data
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import BackendCorrupt
@@ -36,9 +35,8 @@ from petcd.storage.files import make_directory, sync_directory
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.snapshots.store import STAGED
 from petcd.storage.wal.preallocation import FIRST_SEGMENT_BYTES
-from petcd.storage.wal.reader import read_wal
 from petcd.tools.recover.checks import RecoveryRejected
-from petcd.tools.recover.survivor import Survivor, apply_whole_log, new_cluster_buckets, rebuild
+from petcd.tools.recover.survivor import Survivor, load, new_cluster_buckets, rebuild
 from petcd.wire.internal import Metadata
 
 ORIGINAL_PREFIX = "member.before-recover-"
@@ -95,9 +93,7 @@ class SurvivorDirectory:
     def _load(self, directory: DataDir, open_files: ExitStack) -> Survivor:
         backend = open_files.enter_context(closing(LmdbBackend(directory.db_path)))
         try:
-            start = wal_start(backend, directory.wal_path)
-            replay = read_wal(directory.wal_path, start)
-            return apply_whole_log(self._config, backend, replay, start)
+            return load(self._config, backend, directory.wal_path)
         except UNREADABLE as error:
             raise BackendCorrupt(directory.db_path, f"{type(error).__name__}: {error}") from error
 

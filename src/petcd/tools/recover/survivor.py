@@ -11,7 +11,8 @@ acknowledged writes, so all of them are applied. An entry that the old cluster n
 never acknowledged or rejected, so applying it is also a valid outcome of its request.
 
 A corrupt database is not needed if the WAL still starts with the cluster's first entry: the whole
-log is then applied to an empty database, as on a new member.
+log is then applied to an empty database, as on a new member. A corrupt WAL record is not needed if
+the database has applied every entry up to that record.
 
 This module never changes the member's files.
 
@@ -31,15 +32,16 @@ from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key
 from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.integrity.intact_rows import differing_revision, read_hints
-from petcd.server.start.opening import Opening
+from petcd.server.start.opening import Opening, wal_start
 from petcd.server.start.repair_copy import IntactWal
 from petcd.storage.backend import BUCKETS, Backend
 from petcd.storage.backup.records import ORIGIN_KEY, Origin
 from petcd.storage.backup.timeline_names import member_stem
 from petcd.storage.datadir import DataDir
-from petcd.storage.errors import WalError
+from petcd.storage.errors import WalCorrupt, WalError
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshots.file import Bucket
+from petcd.storage.wal.intact_end import read_intact_end
 from petcd.storage.wal.memory import MemoryWal
 from petcd.storage.wal.reader import Replay, read_wal, valid_snapshots
 
@@ -68,6 +70,7 @@ class Survivor:
         others: All other members in `members`, and the members that later entries add.
         uncommitted: The number of applied entries that were not known to be committed.
         is_rebuilt: The member's database is corrupt, and `backend` was built from the WAL alone.
+        has_corrupt_wal: The member can neither vote nor be a donor again, but has lost no entry.
     """
 
     member: Member
@@ -78,6 +81,20 @@ class Survivor:
     position: LogPosition
     uncommitted: int
     is_rebuilt: bool = False
+    has_corrupt_wal: bool = False
+
+
+def load(config: ServerConfig, backend: Backend, wal_path: str) -> Survivor:
+    """Apply the WAL to the member's database. Raises WalError, DataUnusable, UnreadableEntry."""
+    try:
+        start = wal_start(backend, wal_path)
+        replay = read_wal(wal_path, start)
+    except WalCorrupt:
+        applied = load_applied(backend)
+        if (end := read_intact_end(wal_path, applied)) is None:
+            raise
+        return replace(apply_whole_log(config, backend, end, applied), has_corrupt_wal=True)
+    return apply_whole_log(config, backend, replay, start)
 
 
 def apply_whole_log(

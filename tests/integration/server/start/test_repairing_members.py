@@ -210,6 +210,26 @@ def test_recover_does_not_give_up_a_member_that_waits_for_the_survivor(make, cap
     assert run_petcd(words) == 0
 
 
+def test_recover_needs_no_flag_if_one_member_lost_its_database_and_the_other_its_wal(make):
+    site = make("ab")
+    site.start(*"ab")
+    before = site.fill()
+    for name in "ab":
+        site.stop(name)
+    site.destroy("a")
+    (segment,) = (site.directory / "b/member/wal").glob("*.wal")
+    with segment.open("r+b") as file:
+        file.seek(file.read(1 << 20).index(b"key/01"))
+        file.write(b"!")
+    site.spawn("a")
+    site.waits("a", "not repaired")
+    assert run_petcd(["recover", "--data-dir", str(site.directory / "b")]) == 0
+    site.start("b")
+    everything = kv.RangeRequest(key=b"\0", range_end=b"\0")
+    found = site.ask("b", lambda call: call(methods.RANGE, everything, kv.RangeResponse))
+    assert found.count == before["keys"][0]
+
+
 def test_a_caller_with_the_ids_of_a_member_gets_no_database(make):
     site = make("abc")
     for start in [site.spawn(n, audit_log=f"{site.directory}/{n}.audit") for n in "abc"]:
