@@ -68,7 +68,8 @@ def check_namespace(namespace: object) -> None:
 def _check_tls(tls: object) -> None:
     if not isinstance(tls, Tls):
         raise invalid(f"tls must be a petcd.Tls or None, not {type(tls).__name__}; use petcd.Tls()")
-    check_text("tls: server_name", tls.server_name)
+    if tls.server_name is not None:  # Released versions treat None as omitted.
+        check_text("tls: server_name", tls.server_name)
     for name, path in (("ca", tls.ca), ("cert", tls.cert), ("key", tls.key)):
         check_path(f"tls: {name}", path)
     if not isinstance(tls.verify, bool):

@@ -51,7 +51,7 @@ TLS = {
     "ca": [*each("ca", " ", None, True, PEM, "/no/ca.pem"), *each("ca", "ca.pem", verify=False)],
     "cert": [*each("cert", " ", None, PEM, key="k.pem"), *each("cert", "c.pem")],
     "key": [*each("key", " ", None, PEM, PEM.encode(), cert="c.pem"), *each("key", "k.pem")],
-    "server_name": each("server_name", " ", None, b"name"),
+    "server_name": each("server_name", " ", b"name"),
     "verify": each("verify", None, 0, "", "false", "ca.pem"),
 }
 ETCD3 = {
@@ -164,6 +164,11 @@ def test_secure_discovery_finds_only_tls_endpoints() -> None:
 
 
 # -- later calls -----------------------------------------------------------------------------------
+
+
+def test_none_as_the_server_name_means_that_it_is_omitted() -> None:
+    with petcd.Client(SECURE, tls=petcd.Tls(server_name=None)) as client:
+        assert client.endpoints == [SECURE]
 
 
 def test_a_client_with_tls_sends_no_request_to_a_plaintext_endpoint() -> None:
