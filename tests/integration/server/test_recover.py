@@ -415,7 +415,8 @@ def test_a_member_with_a_corrupt_wal_is_not_recovered_next_to_a_quorum(make):
 @pytest.mark.parametrize("is_database_corrupt", [False, True])
 def test_a_wal_that_the_scrub_has_rewritten_is_recovered(make, is_database_corrupt):
     site = make("ab")
-    site.cluster.start("a", "b", scrub_interval_s=0.1)
+    truncation = {} if is_database_corrupt else {"snapshot_count": 2}
+    site.cluster.start("a", "b", scrub_interval_s=0.1, **truncation)
     flip_in_wal(site, "a", b"key/01")
     wait_until(lambda: "rewrote the corrupt WAL" in site.cluster.log_of("a"), timeout_s=60)
     request = kv.PutRequest(key=b"after", value=b"v")
