@@ -163,7 +163,8 @@ class Machine:
             others = [m for m in self._reachable() if m is not self]
             reports = [other._report(self.applicant, member) for other in others]
             action, reason, _ = startup.decide_identity(stored, reports, joins=True)
-            if action == Action.WAIT and any(startup.may_confirm(stored, r) for r in reports):
+            may_confirm = any(startup.may_confirm(stored, r, reports) for r in reports)
+            if action == Action.WAIT and may_confirm:
                 with suppress(ClientError):
                     confirmed = await confirmed_standing(self, stored, self.applicant)
                     action, reason, _ = startup.decide_identity(

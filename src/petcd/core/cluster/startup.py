@@ -84,6 +84,7 @@ class Report(NamedTuple):
         last_term: The term of the member's last log entry. On a leader, this is the current term.
         shares_timeline: The member and the requester are known to have the same timeline.
         process_id: Identifies the member's process. Empty for petcd 0.3.0.
+        voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
     """
 
     is_empty: bool = False
@@ -100,6 +101,7 @@ class Report(NamedTuple):
     last_term: int = 0
     shares_timeline: bool = False
     process_id: str = ""
+    voters: frozenset[int] = frozenset()
 
 
 class Silence(NamedTuple):
@@ -338,12 +340,13 @@ def rollback_witnesses(stored: Stored, reports: Sequence[Report]) -> list[Report
     ]
 
 
-def may_confirm(stored: Stored, report: Report) -> bool:
+def may_confirm(stored: Stored, report: Report, reports: Sequence[Report]) -> bool:
     """Whether the member that sent `report` serves clients in the cluster of the stored data.
 
-    etcd and older petcd qualify without a report, so the caller must check their cluster ID.
+    etcd and older petcd qualify without a report, so the caller must check their cluster ID. A
+    member that reports a removal may have been forced, unless `reports` prove the removal.
     """
-    is_forced = report.standing is Standing.REMOVED and not report.shares_timeline
+    is_forced = report.standing is Standing.REMOVED and not proven_removal(stored, reports)
     is_ours = _is_ours(stored, report) and not is_forced
     return report.is_ready and (is_ours or not report.cluster_id)
 
@@ -385,11 +388,17 @@ def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> st
     return ""
 
 
-def is_split_off(before: Stored, reports: Sequence[Report]) -> bool:
-    """Whether a quorum of the voters that --force-new-cluster removed works, and lists this member.
+def is_split_off(stored: Stored, reports: Sequence[Report]) -> bool:
+    """Whether members that this forced member left behind are a working quorum, and list it.
 
-    `before` describes the member's data before the removals were applied.
+    `reports` excludes the member's current cluster. The senders' own voters count, because the
+    forced member's list may have been outdated, and no longer exists after a restart.
     """
-    ours = [report for report in reports if report.cluster_id == before.cluster_id]
-    working = {report.member_id for report in ours if report.has_leader and report.lists_urls}
-    return len(working & before.voters - {before.member_id}) >= quorum(len(before.voters))
+    working = [
+        report
+        for report in reports
+        if report.cluster_id == stored.cluster_id and not report.shares_timeline
+        if report.has_leader and report.lists_urls and report.member_id != stored.member_id
+    ]
+    senders = {report.member_id for report in working}
+    return any(len(senders & each.voters) >= quorum(len(each.voters)) for each in working)

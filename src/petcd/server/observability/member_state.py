@@ -15,6 +15,7 @@ from petcd.base.prometheus import Family
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
 
@@ -132,4 +133,5 @@ def _about_requester(member: Member, query: Mapping[str, Sequence[str]]) -> dict
         "shares_timeline": timeline.is_shared_with(claim),
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": 0 if progress is None else progress.match,
+        "voters": [format_id(voter.id) for voter in voters_of(membership.members())],
     }

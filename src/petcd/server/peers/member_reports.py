@@ -95,6 +95,7 @@ def _report(body: Any) -> Report:
         last_term=int(body.get("last_term", 0)),
         shares_timeline=body.get("shares_timeline") is True,
         process_id=str(body.get("process_id", "")),
+        voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),
     )
 
 

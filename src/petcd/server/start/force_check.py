@@ -48,6 +48,14 @@ async def check_forced(
         )
 
 
+def initial_peer_urls(config: ServerConfig) -> set[str]:
+    """Return the other members' URLs in --initial-cluster, which outlast a forced removal."""
+    urls: set[str] = set()
+    with suppress(ConfigError):
+        urls.update(*parse_initial_cluster(config.initial_cluster).values())
+    return urls - {*config.initial_advertise_peer_urls, *config.listen_peer_urls}
+
+
 async def _obstacle_at_peers(
     config: ServerConfig, own: Metadata, known: Iterable[MemberInfo], peers: HttpClient
 ) -> str:
@@ -66,8 +74,7 @@ async def _obstacle_at_peers(
     urls = urls_of(known)
     # A member that has been forced before has no peers, and no longer adds to their quorum.
     own_id = own.NodeID if urls else 0
-    with suppress(ConfigError):
-        urls.update(*parse_initial_cluster(config.initial_cluster).values())
+    urls |= initial_peer_urls(config)
     for _ in range(2):  # The second round reaches the members that were added later.
         await asyncio.gather(*map(ask, urls - asked))
         asked |= urls

@@ -33,6 +33,9 @@ from petcd.core.cluster.startup import (
     standing_of,
 )
 from petcd.core.member import Member
+from petcd.core.raft.changes import decode_conf_change
+from petcd.core.raft.errors import ConfChangeCorrupt
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
@@ -112,7 +115,10 @@ class IdentityCheck:
         if decision.action is not Action.WAIT:
             return decision
         obstacle = "no member of its cluster serves clients"
-        if urls := tuple(u for u in join.urls if u in reports and may_confirm(stored, reports[u])):
+        responding = [url for url in join.urls if url in reports]
+        if any(reports[url].standing is Standing.REMOVED for url in responding):
+            obstacle = "a member reports this member's removal, but no quorum confirms the removal"
+        if urls := tuple(u for u in responding if may_confirm(stored, reports[u], evidence)):
             try:
                 config = replace(self._config, join=replace(join, urls=urls))
                 async with join_link(config, self._peers) as link:
@@ -169,6 +175,9 @@ async def confirmed_standing(link: Link, stored: Stored, applicant: Applicant) -
     cluster_id, members = await list_members(link)
     if cluster_id != stored.cluster_id:
         return None
+    # etcd 3.4 lists its members without a quorum. This check rejects that version, and any other
+    # cluster that the member could not join after it has set its data aside.
+    await link.check_peers(cluster_id, [m for m in members if not shares_url(m, applicant)])
     found = (standing_as(each, applicant) for each in members if each.id == stored.member_id)
     return next(found, Standing.UNKNOWN)
 
@@ -186,14 +195,28 @@ def stored_identity(member: Member, applicant: Applicant) -> Stored:
         standing=standing,
         last_index=member.node.raft.log.last_index(),
         term=member.term,
-        voters=frozenset(voter.id for voter in voters_of(known)),
+        voters=frozenset({voter.id for voter in voters_of(known)} | _added_voters(member)),
         is_alone={each.id for each in known} == {member.id},
     )
 
 
 def _known_members(member: Member) -> list[MemberInfo]:
     """Return the stored member list, and the members that unapplied entries add or update."""
+    return [*member.membership.members(), *members_in(_unapplied(member))]
+
+
+def _added_voters(member: Member) -> set[int]:
+    """Return the IDs that unapplied entries add or promote. `members_in` omits promotions."""
+    added: set[int] = set()
+    for entry in _unapplied(member):
+        with suppress(ConfChangeCorrupt):
+            change = decode_conf_change(entry)
+            if isinstance(change, ConfChange) and change.type == ConfChangeType.ADD_NODE:
+                added.add(change.node_id)
+    return added
+
+
+def _unapplied(member: Member) -> Sequence[Entry]:
     log = member.node.raft.log
     first = max(member.applied_index + 1, log.first_index())
-    unapplied = log.slice(first, log.last_index() + 1, sys.maxsize >> 2)
-    return [*member.membership.members(), *members_in(unapplied)]
+    return log.slice(first, log.last_index() + 1, sys.maxsize >> 2)

@@ -10,7 +10,7 @@ until a quorum has accepted the member, and then once per request timeout.
 | A peer rejects the member as removed. | a proof of the removal |
 | The member list has other peer URLs than the flags. | the original, of which this is a copy |
 | The member has --join, but no peers. | a cluster with another history |
-| --force-new-cluster has removed the peers, and none was added. | a quorum of those peers |
+| The member has --force-new-cluster, and no peers. | a quorum of the removed peers |
 
 The review never sets data aside. A member that needs a new ID restarts, and `identity` then obtains
 a confirmation to which the member itself cannot contribute.
@@ -37,6 +37,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.member_reports import REPORT_S
+from petcd.server.start.force_check import initial_peer_urls
 from petcd.server.start.identity import IdentityCheck, MustRejoin
 from petcd.server.start.opening import DataUnusable
 from petcd.transport.http1.client import HttpClient
@@ -75,10 +76,10 @@ class IdentityReview:
         self._joins = bool(config.join.urls)
         self._check = IdentityCheck(config, member, peers)
         # The member has not applied the removals of --force-new-cluster yet.
-        self._at_start = self._check.stored()
-        self._forced_urls = (
-            self._check.other_urls(of_peers=True) if config.force_new_cluster else []
-        )
+        self._forced_urls: list[str] = []
+        if config.force_new_cluster:
+            stored_urls = self._check.other_urls(of_peers=True)
+            self._forced_urls = sorted(initial_peer_urls(config).union(stored_urls))
         self._rejected_s: dict[int, float] = {}  # when each peer last reported the removal
         self._warned_s = -math.inf
         self._has_news = asyncio.Event()
@@ -157,8 +158,11 @@ class IdentityReview:
             self._warn_of_rejections()
 
     async def _is_split_off(self) -> bool:
-        reports = await self._check.ask(self._forced_urls) if self._forced_urls else {}
-        return is_split_off(self._at_start, list(reports.values()))
+        if not self._config.force_new_cluster:
+            return False
+        reports, membership = await self._check.ask(self._forced_urls), self._member.membership
+        others = [each for each in reports.values() if membership.get(each.member_id) is None]
+        return is_split_off(self._check.stored(), others)
 
     def _warn_of_rejections(self) -> None:
         if (rejecting := self._rejecting()) and self._loop.time() - self._warned_s >= REPORT_S:

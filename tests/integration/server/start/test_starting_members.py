@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 import pytest
 
 from petcd.core.cluster.startup import Report
+from petcd.core.member.timeline import Timeline
 from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
@@ -431,3 +432,29 @@ def test_a_removed_member_stops_although_it_reaches_only_one_peer(machines):
     b.stop()
     with pytest.raises(identity.MemberRemoved):
         c.start().run.result(TIMEOUT_S)
+
+
+def test_a_forced_member_yields_to_the_majority_after_a_restart_with_the_flag(machines):
+    a, b, c = members = machines("abc")
+    form(members)
+    for each in members:
+        each.stop()
+    flags = ("--force-new-cluster", f"--initial-cluster=a={a.peer},b={b.peer},c={c.peer}")
+    c.start(*flags).ready().stop().start(*flags).ready()
+    a.start(), b.start()
+    assert "split this member from a cluster" in c.run.result(TIMEOUT_S).why
+    a.ready().put()
+
+
+def test_a_renamed_member_rejoins_after_its_removal_without_a_shared_timeline(
+    machines, monkeypatch
+):
+    monkeypatch.setattr(Timeline, "is_shared_with", lambda timeline, claim: False)  # as in 0.3.0
+    a, _, c = members = machines("abc")
+    flags = form(members)
+    removal = json.dumps({"ID": str(int(c.state()["member_id"], 16))})
+    c.stop()
+    wait_until(lambda: a.http("/v3/cluster/member/remove", removal) and len(a.member_ids()) == 2)
+    url = c.peer.replace("127.0.0.1", "localhost")
+    c.start(*flags, "--name=new", f"--initial-advertise-peer-urls={url}")
+    wait_until(c.has_old_data, c.state)

@@ -174,8 +174,10 @@ def test_only_a_confirmed_member_list_lets_a_member_rejoin(stored, report, confi
 def test_a_member_of_another_cluster_or_history_confirms_nothing():
     others = [SURVIVOR, FORCED, LED._replace(cluster_id=8)]
     others.append(LED._replace(standing=Standing.OTHER_HISTORY))
-    assert not any(may_confirm(OWN, report) for report in others)
-    assert all(may_confirm(OWN, report) for report in (LED, EVICTED, Report(is_ready=True)))
+    assert not any(may_confirm(OWN, report, [report]) for report in others)
+    assert all(may_confirm(OWN, each, [each]) for each in (LED, EVICTED, Report(is_ready=True)))
+    removers = [FORCED._replace(member_id=n) for n in (2, 3)]
+    assert may_confirm(OWN, removers[0], removers)
 
 
 @pytest.mark.parametrize("size", range(2, 8))
@@ -214,8 +216,14 @@ def test_force_new_cluster_is_rejected_if_the_survivors_are_a_quorum(voters, run
 
 
 def test_a_forced_member_yields_only_to_a_working_quorum_that_lists_it():
-    own, two, three = (LED._replace(member_id=n, lists_urls=True) for n in (1, 2, 3))
+    working = LED._replace(lists_urls=True, voters=frozenset({1, 2, 3}))
+    own, two, three = (working._replace(member_id=n) for n in (1, 2, 3))
     assert is_split_off(OWN, [two, three])
     changes = ({"has_leader": False}, {"lists_urls": False}, {"cluster_id": 8}, {"member_id": 9})
+    changes += ({"shares_timeline": True},)
+    replaced = [working._replace(member_id=n, voters=frozenset({1, 2, 4})) for n in (2, 4)]
+    assert is_split_off(OWN, replaced)
+    five = [working._replace(member_id=n, voters=frozenset(range(1, 6))) for n in (2, 3, 4)]
+    assert is_split_off(OWN, five) and not is_split_off(OWN, five[:2])
     for third in (own, two, *(three._replace(**change) for change in changes)):
         assert not is_split_off(OWN, [two, third])
