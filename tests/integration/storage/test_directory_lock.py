@@ -73,7 +73,8 @@ def member(data, wal, *flags):
             if config.bootstrap_only:
                 asyncio.run(disk.bootstrap_only())
                 return True
-            opening = disk.open(peer_tls_for(config, LOG), lambda rows: None, MemberState())
+            tls = peer_tls_for(config, LOG)
+            opening = disk.open(tls, lambda rows: None, MemberState(), pytest.fail)
             opened = asyncio.run(opening)[1]
         except DataDirError:
             return False
