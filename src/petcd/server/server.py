@@ -145,20 +145,7 @@ class Server:
         self.config = config
         process.loaded()
         log.info("starting an etcd server", **describe(opened, config))
-        membership = opened.member.membership
-        identity = Metadata(NodeID=membership.local_id, ClusterID=membership.cluster_id)
-        identity.restored_checksum = opened.restored_checksum
-        port = self._peer_port = PeerPort(
-            config=config,
-            identity=identity,
-            log=log,
-            executor=self._peer_worker,
-            snap_directory=process.data.snap_path,
-            tls=self._peer_tls,
-            audit=audit_http(self._audit),
-            timeline=opened.member.applier.timeline,
-        )
-        port.network.context.audit_snapshot = partial(audit_snapshot, self._audit)
+        port = self._peer_port = self._new_peer_port(opened)
         network, calls = process.network(port)
         review = self._review_identity(opened, port)
         engine = self._engine = Engine(
@@ -192,6 +179,23 @@ class Server:
         self.client_addresses += [address_of(each.socket) for each in sockets]
         warn_of_open_peer_port(config, log, has_auth=engine.member.applier.users.enabled)
         log.info("ready to serve client requests")
+
+    def _new_peer_port(self, opened: Opened) -> PeerPort:
+        membership = opened.member.membership
+        identity = Metadata(NodeID=membership.local_id, ClusterID=membership.cluster_id)
+        identity.restored_checksum = opened.restored_checksum
+        port = PeerPort(
+            config=self.config,
+            identity=identity,
+            log=self._log,
+            executor=self._peer_worker,
+            snap_directory=self._process.data.snap_path,
+            tls=self._peer_tls,
+            audit=audit_http(self._audit),
+            timeline=opened.member.applier.timeline,
+        )
+        port.network.context.audit_snapshot = partial(audit_snapshot, self._audit)
+        return port
 
     def _review_identity(self, opened: Opened, port: PeerPort) -> IdentityReview:
         review = IdentityReview(
