@@ -75,8 +75,8 @@ class Seen:
         return f"$ etcdctl {self.line}\nexit {self.code}\n{self.out}--- stderr\n{self.err}"
 
 
-# petcd's etcdctl warns of a blank security setting, which etcd's etcdctl accepts silently.
-BLANK_SETTING = re.compile(r"(?m)^Warning: \S+ is set but empty; .*\n")
+# petcd's etcdctl warns of a blank or ignored security setting. etcd's etcdctl accepts it silently.
+SETTING_WARNING = re.compile(r"(?m)^Warning: \S+ is (set but empty;|reached without TLS,) .*\n")
 
 
 def is_same(wanted: Seen, seen: Seen) -> bool:
@@ -154,7 +154,7 @@ class Run:
         if step.kind == HELP:
             text = flags_of_help(text)
         hidden = (*step.hide, *ALWAYS_HIDDEN)
-        errors = BLANK_SETTING.sub("", err.decode("utf-8", "backslashreplace"))
+        errors = SETTING_WARNING.sub("", err.decode("utf-8", "backslashreplace"))
         return Seen(
             step.line,
             code,
