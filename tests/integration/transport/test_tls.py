@@ -18,6 +18,7 @@ from certificate_chains import LEAF, chain
 from certificates import Authority, Pair
 from cryptography.hazmat.primitives import serialization
 
+from petcd.base.scheduler import Scheduler
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.listener import Listener
 from petcd.transport.router import UNARY, Method, Router
@@ -438,7 +439,8 @@ def records(data: bytes) -> int:
 def test_the_answers_of_one_turn_are_one_record(place: Place) -> None:
     async def run() -> None:
         router = Router(Method(b"/t.T/Echo", UNARY, lambda call, body: call.reply(body)))
-        listener = Listener(router)
+        # With a real stopwatch, a preempted process would spread the calls over two iterations.
+        listener = Listener(router, scheduler=Scheduler(asyncio.get_running_loop(), lambda: 0.0))
         host, port = await listener.start("127.0.0.1", 0, ServerTls(place.settings(), print))
         reader, writer = await asyncio.open_connection(host, port)
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
