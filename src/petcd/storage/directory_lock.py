@@ -6,7 +6,7 @@ however the process exits, on:
 
     the data directory itself   exists before `member` does, and stays while `member` is renamed
     the WAL directory           two data directories could be given the same --wal-dir
-    member/lock                 the only lock of a member of petcd 0.3.0 or earlier; holds the PID
+    member/lock                 the only lock that petcd 0.3.0 or earlier takes; holds the PID
 
 The lock on a directory excludes only processes on the same host if the file system is NFS, and some
 network file systems cannot lock directories at all. There, `member/lock` still protects existing
