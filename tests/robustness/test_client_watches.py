@@ -121,7 +121,7 @@ async def watched(cluster: ProxiedCluster) -> tuple[Seen, list[Seen]]:
 
 
 @pytest.mark.timeout(60 + 15 * FAULTS)
-def test_watches_miss_and_repeat_nothing_while_leaders_are_lost(tmp_path: Path) -> None:
+def test_watches_deliver_each_event_once_and_in_order_across_failovers(tmp_path: Path) -> None:
     async def main() -> tuple[Seen, list[Seen]]:
         cluster = make_cluster(["petcd"] * 3, tmp_path, True, FLAGS)
         try:

@@ -44,7 +44,7 @@ def complaints(outcome: Outcome) -> str:
 
 
 @pytest.mark.timeout(60 + 15 * CYCLES)
-def test_no_fault_loses_or_bends_what_clients_were_told() -> None:
+def test_the_client_history_is_linearizable_under_injected_faults() -> None:
     print(f"PETCD_FAULT_SEED={SEED}")
     outcome = asyncio.run(harmed(MEMBERS, drawn(CYCLES, SEED), SEED, print))
     if complaints(outcome):

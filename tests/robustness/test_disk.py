@@ -57,7 +57,7 @@ def connect(port, process):
     raise AssertionError(process.stderr.read())
 
 
-def test_a_full_disk_ends_the_process_and_loses_nothing(small_disk):
+def test_a_member_exits_on_a_full_disk_and_loses_no_acknowledged_write(small_disk):
     port = free_port()
     process = start(small_disk / "d", port)
     sock, connection = connect(port, process)

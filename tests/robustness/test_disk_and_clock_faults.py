@@ -63,7 +63,7 @@ async def puts_until_it_ends(member: Member) -> int:
     return number
 
 
-def test_a_failed_sync_ends_the_process_and_nothing_acknowledged_is_lost() -> None:
+def test_a_member_exits_on_a_failed_fsync_and_loses_no_acknowledged_write() -> None:
     async def scenario() -> None:
         async with running() as member:
             acknowledged = await puts_until_it_ends(member)
@@ -113,7 +113,7 @@ def test_while_a_sync_hangs_nothing_is_acknowledged_and_then_all_is() -> None:
 
 
 @pytest.mark.parametrize("clock_s", [-86_400, 86_400])
-def test_a_lease_does_not_care_for_the_time_of_day(clock_s: int) -> None:
+def test_a_wall_clock_step_does_not_change_the_remaining_ttl_of_a_lease(clock_s: int) -> None:
     async def scenario() -> None:
         async with running("--log-level", "info") as member:
             connection = await member.connect()

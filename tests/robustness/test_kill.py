@@ -94,7 +94,7 @@ def kills() -> Iterator[Kills]:
 
 
 @pytest.mark.timeout(30 + 6 * ROUNDS)
-def test_no_acknowledged_write_is_lost_by_kill_9_again_and_again(kills: Kills) -> None:
+def test_no_acknowledged_write_is_lost_across_repeated_sigkills(kills: Kills) -> None:
     async def rounds() -> None:
         await kills.server.start()
         for number in range(ROUNDS):

@@ -74,7 +74,7 @@ def workers(request, endpoint: str, tmp_path: Path) -> Iterator[Workers]:
 
 @pytest.mark.timeout(60 + JOBS // 10)
 @pytest.mark.parametrize("workers", ["jobs"], indirect=True)
-def test_no_job_is_lost_or_done_again_when_workers_are_killed(
+def test_no_job_is_lost_or_completed_twice_when_workers_are_killed(
     workers: Workers, endpoint: str
 ) -> None:
     chance = random.Random(1)
@@ -102,7 +102,7 @@ def test_no_job_is_lost_or_done_again_when_workers_are_killed(
 
 @pytest.mark.timeout(60 + 10 * PAUSES)
 @pytest.mark.parametrize("workers", ["lock"], indirect=True)
-def test_who_was_paused_for_longer_than_its_lock_lasts_writes_nothing_more(
+def test_a_holder_paused_beyond_its_lock_ttl_cannot_make_guarded_writes(
     workers: Workers, endpoint: str
 ) -> None:
     for _ in range(2):

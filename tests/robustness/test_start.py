@@ -164,7 +164,7 @@ def test_a_directory_that_cannot_be_made_is_told():
     assert code == 1 and "/proc/nowhere" in errors
 
 
-def test_damage_in_the_log_is_refused_with_file_and_offset(tmp_path):
+def test_a_corrupt_wal_prevents_startup_and_the_error_names_file_and_offset(tmp_path):
     started = Started(tmp_path / "d")
     started.end()
     directory = tmp_path / "d" / "member" / "wal"

@@ -24,7 +24,7 @@ ANSWERED_PER_S_MIN = 4
 
 @pytest.mark.slow
 @pytest.mark.timeout(TIMEOUT_S + 60)
-def test_many_worlds_keep_their_promises() -> None:
+def test_simulation_runs_violate_no_invariant() -> None:
     size = ("--seeds", str(SEEDS), "--hours", str(HOURS))
     load = ("--operations-per-s", str(OPERATIONS_PER_S))
     summary = simulated("--seed", str(FIRST_SEED), *size, *load)

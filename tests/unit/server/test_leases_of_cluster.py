@@ -67,7 +67,7 @@ def test_a_lease_that_nobody_renews_ends_on_all_members(trio):
     assert not any(trio[name].member.lessor.exists(7) for name in "abc")
 
 
-def test_the_next_leader_gives_a_lease_all_its_time(trio):
+def test_a_new_leader_resets_a_lease_to_its_full_ttl(trio):
     grant(trio, "a", 7, 6)
     trio.run(5.0)
     first = trio.leader()

@@ -62,7 +62,7 @@ def test_there_are_no_other_files(petcd_server: petcd.Server, path: str) -> None
     assert answer.status == 404
 
 
-def test_the_page_is_small_and_has_no_markup_from_strings() -> None:
+def test_the_console_is_small_and_never_builds_html_from_strings() -> None:
     own = [file for name, file in files().items() if not name.startswith("vendor/")]
     assert sum(len(file.body) for file in own) < 400_000
     for name, file in files().items():

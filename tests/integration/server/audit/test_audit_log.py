@@ -166,7 +166,7 @@ def test_a_revoked_lease_names_the_keys_that_go_with_it(audited) -> None:
     assert revoked["revision_after"] == put["revision_after"] + 1
 
 
-def test_users_logins_and_refusals_are_named_and_no_password_or_token_is(start, tmp_path) -> None:
+def test_logins_and_denials_are_audited_without_passwords_or_tokens(start, tmp_path) -> None:
     audited = Audited(start, tmp_path)
     call = audited.member.call
     for name in ("root", "ann"):

@@ -16,7 +16,7 @@ from tests.support.member_content import describe
 
 
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))
-def test_a_stored_directory_opens_whole(
+def test_a_data_directory_of_each_stored_format_opens_with_all_its_data(
     start: Callable[..., Any], tmp_path: Path, number: int
 ) -> None:
     told = unpack(f"format-{number}", tmp_path / "m")

@@ -287,7 +287,7 @@ def test_a_leader_that_removed_itself_from_two_serves_no_stale_read(in_memory_cl
 
 
 @pytest.mark.parametrize("strict", [True, False])
-def test_the_last_voter_stays_whoever_is_removed_at_the_same_time(in_memory_cluster, strict):
+def test_concurrent_removals_never_remove_the_last_voter(in_memory_cluster, strict):
     cluster = in_memory_cluster("a", "b", strict_reconfig_check=strict)
     cluster.run(8.0)
     outcomes = []

@@ -152,7 +152,7 @@ def carry_on(wal: Wal, disk: Any, work: Workload) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_every_power_cut_leaves_a_log_with_all_that_was_synced(
+def test_the_wal_keeps_all_synced_records_after_a_power_loss_at_any_point(
     crash_disk: Any, power_cut: Any, seed: int
 ) -> None:
     random = Random(seed)
