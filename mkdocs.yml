@@ -106,7 +106,7 @@ nav:
       - Embedding a member: python/embedding.md
       - Migrate from other clients: python/etcd3.md
       - API reference: python/api.md
-  - Reference and internals:
+  - Reference:
       - Server flags: reference/flags.md
       - Commands: reference/commands.md
       - Guarantees: reference/guarantees.md
@@ -117,7 +117,3 @@ nav:
       - Data directory: reference/data-directory.md
       - Backup format: reference/backup-format.md
       - Performance: reference/performance.md
-      - Architecture: reference/architecture.md
-      - Deterministic simulation: reference/simulation.md
-      - Fault testing: reference/fault-testing.md
-      - Neighbours benchmark: reference/neighbours.md

@@ -25,19 +25,19 @@ def _git(*words: str) -> str:
 
 
 class ResultSection:
-    """The section `name` of a page under `docs/`, in the checkout of the working directory.
+    """The section `name` of a page, whose path is relative to the root of the current checkout.
 
     Create the section before the campaign starts, because the constructor raises CannotRecord.
     """
 
     def __init__(self, page: str, name: str, command: str) -> None:
-        self._path = Path(_git("rev-parse", "--show-toplevel"), "docs", page)
+        self._path = Path(_git("rev-parse", "--show-toplevel"), page)
         self._name = name
         self._title = f"`{command}` at commit `{_git('rev-parse', '--short=8', 'HEAD')}`:"
         if _git("status", "--porcelain", "--", ":/", ":(top,exclude)*.md"):
             raise CannotRecord("--docs names the tested commit, so commit your changes first")
         if f"<!-- {name}:begin -->" not in self._path.read_text():
-            raise CannotRecord(f"docs/{page} has no section for the results of {name}")
+            raise CannotRecord(f"{page} has no section for the results of {name}")
 
     def write(self, lines: Sequence[str]) -> None:
         """Replaces the section with the campaign's summary, whether it passed or failed."""

@@ -1,7 +1,7 @@
 """Links in the documentation resolve, and the index and the site navigation list every page.
 
 `./dev docs` checks the pages under docs/ too. These tests need no MkDocs, and also cover the
-Markdown files in the repository root.
+Markdown files in the repository root and in contributing/.
 """
 
 import re
@@ -11,7 +11,7 @@ import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-PAGES = sorted([*ROOT.glob("*.md"), *DOCS.rglob("*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("contributing/*.md"), *DOCS.rglob("*.md")])
 PAGE_NAMES = {page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md")}
 
 

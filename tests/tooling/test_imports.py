@@ -65,7 +65,7 @@ NOT_SHIPPED = {
     *("tests", "bench", "sim", "faults", "testkit", "package", "tools", "devtools", "conftest"),
 }
 
-ARCHITECTURE = ROOT / "docs" / "reference/architecture.md"
+ARCHITECTURE = ROOT / "contributing/architecture.md"
 
 
 def module_name(path: Path) -> str:
@@ -167,7 +167,7 @@ def test_the_architecture_page_has_every_package() -> None:
         for path in (SRC / "petcd").iterdir()
         if path.is_dir() and any(path.glob("*.py")) and f"\n| `{path.name}` |" not in page
     }
-    assert not missing, f"docs/reference/architecture.md has no row for {sorted(missing)}"
+    assert not missing, f"contributing/architecture.md has no row for {sorted(missing)}"
 
 
 def test_packages_that_the_architecture_page_names_have_a_row_there() -> None:
@@ -177,7 +177,7 @@ def test_packages_that_the_architecture_page_names_have_a_row_there() -> None:
         for column in zip(*rows, strict=True)
     )
     missing = (named & RANKS.keys()) - packages
-    assert not missing, f"docs/reference/architecture.md has no row for {sorted(missing)}"
+    assert not missing, f"contributing/architecture.md has no row for {sorted(missing)}"
 
 
 def walked_functions(page: str) -> list[tuple[str, str]]:
@@ -204,7 +204,7 @@ def test_the_architecture_page_walks_through_functions_that_exist() -> None:
     gone = [
         f"{file}: {name}" for file, name in steps if name not in defined_names(SRC / "petcd" / file)
     ]
-    assert not gone, "docs/reference/architecture.md names what has moved: " + ", ".join(gone)
+    assert not gone, "contributing/architecture.md names what has moved: " + ", ".join(gone)
 
 
 def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:

@@ -25,7 +25,7 @@ def page(tmp_path, monkeypatch):
 
 
 def test_the_section_gets_the_command_the_commit_and_the_summary(page):
-    ResultSection("page.md", "run", "./dev sim").write(["violations 0"])
+    ResultSection("docs/page.md", "run", "./dev sim").write(["violations 0"])
     title = f"`./dev sim` at commit `{git('rev-parse', 'HEAD')[:8]}`:"
     body = f"\n\n{title}\n\n```text\nviolations 0\n```\n\n"
     assert page.read_text() == f"before\n<!-- run:begin -->{body}<!-- run:end -->\nafter"
@@ -33,7 +33,7 @@ def test_the_section_gets_the_command_the_commit_and_the_summary(page):
 
 def test_a_missing_section_and_uncommitted_code_are_rejected_before_the_run(page):
     with pytest.raises(CannotRecord, match="no section"):
-        ResultSection("page.md", "other", "./dev sim")
+        ResultSection("docs/page.md", "other", "./dev sim")
     page.with_name("code.py").touch()
     with pytest.raises(CannotRecord, match="commit your changes"):
-        ResultSection("page.md", "run", "./dev sim")
+        ResultSection("docs/page.md", "run", "./dev sim")
