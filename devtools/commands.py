@@ -123,11 +123,13 @@ def traces(arguments: list[str]) -> int:
 
 
 def sim(arguments: list[str]) -> int:
-    """Uses compiled code if there is any, except for seeded bugs, which patch petcd."""
+    """Uses compiled code if there is any, unless petcd must be patched or traced."""
     ensure("runtime")
     env = with_checkout_on_path()
-    if not any(word.startswith(("--museum", "--bug")) for word in arguments):
-        if builds.has_compiled_sim():
+    if not any(word.startswith(("--bug", "--reach")) for word in arguments):
+        # The other suites subclass the simulator's classes, which compiled classes do not allow.
+        is_cluster_suite = not arguments or arguments[0].startswith(("-", "cluster"))
+        if is_cluster_suite and builds.has_compiled_sim():
             env["PYTHONPATH"] = f"{COMPILED_SIM}{os.pathsep}{env['PYTHONPATH']}"
         elif builds.has_compiled_petcd():
             env["PYTHONPATH"] = f"{COMPILED}{os.pathsep}{env['PYTHONPATH']}"
@@ -211,7 +213,7 @@ COMMANDS = {
         image, "image [--pure]", "build and test the container image", "package/image.py"
     ),
     "traces": Command(traces, "traces DIR", "replay Raft traces in DIR", "sim/traces/__main__.py"),
-    "sim": Command(sim, "sim [OPTIONS]", "simulate clusters from a seed", "sim/__main__.py"),
+    "sim": Command(sim, "sim [SUITE] [OPTIONS]", "run seeded simulations", "sim/__main__.py"),
     "render": Command(render, "render DIR [...]", "write a systemd unit and its configuration"),
     "cluster": Command(
         cluster, "cluster [N]", "start a local cluster of N members (default 3)", "faults/local.py"

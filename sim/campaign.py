@@ -1,179 +1,108 @@
-"""Runs many simulations, sequentially or in parallel, and summarizes the results.
+"""Selects and executes runs of any suite, sequentially or in parallel.
 
-Each run depends only on its own seed, so any process can execute it. Each failure and each
-undecided history is reported with the command that reproduces it.
+Each run depends only on its suite and options, so any process can execute it.
 """
 
 from __future__ import annotations
 
 import gc
+import signal
 import time
 import traceback
-from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
+from contextlib import contextmanager
+from itertools import count, cycle, islice
 from multiprocessing import get_context
-from pathlib import Path
-from typing import NamedTuple
+from types import FrameType
+from typing import NamedTuple, TypeVar
 
 from sim.options import Options
-from sim.world import World
+from sim.outcome import Outcome
+from sim.suites import SUITES
 
-# Of a failure are shown: the end of the traceback, and the last faults before.
 TRACE_LINES = 12
-NOTES = 6
-# How much longer the judge may search when an undecided world is looked at again.
-MORE_PATIENCE = 20
+# The CPU limit for each simulated minute at 50 requests per second. A correct run needs a tenth.
+CPU_LIMIT_S = 40.0
+Item = TypeVar("Item")
+Result = TypeVar("Result")
 
 
-class Outcome(NamedTuple):
-    """What came of one world. `failure` is empty when it kept all promises."""
+class Run(NamedTuple):
+    """Everything that determines one simulation."""
 
+    suite: str
     options: Options
-    failure: str
-    details: list[str]
-    story: str
-    simulated_s: float
-    cpu_s: float
-    answered: int
-    asked: int
-    revisions: int
-    undecided: bool
-    faults: dict[str, int]
-    digest: int
 
 
-def run_seed(options: Options, history_path: str = "") -> Outcome:
-    """Run one world to its end, and write its history if a path is given."""
-    gc.collect()  # the world before this one
+class CpuLimitExceeded(BaseException):
+    """A run does not end. This is no `Exception`, so that production code cannot catch it."""
+
+
+def ci_runs(suites: Sequence[str]) -> list[Run]:
+    """Return CI's runs, ordered so that every prefix has the same mix of suites and options."""
+    groups: dict[Run, list[Run]] = {}
+    for suite in suites:
+        for options in SUITES[suite].ci:
+            groups.setdefault(Run(suite, options._replace(seed=0)), []).append(Run(suite, options))
+    position = {run: i / len(group) for group in groups.values() for i, run in enumerate(group)}
+    return sorted(position, key=lambda run: (position[run], run.options.duration_s))
+
+
+def with_seeds_from(first: int, runs: Sequence[Run]) -> Iterator[Run]:
+    """Repeat `runs` forever. Each suite gets consecutive seeds."""
+    seeds = {run.suite: count(first) for run in runs}
+    for suite, options in cycle(runs):
+        yield Run(suite, options._replace(seed=next(seeds[suite])))
+
+
+def execute(run: Run, history_path: str = "", slowdown: float = 1.0) -> Outcome:
+    """Execute one run. `slowdown` multiplies its CPU limit."""
+    module, options = SUITES[run.suite].load(), run.options
+    size = max(1.0, options.duration_s / 60) * max(1.0, options.operations_per_s / 50)
     started_s = time.process_time()
-    world = World(options)
-    failure, details = "", []
-    gc.disable()  # a world leaves few cycles, and looking for them takes a tenth of its time
     try:
-        world.run()
-    except Exception as error:  # whatever goes wrong in a world is the news that we are after
-        failure = f"{type(error).__name__}: {error}"
-        trace = traceback.format_exc().splitlines()
-        notes = [f"{note.time_s:.3f} {note.text}" for note in world.history.notes[-NOTES:]]
-        details = [*world.states(), f"at last: {', '.join(notes)}", *trace[-TRACE_LINES:]]
+        with _cpu_limit(CPU_LIMIT_S * size * options.patience * slowdown):
+            outcome = module.run_seed(options, history_path)
+    except (Exception, SystemExit, CpuLimitExceeded) as error:
+        trace = traceback.format_exc().splitlines()[-TRACE_LINES:]
+        outcome = Outcome(options, f"{type(error).__name__}: {error}", trace)
+    return outcome._replace(suite=run.suite, cpu_s=time.process_time() - started_s)
+
+
+@contextmanager
+def _cpu_limit(cpu_s: float) -> Iterator[None]:
+    def stop(number: int, frame: FrameType | None) -> None:
+        raise CpuLimitExceeded(f"the run took more than {cpu_s:g} s of CPU time")
+
+    before = signal.signal(signal.SIGVTALRM, stop)
+    signal.setitimer(signal.ITIMER_VIRTUAL, cpu_s, 1.0)  # repeats, in case cleanup code spins too
+    try:
+        yield
     finally:
-        gc.enable()
-    if history_path:
-        Path(history_path).write_text("\n".join(world.history.lines()) + "\n", encoding="utf-8")
-    judgement, nemesis = world.judgement, world.nemesis
-    return Outcome(
-        options,
-        failure,
-        details,
-        f"{world.features.text()}; {'no faults' if nemesis is None else nemesis.text()}",
-        world.schedule.now_s,
-        time.process_time() - started_s,
-        world.answered,
-        len(world.history.operations),
-        0 if judgement is None else judgement.revisions,
-        judgement is not None and judgement.undecided,
-        {} if nemesis is None else nemesis.counts,
-        world.digest(),
-    )
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0.0)
+        signal.signal(signal.SIGVTALRM, before)
 
 
-def prepare_worker() -> None:
-    """Exempts a worker process's modules from the garbage collection that precedes each run."""
+def prepare_process(suites: Sequence[str]) -> None:
+    """Import the suites, and exempt their modules from garbage collection."""
+    gc.set_threshold(50_000)
+    for suite in suites:
+        SUITES[suite].load()
     gc.freeze()
 
 
-def run_all(worlds: Sequence[Options], jobs: int) -> Iterator[Outcome]:
-    """Run worlds, the outcomes as they come."""
-    if jobs <= 1 or len(worlds) <= 1:
-        yield from map(run_seed, worlds)
+def map_unordered(
+    work: Callable[[Item], Result], items: Iterable[Item], jobs: int, suites: Sequence[str]
+) -> Iterator[Result]:
+    """Yield results as they finish. An item is taken only when one of `jobs` processes is free."""
+    if jobs == 1:
+        yield from map(work, items)
         return
-    with get_context("spawn").Pool(jobs, prepare_worker) as pool:
-        yield from pool.imap_unordered(run_seed, worlds)
-
-
-class Summary:
-    """What all worlds together amount to."""
-
-    def __init__(self) -> None:
-        self.worlds = 0
-        self.simulated_s = 0.0
-        self.cpu_s = 0.0
-        self.answered = 0
-        self.revisions = 0
-        self.undecided = 0
-        self.faults: Counter[str] = Counter()
-        self.failures: list[Outcome] = []
-
-    def add(self, outcome: Outcome) -> None:
-        """One more."""
-        self.worlds += 1
-        self.simulated_s += outcome.simulated_s
-        self.cpu_s += outcome.cpu_s
-        self.answered += outcome.answered
-        self.revisions += outcome.revisions
-        self.undecided += outcome.undecided
-        self.faults.update(outcome.faults)
-        if outcome.failure:
-            self.failures.append(outcome)
-
-    @property
-    def speed(self) -> float:
-        """Simulated seconds in a second of one core."""
-        return self.simulated_s / self.cpu_s if self.cpu_s else 0.0
-
-    def faults_by_kind(self) -> str:
-        """Returns how often each kind of fault was injected."""
-        counts = sorted(self.faults.items())
-        return ", ".join(f"{kind} {count}" for kind, count in counts) or "none"
-
-    def lines(self) -> list[str]:
-        """Returns the totals of all runs."""
-        per_s = self.answered / self.simulated_s if self.simulated_s else 0.0
-        return [
-            f"runs                {self.worlds}",
-            f"simulated           {self.simulated_s / 3600:.2f} h",
-            f"speed               {self.speed:.0f} x real time on one core",
-            f"requests completed  {self.answered} ({per_s:.0f} per simulated second)",
-            f"revisions replayed  {self.revisions}; undecided histories {self.undecided}",
-            f"faults              {self.faults.total()} of {len(self.faults)} kinds",
-            f"violations          {len(self.failures)}",
-        ]
-
-
-def command_of(options: Options) -> str:
-    """What repeats a run."""
-    return f"./dev sim {options.text()}"
-
-
-def failure_lines(outcome: Outcome) -> list[str]:
-    """What to tell of a failure."""
-    return [
-        f"FAILED after {outcome.simulated_s:.3f} s: {outcome.failure}",
-        f"  {outcome.story}",
-        *(f"    {line}" for line in outcome.details),
-        f"  repeat with: {command_of(outcome.options)}",
-    ]
-
-
-def undecided_line(outcome: Outcome) -> str:
-    """What to tell of a world whose history the judge gave up."""
-    longer = outcome.options._replace(patience=MORE_PATIENCE * outcome.options.patience)
-    return f"UNDECIDED; give the checker more time: {command_of(longer)}"
-
-
-def saved_regressions() -> list[Options]:
-    """Worlds that failed once: one line of options each, with what was wrong behind a #."""
-    text = (Path(__file__).parent / "regressions.txt").read_text(encoding="utf-8")
-    lines = (line.partition("#")[0].split() for line in text.splitlines())
-    return [Options.parse(words) for words in lines if words]
-
-
-def campaign(
-    worlds: Sequence[Options], jobs: int, tell: Callable[[Summary, Outcome], None]
-) -> Summary:
-    """Run worlds; `tell` hears of each."""
-    summary = Summary()
-    for outcome in run_all(worlds, jobs):
-        summary.add(outcome)
-        tell(summary, outcome)
-    return summary
+    rest = iter(items)
+    with ProcessPoolExecutor(jobs, get_context("spawn"), prepare_process, (suites,)) as pool:
+        running = {pool.submit(work, item) for item in islice(rest, jobs)}
+        while running:
+            done, running = wait(running, return_when=FIRST_COMPLETED)
+            yield from (future.result() for future in done)
+            running |= {pool.submit(work, item) for item in islice(rest, len(done))}

@@ -16,15 +16,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from sim.campaign import Outcome, command_of
+from sim.campaign_report import command_of
 from sim.options import Options
+from sim.outcome import Outcome
 
-SLICE = 50
-# What of the simulator changes no world: commands, known defects, how it is compiled.
-BESIDE_WORLDS = (
-    "__main__.py", "bugs", "campaign.py", "campaign_log.py", "museum.py", "regressions.txt",
-    "setup.py", "traces",
-)  # fmt: skip
+BATCH = 50
+# The parts of `sim/` that cannot change the result of a run.
+NOT_SIMULATED = ("__main__.py", "bug*", "campaign*", "command*", "regressions.txt", "traces")
 HEAD = (
     "| seeds | commit | simulated hours | requests answered | revisions replayed | faults "
     "| undecided | violations |\n| --- | --- | ---: | ---: | ---: | ---: | --- | --- |"
@@ -32,11 +30,11 @@ HEAD = (
 
 
 class AnotherCampaign(Exception):
-    """The file holds something else than the log of these worlds."""
+    """The file is not the log of this campaign."""
 
 
 class Row(NamedTuple):
-    """A slice. `undecided` and `violations` are seeds."""
+    """A batch. `undecided` and `violations` are seeds."""
 
     first: int
     last: int
@@ -52,8 +50,8 @@ class Row(NamedTuple):
         """The line of the table."""
         counts = f"{self.answered:,} | {self.revisions:,} | {self.faults:,}"
         seeds = f"{_named(self.undecided)} | {_named(self.violations)}"
-        slice_ = f"{self.first} to {self.last} | {self.commit} | {self.hours:.2f}"
-        return f"| {slice_} | {counts} | {seeds} |"
+        batch = f"{self.first} to {self.last} | {self.commit} | {self.hours:.2f}"
+        return f"| {batch} | {counts} | {seeds} |"
 
     @classmethod
     def parse(cls, line: str) -> Row:
@@ -66,7 +64,7 @@ class Row(NamedTuple):
 
     @classmethod
     def of(cls, outcomes: Sequence[Outcome], commit: str) -> Row:
-        """What came of a whole slice."""
+        """Return the totals of a complete batch."""
         seeds = sorted(each.options.seed for each in outcomes)
         return cls(
             seeds[0],
@@ -90,48 +88,48 @@ def _seeds(text: str) -> tuple[int, ...]:
 
 
 class CampaignLog:
-    """The rows of a file, and the slices that are not complete yet.
+    """The rows of a file, and the batches that are not complete yet.
 
-    Raises AnotherCampaign when the file is there and is not the log of these worlds.
+    Raises AnotherCampaign when the file exists and is not the log of these runs.
     """
 
-    def __init__(self, path: Path, worlds: Sequence[Options], commit: str) -> None:
+    def __init__(self, path: Path, runs: Sequence[Options], commit: str) -> None:
         self._path = path
-        self._worlds = worlds
+        self._runs = runs
         self._commit = commit
-        self._open: dict[int, list[Outcome]] = {}  # by the number of the slice
+        self._open: dict[int, list[Outcome]] = {}  # by the number of the batch
         self.rows: list[Row] = []
         if path.exists():
             text = path.read_text(encoding="utf-8")
             if self._title() not in text:
-                raise AnotherCampaign(f"{path} is not the log of {self._title()}")
+                raise AnotherCampaign(f"{path} is not the log of {self._title()}; use another file")
             lines = text.partition(HEAD)[2].splitlines()
             self.rows = [Row.parse(line) for line in lines if line]
 
     def left(self) -> list[Options]:
-        """The worlds that are not in the log."""
+        """The runs that are not in the log."""
         done = {seed for row in self.rows for seed in range(row.first, row.last + 1)}
-        return [options for options in self._worlds if options.seed not in done]
+        return [options for options in self._runs if options.seed not in done]
 
     def add(self, outcome: Outcome) -> None:
-        """One more world; the file is written when its slice is complete."""
-        first = self._worlds[0].seed
-        number = (outcome.options.seed - first) // SLICE
+        """Record one run. The file is written when its batch is complete."""
+        first = self._runs[0].seed
+        number = (outcome.options.seed - first) // BATCH
         outcomes = self._open.setdefault(number, [])
         outcomes.append(outcome)
-        if len(outcomes) == min(SLICE, len(self._worlds) - number * SLICE):
+        if len(outcomes) == min(BATCH, len(self._runs) - number * BATCH):
             self.rows.append(Row.of(self._open.pop(number), self._commit))
             self.rows.sort()
             self._write()
 
     def _title(self) -> str:
-        return f"`{command_of(self._worlds[0])} --seeds {len(self._worlds)} --log FILE`"
+        return f"`{command_of(self._runs[0])} --seeds {len(self._runs)} --log FILE`"
 
     def total(self) -> str:
         """All rows together, in a sentence."""
         rows = self.rows
         return (
-            f"{sum(row.last - row.first + 1 for row in rows):,} of {len(self._worlds):,} worlds, "
+            f"{sum(row.last - row.first + 1 for row in rows):,} of {len(self._runs):,} runs, "
             f"{sum(row.hours for row in rows):,.1f} simulated hours, "
             f"{sum(row.answered for row in rows):,} requests answered, "
             f"{sum(row.revisions for row in rows):,} revisions replayed, "
@@ -142,7 +140,7 @@ class CampaignLog:
 
     def _write(self) -> None:
         parts = [
-            f"# A campaign of simulated clusters\n\nMade, and gone on with, by {self._title()}.",
+            f"# A campaign of simulated clusters\n\nTo resume it, run {self._title()}.",
             self.total(),
             "\n".join([HEAD, *(row.text() for row in self.rows)]) + "\n",
         ]
@@ -151,12 +149,12 @@ class CampaignLog:
         os.replace(part, self._path)
 
 
-def commit_of_worlds() -> str:
-    """The commit that last changed what happens in a world; a + where more has changed since."""
+def simulated_commit() -> str:
+    """Return the last commit of the simulated code, with a + if it has uncommitted changes."""
 
     def git(*words: str) -> str:
         paths = [":/src/petcd", ":/sim", ":/testkit/conditions.py"]
-        paths += [f":(top,exclude)sim/{name}" for name in BESIDE_WORLDS]
+        paths += [f":(top,exclude)sim/{name}" for name in NOT_SIMULATED]
         command = ["git", "-C", str(Path(__file__).parent), *words, "--", *paths]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 

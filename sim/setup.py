@@ -26,7 +26,11 @@ BESIDES = {
     "server/observability": ("slow_requests",),
     "server/peers": ("peer_list",),
 }
-LEFT_OUT = {"__init__", "__main__", "campaign", "campaign_log", "museum", "options", "setup"}
+# Prefixes of the modules that are not compiled.
+LEFT_OUT = (
+    *("__", "bug_search", "campaign", "cluster_suite", "command", "options", "outcome", "setup"),
+    "suites",
+)
 
 
 def modules() -> list[str]:
@@ -36,7 +40,7 @@ def modules() -> list[str]:
         {f"petcd/{package}/{name}.py" for package, names in packages for name in names}
     )
     paths = sorted([*Path("sim").glob("*.py"), *Path("sim/check").glob("*.py")])
-    return members + [str(path) for path in paths if path.stem not in LEFT_OUT]
+    return members + [str(path) for path in paths if not path.stem.startswith(LEFT_OUT)]
 
 
 flags = ["--strict", "--ignore-missing-imports", "--follow-imports=silent"]

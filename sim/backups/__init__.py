@@ -1,4 +1,4 @@
-"""Generated histories for continuous backup: `python -m sim.backups`.
+"""Generated histories for continuous backup: `./dev sim backups`.
 
     model      clusters that remember every state
     writers    the production writers, driven without threads on a virtual clock

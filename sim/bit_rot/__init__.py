@@ -1,1 +1,1 @@
-"""Seeded bit flips and zeroed pages in the database: `python -m sim.bit_rot --help`."""
+"""Seeded bit flips and zeroed pages in the database: `./dev sim bit-rot`."""

@@ -4,9 +4,6 @@ Each start of a member has its own password, or none. As soon as a member serves
 operator changes the root password or disables authentication, and no member may undo that change.
 """
 
-import argparse
-import sys
-from collections import Counter
 from dataclasses import replace
 
 from petcd.client import methods
@@ -26,7 +23,6 @@ from sim.cluster import Slot
 from sim.convergence.state import CORRECT, State
 from sim.loop import Process
 
-COMMAND = "python -m sim.convergence.initial_auth"
 STEP_S = 0.04
 FAULTS_S, CONVERGENCE_S = 3.0, 60.0
 # The auth revision after the bootstrap entries and the entry that sets the password.
@@ -142,26 +138,3 @@ class Formation(State):
 def _has_operator_change(slot: Slot) -> bool:
     engine = slot.engine if slot.run is not None and slot.run.ready else None
     return engine is not None and engine.member.applier.users.revision > UNLOCKED_REVISION
-
-
-def main() -> int:
-    """Run the seeds that the command line selects, and return the exit code."""
-    parser = argparse.ArgumentParser(COMMAND, description=__doc__)
-    parser.add_argument("--first", type=int, default=1, help="the first seed")
-    parser.add_argument("--seeds", type=int, default=200, help="the number of runs")
-    options = parser.parse_args()
-    counts = Counter({"runs": options.seeds, "failures": 0})
-    for seed in range(options.first, options.first + options.seeds):
-        formation = Formation(seed)
-        try:
-            formation.run()
-        except Broken as error:
-            counts["failures"] += 1
-            print(f"{COMMAND} --first {seed} --seeds 1: {error}", flush=True)
-        counts.update(formation.counts)
-    print(*(f"{count} {name}" for name, count in counts.items()), sep=", ")
-    return int(counts["failures"] > 0)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

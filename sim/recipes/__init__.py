@@ -1,6 +1,6 @@
 """Simulates the client recipes while leaders are killed and clients are paused.
 
-    ./dev exec python -m sim.recipes [FIRST SEED] [RUNS] [SECONDS OF FAULTS]
+    ./dev sim recipes --seeds 20 --duration-s 60
 
 | Module | Invariant |
 | --- | --- |

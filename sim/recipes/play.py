@@ -14,7 +14,7 @@ from sim.recipes.locks import Locks
 from sim.recipes.services import Services
 from sim.recipes.topics import Topics
 from sim.recipes.world import RecipeWorld, Scenario
-from sim.world import CALM_S, LIVENESS_S, Failed
+from sim.world import CALM_S, LIVENESS_S
 
 KINDS = "kill,pause,split,leader-isolated,links-cut"
 Play = tuple[Callable[[RecipeWorld], Scenario], ...]
@@ -23,13 +23,9 @@ PLAYS: tuple[Play, Play] = ((Elections, Topics, Services), (Locks, Jobs, Countin
 
 
 def played(seed: int, duration_s: float) -> dict[str, int]:
-    """Run one seed and return its statistics. Raises Failed with the command that reproduces it."""
+    """Run one seed and return its statistics. Raises Failed on a violation."""
     world = RecipeWorld(Options(seed=seed, duration_s=duration_s, kinds=KINDS))
-    try:
-        return _play(world, PLAYS[seed % len(PLAYS)])
-    except Exception as failure:
-        command = f"python -m sim.recipes {seed} 1 {duration_s:g}"
-        raise Failed(f"{command}: {failure or repr(failure)}") from failure
+    return _play(world, PLAYS[seed % len(PLAYS)])
 
 
 def _play(world: RecipeWorld, play: Play) -> dict[str, int]:

@@ -64,11 +64,10 @@ def server() -> Iterator[Server]:
         yield server
 
 
-@pytest.mark.parametrize("flags", ["--seeds 40", "--cluster --first-seed 9 --seeds 1"])
-def test_a_short_bit_rot_campaign_passes(flags: str) -> None:
-    done = run("sim.bit_rot", *flags.split())
+def test_a_short_bit_rot_campaign_passes() -> None:
+    done = run("sim", "bit-rot-cluster", "--seed=9")
     assert done.returncode == 0, done
-    assert "running: detected" in done.stdout or "running leader: repaired" in done.stdout
+    assert "running leader: repaired" in done.stdout
 
 
 def test_a_sole_member_names_a_corrupt_key_and_the_rest_is_salvaged(

@@ -1,13 +1,13 @@
-"""The museum in every test run: each known defect, switched on, is found by the simulator."""
+"""Each suite of the simulator detects all of its seeded bugs."""
 
 import pytest
-from sim_runs import TIMEOUT_S, simulated
+from sim_runs import TIMEOUT_S, simulate
 
-from sim.bugs import names
+from sim.suites import SUITES
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(TIMEOUT_S + 60)
-def test_every_known_defect_is_found() -> None:
-    summary = simulated("--museum")
-    assert f"{len(names())} of {len(names())} seeded bugs found" in summary
+@pytest.mark.parametrize("suite", [name for name, suite in SUITES.items() if suite.load().BUGS])
+def test_every_seeded_bug_is_detected(suite: str) -> None:
+    count = len(SUITES[suite].load().BUGS)
+    assert f"{count} of {count} seeded bugs found" in simulate(suite, "--bugs")

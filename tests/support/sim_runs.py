@@ -1,7 +1,7 @@
-"""Runs the simulator as a low-priority process, on the petcd that the tests use.
+"""Runs the simulator in a subprocess, on the petcd that the tests use.
 
-A simulation does not depend on the real clock, so it can use whatever CPU time is left over. Tests
-with real processes that run at the same time are not slowed down.
+A suite that does not depend on the real clock runs at low priority, so that it does not slow down
+concurrent tests with real processes.
 """
 
 import os
@@ -9,15 +9,18 @@ import subprocess
 import sys
 from pathlib import Path
 
+from sim.suites import SUITES
+
 ROOT = Path(__file__).resolve().parents[2]
 JOBS = min(2, os.cpu_count() or 1)
-# A run that is slow is no defect; one that hangs is.
-TIMEOUT_S = 4_500
+TIMEOUT_S = 4_500  # a low-priority process may wait for most of a test run
 
 
-def simulated(*words: str) -> str:
-    """What `./dev sim` says on these options; an AssertionError with all of it if it complains."""
-    command = ["nice", "-n", "19", sys.executable, "-m", "sim", *words, "--jobs", str(JOBS)]
+def simulate(suite: str, *words: str) -> str:
+    """Returns the output of `./dev sim`, and asserts that the command succeeds."""
+    command = [sys.executable, "-m", "sim", suite, *words]
+    if not SUITES[suite].has_real_timeouts:
+        command = ["nice", "-n", "19", *command, "--jobs", str(JOBS)]
     ended = subprocess.run(
         command,
         env={**os.environ, "PYTHONPATH": str(ROOT)},

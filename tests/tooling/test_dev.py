@@ -102,7 +102,9 @@ def test_a_failed_installation_is_told_in_one_line(log: str, words: str) -> None
     ("arguments", "made_of"),
     [
         (["--seed", "7"], ["compiled-sim"]),
-        (["--museum"], []),
+        (["--bugs"], []),
+        (["ci", "--reach"], []),
+        (["recipes"], ["compiled"]),
         (["--bug=some"], []),
     ],
 )

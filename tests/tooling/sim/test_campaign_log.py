@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from sim.__main__ import main
-from sim.campaign import Outcome
 from sim.campaign_log import AnotherCampaign, CampaignLog, Row
+from sim.command import main
 from sim.options import Options
+from sim.outcome import Outcome
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +34,7 @@ def test_a_slice_is_written_once_it_is_complete(path: Path) -> None:
     assert log.rows == [Row(11, 60, "abc", 0.5, 5_000, 3_000, 150, (20, 30), (11,))]
     row = "| 11 to 60 | abc | 0.50 | 5,000 | 3,000 | 150 | 20, 30 | 11 |"
     assert row in path.read_text().splitlines()
-    assert "50 of 120 worlds, 0.5 simulated hours" in path.read_text()
+    assert "50 of 120 runs, 0.5 simulated hours" in path.read_text()
     assert "2 histories undecided, 1 violations." in path.read_text()
 
 
@@ -67,9 +67,9 @@ def test_a_campaign_goes_on_from_the_command_line(
 ) -> None:
     words = ["--seeds", "2", "--duration-s", "3", "--no-faults", "--log", str(path)]
     assert main(words) == 0
-    assert "2 of 2 worlds" in capsys.readouterr().out
+    assert "2 of 2 runs" in capsys.readouterr().out
     written = path.read_text()
     assert main(words) == 0  # at once: nothing is left to run
-    assert "2 of 2 worlds" in capsys.readouterr().out and path.read_text() == written
+    assert "2 of 2 runs" in capsys.readouterr().out and path.read_text() == written
     assert main([*words, "--seed", "5"]) == 2
     assert "use another file" in capsys.readouterr().err

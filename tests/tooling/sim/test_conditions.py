@@ -2,8 +2,9 @@
 
 import pytest
 
-from sim.campaign import command_of, run_seed
+from sim.campaign_report import command_of
 from sim.check.history import Put
+from sim.cluster_suite import run_seed
 from sim.options import Options
 from sim.world import World
 from testkit.conditions import ClientLink, draw_conditions

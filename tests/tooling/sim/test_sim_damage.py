@@ -10,8 +10,8 @@ from petcd.storage.backend import KEY
 from petcd.storage.errors import StorageError, WalCorrupt
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay, read_wal
-from sim.campaign import run_seed
 from sim.cluster import Slot
+from sim.cluster_suite import run_seed
 from sim.damage import (
     ENTRY,
     STATE,

@@ -3,9 +3,10 @@
 import pytest
 
 from petcd.server.autopilot.fast_failover import FastFailover
+from sim.bug_search import failure_with_bug
 from sim.bugs import EXHIBITS
-from sim.campaign import run_seed
-from sim.museum import failure_of, options_of
+from sim.campaign import Run
+from sim.cluster_suite import BUGS, run_seed
 from sim.options import Options
 
 pytestmark = pytest.mark.slow
@@ -45,4 +46,5 @@ def test_the_seeded_bugs_of_a_deposed_leader_need_a_fast_failover(
     """The seeded-bug suite shows that the same runs fail with fast failover."""
     monkeypatch.setattr(FastFailover, "refused", lambda self, member_id: None)
     exhibit = EXHIBITS[f"deposed leader {verb} after a fast election"]
-    assert failure_of(options_of(exhibit, exhibit.first_seed), exhibit.patches()) == ""
+    search = BUGS[exhibit.name]
+    assert failure_with_bug(Run("cluster", search.options), search) == ""

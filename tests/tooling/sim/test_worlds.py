@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from petcd.server.durability.wal_writer import WRITING
-from sim.__main__ import Reporter
-from sim.campaign import Summary, command_of, failure_lines, run_seed, saved_regressions
+from sim.campaign_report import Reporter, command_of, failure_lines
 from sim.cluster import running
+from sim.cluster_suite import run_seed, saved_regressions
 from sim.disk import Disk, Inode
 from sim.features import features_of
 from sim.options import Options
@@ -192,10 +192,9 @@ def test_no_disk_is_harmed_while_somebody_does_not_count_a_new_voter(
 
 
 def test_a_world_that_stays_undecided_is_named(capsys: pytest.CaptureFixture[str]) -> None:
-    summary, outcome = Summary(), run_seed(SHORT)
+    outcome = run_seed(SHORT)
     for each in (outcome, outcome._replace(undecided=True)):
-        summary.add(each)
-        Reporter(worlds=9)(summary, each)
+        Reporter(runs=9).add(each)
     told = capsys.readouterr().out
     assert told.startswith("UNDECIDED") and told.endswith(f"{SHORT.text()} --patience 20\n")
     assert Options.parse(told.split("./dev sim ")[1].split()) == SHORT._replace(patience=20)

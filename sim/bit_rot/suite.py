@@ -1,0 +1,44 @@
+"""The `bit-rot` suite: one run, and the seeded bugs."""
+
+import atexit
+import shutil
+from functools import cache
+from pathlib import Path
+from tempfile import mkdtemp
+
+from sim.bit_rot import bugs
+from sim.bit_rot.single import History
+from sim.options import Options
+from sim.outcome import BugSearch, Outcome
+
+HISTORIES = 4
+# The first seed that detects each bug. If the file layout changes, the search takes longer.
+_FIRST_SEEDS = {
+    "checksum-ignored": 4,
+    "scan-ignores-manifest": 27,
+    "lookup-ignores-manifest": 20,
+    "startup-skips-buckets": 4,
+}
+BUGS = {
+    name: BugSearch(bug, ["FAILED"], Options(_FIRST_SEEDS[name]), seeds=2000)
+    for name, bug in bugs.BUGS.items()
+}
+
+
+def run_seed(options: Options, history_path: str = "") -> Outcome:
+    """Corrupt a copy of a data directory, and compare all reads with the intact directory."""
+    return outcome_of(options, _history(options.seed % HISTORIES).run(options.seed))
+
+
+def outcome_of(options: Options, result: str) -> Outcome:
+    """Convert the one-line result of a run."""
+    if result.startswith("FAILED"):
+        return Outcome(options, result)
+    return Outcome(options, counts={result: 1})
+
+
+@cache
+def _history(number: int) -> History:
+    scratch = Path(mkdtemp(prefix="bit-rot-"))
+    atexit.register(shutil.rmtree, scratch)
+    return History(scratch, number)

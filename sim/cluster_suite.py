@@ -1,0 +1,81 @@
+"""The `cluster` suite: one run, the seeded bugs, and the saved regressions."""
+
+from __future__ import annotations
+
+import gc
+import traceback
+from collections.abc import Callable
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from sim.bugs import EXHIBITS, Exhibit
+from sim.bugs.switch import Patch, applied
+from sim.options import Options
+from sim.outcome import BugSearch, Outcome, Patcher
+from sim.world import World
+
+# A failure shows the end of the traceback and the last faults.
+TRACE_LINES = 12
+NOTES = 6
+# The options of a run with a seeded bug, unless the bug overrides them.
+BUG_OPTIONS: dict[str, Any] = {"duration_s": 60.0, "members": 3, "features": "none"}
+
+
+def run_seed(options: Options, history_path: str = "") -> Outcome:
+    """Simulate one cluster, and write its history if a path is given."""
+    gc.collect()  # frees the previous run
+    world = World(options)
+    failure, details = "", []
+    gc.disable()  # a run creates few cycles, and looking for them takes a tenth of its time
+    try:
+        world.run()
+    except Exception as error:
+        failure = f"{type(error).__name__}: {error}"
+        trace = traceback.format_exc().splitlines()
+        notes = [f"{note.time_s:.3f} {note.text}" for note in world.history.notes[-NOTES:]]
+        details = [*world.states(), f"last events: {', '.join(notes)}", *trace[-TRACE_LINES:]]
+    finally:
+        gc.enable()
+    if history_path:
+        Path(history_path).write_text("\n".join(world.history.lines()) + "\n", encoding="utf-8")
+    judgement, nemesis = world.judgement, world.nemesis
+    return Outcome(
+        options,
+        failure,
+        details,
+        f"{world.features.text()}; {'no faults' if nemesis is None else nemesis.text()}",
+        simulated_s=world.schedule.now_s,
+        answered=world.answered,
+        asked=len(world.history.operations),
+        revisions=0 if judgement is None else judgement.revisions,
+        undecided=judgement is not None and judgement.undecided,
+        faults={} if nemesis is None else nemesis.counts,
+        digest=world.digest(),
+    )
+
+
+def saved_regressions() -> list[Options]:
+    """Return the runs that found a bug in the past."""
+    text = (Path(__file__).parent / "regressions.txt").read_text(encoding="utf-8")
+    lines = (line.partition("#")[0].split() for line in text.splitlines())
+    return [Options.parse(words) for words in lines if words]
+
+
+@cache  # bugs with the same setup share their runs without a bug
+def _patcher(patches: Callable[[], list[Patch]]) -> Patcher:
+    return lambda: applied(patches())
+
+
+def _search(bug: Exhibit) -> BugSearch:
+    return BugSearch(
+        _patcher(bug.defect),
+        bug.laws,
+        Options(**{**BUG_OPTIONS, **bug.options, "seed": bug.first_seed}),
+        bug.seeds,
+        _patcher(bug.stage),
+        f"{bug.source}: {bug.breaks}",
+    )
+
+
+BUGS = {name: _search(bug) for name, bug in EXHIBITS.items()}

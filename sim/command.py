@@ -1,0 +1,110 @@
+"""Executes `./dev sim`: a campaign, or a search for seeded bugs."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Iterable, Sequence
+from functools import partial
+from itertools import islice, takewhile
+
+from sim.bug_search import Target, find_all
+from sim.campaign import Run, ci_runs, execute, map_unordered, prepare_process, with_seeds_from
+from sim.campaign_log import AnotherCampaign, CampaignLog, simulated_commit
+from sim.campaign_report import Reporter
+from sim.cluster_suite import saved_regressions
+from sim.command_line import ALL, CI, parse
+from sim.features import features_of
+from sim.options import Options
+from sim.suites import SUITES
+from testkit.results import CannotRecord, ResultSection
+
+
+class UsageError(Exception):
+    """The arguments are well formed, but select something that does not exist."""
+
+
+def main(words: Sequence[str]) -> int:
+    """Run the command, and return its exit code."""
+    arguments = parse(words)
+    suites = [arguments.suite]
+    if arguments.suite in (CI, ALL):
+        suites = [name for name, suite in SUITES.items() if suite.ci]
+    prepare_process(suites)
+    try:
+        if arguments.bug or arguments.bugs:
+            passed = find_all(_select_bugs(arguments, suites), arguments.jobs)
+        else:
+            passed = _run_campaign(arguments, suites, shlex.join(["./dev", "sim", *words]))
+    except (UsageError, AnotherCampaign, CannotRecord) as error:
+        print(f"./dev sim: {error}", file=sys.stderr)
+        return 2
+    return 0 if passed else 1
+
+
+def _select_bugs(arguments: Namespace, suites: Sequence[str]) -> list[Target]:
+    targets = [
+        Target(suite, name, arguments.seed, arguments.seeds)
+        for suite in suites
+        for name in SUITES[suite].load().BUGS
+    ]
+    if not targets:
+        raise UsageError(f"the suite {arguments.suite} has no seeded bugs")
+    if unknown := set(arguments.bug or ()) - {target.name for target in targets}:
+        known = "".join(f"\n  {each.name:46} {each.search.description}" for each in targets)
+        raise UsageError(f"unknown seeded bug: {min(unknown)}; choose from:{known}")
+    return [target for target in targets if arguments.bugs or target.name in arguments.bug]
+
+
+def _select_runs(arguments: Namespace, suites: Sequence[str]) -> Iterable[Run]:
+    """Return a list, or with `--minutes` an iterator that ends at the deadline."""
+    if arguments.suite == CI or arguments.ci:
+        if not (runs := ci_runs(suites)):
+            raise UsageError(f"the suite {arguments.suite} has no runs in CI")
+        return runs
+    if arguments.regressions:
+        return [Run(arguments.suite, options) for options in saved_regressions()]
+    options = _options(arguments)
+    mix = ci_runs(suites) if arguments.suite == ALL else [Run(arguments.suite, options)]
+    endless = with_seeds_from(options.seed, mix)
+    if arguments.minutes:
+        deadline_s = time.monotonic() + 60 * arguments.minutes
+        return takewhile(lambda _: time.monotonic() < deadline_s, islice(endless, arguments.seeds))
+    return list(islice(endless, arguments.seeds or len(mix)))
+
+
+def _options(arguments: Namespace) -> Options:
+    given = {name: value for name, value in vars(arguments).items() if value is not None}
+    options = Options(**{name: given[name] for name in Options._fields if name in given})
+    if arguments.hours:
+        options = options._replace(duration_s=arguments.hours * 3600 / (arguments.seeds or 1))
+    try:
+        features_of(options)
+    except ValueError as error:
+        raise UsageError(error) from None
+    return options
+
+
+def _run_campaign(arguments: Namespace, suites: Sequence[str], command: str) -> bool:
+    runs, log, section = _select_runs(arguments, suites), None, None
+    if arguments.docs:
+        section = ResultSection("contributing/simulation.md", "results", command)
+    if arguments.log:
+        log = CampaignLog(arguments.log, [run.options for run in runs], simulated_commit())
+        runs = [Run(arguments.suite, options) for options in log.left()]
+    reporter = Reporter(len(runs) if isinstance(runs, list) else 0)
+    work = partial(execute, history_path=arguments.history or "")
+    for outcome in map_unordered(work, runs, arguments.jobs, suites):
+        reporter.add(outcome)
+        if log:
+            log.add(outcome)
+        if reporter.failures == arguments.max_failures:
+            break
+    reporter.finish()
+    if section:
+        section.write(reporter.totals(with_counts=False))
+    if log:
+        print(log.total())
+    return not reporter.failures and not (log and any(row.violations for row in log.rows))

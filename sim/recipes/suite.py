@@ -1,0 +1,12 @@
+"""The `recipes` suite."""
+
+from sim.options import Options
+from sim.outcome import BugSearch, Outcome
+from sim.recipes.play import played
+
+BUGS: dict[str, BugSearch] = {}
+
+
+def run_seed(options: Options, history_path: str = "") -> Outcome:
+    """Run the seed's recipes under faults."""
+    return Outcome(options, counts=played(options.seed, options.duration_s))

@@ -1,0 +1,97 @@
+"""The simulator's suites, and the runs of each that CI executes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from importlib import import_module
+from typing import Any, NamedTuple, Protocol, cast
+
+from sim.options import Options
+from sim.outcome import BugSearch, Outcome
+
+
+class SuiteModule(Protocol):
+    """What the module of a suite defines."""
+
+    BUGS: Mapping[str, BugSearch]
+
+    def run_seed(self, options: Options, history_path: str = "") -> Outcome:
+        """Execute one run. Any exception counts as a violation."""
+
+
+class Suite(NamedTuple):
+    """One kind of simulation.
+
+    Attributes:
+        module: The name of its `SuiteModule`. It is imported on demand, because other suites
+            subclass classes that `./dev compile --sim` compiles.
+        description: One line for `--help`.
+        ci: CI's runs. `./dev sim all` repeats them with other seeds.
+        options: The fields of `Options` that it reads besides the seed, and `history` if it
+            supports `--history`.
+        has_real_timeouts: Whether a run can fail if it gets too little CPU time.
+    """
+
+    module: str
+    description: str
+    ci: Sequence[Options]
+    options: Sequence[str] = ()
+    has_real_timeouts: bool = False
+
+    def load(self) -> SuiteModule:
+        """Import the suite's module."""
+        return cast(SuiteModule, import_module(self.module))
+
+
+def seeds(count: int, first: int = 1, **options: Any) -> list[Options]:
+    """Return the options of `count` runs with consecutive seeds."""
+    return [Options(seed=seed, **options) for seed in range(first, first + count)]
+
+
+_JOINING = "member-joined,disk-wiped,member-died,kill,power-cut,leader-isolated,bad-weather"
+
+SUITES = {
+    "cluster": Suite(
+        "sim.cluster_suite",
+        "clients and faults on a cluster, with invariants and history checks",
+        ci=[
+            *seeds(40, duration_s=126.0, operations_per_s=12.0),
+            *seeds(10, duration_s=40.0, operations_per_s=12.0, interval_s=2.0, kinds=_JOINING),
+        ],
+        options=(*Options._fields, "history"),
+    ),
+    "convergence": Suite(
+        "sim.convergence.suite",
+        "machines bootstrap, join and replace members without an operator",
+        ci=seeds(15),
+        options=("history",),
+    ),
+    "initial-auth": Suite(
+        "sim.convergence.initial_auth_suite",
+        "a cluster with an initial root password always requires authentication",
+        ci=seeds(20),
+    ),
+    "backups": Suite(
+        "sim.backups.suite",
+        "restores from generated backup histories match a model",
+        ci=seeds(30),
+    ),
+    "recipes": Suite(
+        "sim.recipes.suite",
+        "the Python client's recipes under faults",
+        ci=seeds(2, first=3, duration_s=15.0),
+        options=("duration_s",),
+    ),
+    "bit-rot": Suite(
+        "sim.bit_rot.suite",
+        "a corrupt database file never yields wrong data",
+        ci=seeds(40),
+        has_real_timeouts=True,
+    ),
+    "bit-rot-cluster": Suite(
+        "sim.bit_rot.cluster_suite",
+        "three real processes repair a corrupt database; not deterministic",
+        ci=(),  # tests/robustness/test_checksums.py runs it
+        has_real_timeouts=True,
+    ),
+}
