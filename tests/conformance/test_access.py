@@ -56,12 +56,12 @@ def compare(pair: PairWithUsers, operations: int) -> None:
 
 
 @pytest.mark.timeout(1800)
-def test_random_users_get_equal_answers(start_pair) -> None:
+def test_random_requests_of_random_users_get_the_same_responses_as_on_etcd(start_pair) -> None:
     compare(start_pair(), OPERATIONS)
 
 
 @pytest.mark.timeout(1800)
-def test_so_they_do_with_signed_tokens(start_pair, tmp_path) -> None:
+def test_random_requests_with_jwts_get_the_same_responses_as_on_etcd(start_pair, tmp_path) -> None:
     (tmp_path / "secret").write_text("a secret of the members")
     pair = start_pair(str(tmp_path / "secret"))
     compare(pair, OPERATIONS // 5)
@@ -143,13 +143,15 @@ WRITE_A = permit(b"a", a.PermissionType.WRITE)
 
 
 @pytest.mark.parametrize("hole", HOLES)
-def test_nobody_at_petcd_does_what_he_may_at_etcd_3_5_1(with_ann: PairWithUsers, hole: str) -> None:
+def test_petcd_enforces_the_permission_checks_that_etcd_3_5_1_lacks(
+    with_ann: PairWithUsers, hole: str
+) -> None:
     asked = HOLES[hole]
     assert with_ann.ask(with_ann.petcd, asked) == (DENIED if asked.who else NO_USER)
     assert with_ann.ask(with_ann.etcd, asked)[0] == 0, "this etcd is not that old"
 
 
-def test_a_right_is_not_used_once_it_is_taken_away(with_ann: PairWithUsers) -> None:
+def test_a_revoked_permission_denies_later_writes_under_load(with_ann: PairWithUsers) -> None:
     """Writes go on meanwhile: those that are acknowledged are done, those that are refused are
     not, and of those that begin later all are refused."""
     put = step("KV/Put", PutRequest(key=b"a", value=b"2"))

@@ -34,7 +34,7 @@ def awaiting_script(endpoint: str, folder: Path) -> list[str]:
     return asyncio.run(client_script.script(endpoint, folder))
 
 
-def test_a_program_sees_the_same_everywhere(tmp_path: Path) -> None:
+def test_a_client_script_gets_the_same_results_on_every_server(tmp_path: Path) -> None:
     scripts = {"awaiting": awaiting_script, "blocking": blocking_script()}
     runs = [(kind, name) for kind in ("etcd", "petcd") for name in scripts]
     with ThreadPoolExecutor(len(runs)) as threads:

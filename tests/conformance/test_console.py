@@ -51,7 +51,7 @@ def save(page: Browser) -> None:
     page.see("Saved at revision", ".note")
 
 
-def test_a_key_is_found_edited_and_the_change_looked_at_first(
+def test_a_key_is_found_and_edited_with_a_preview_of_the_change(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     petcd_client["/config/app/colour"] = "red\nround"
@@ -69,7 +69,7 @@ def test_a_key_is_found_edited_and_the_change_looked_at_first(
     assert petcd_client["/config/app/colour"] == "blue\nround"
 
 
-def test_an_edit_that_somebody_else_was_quicker_with_loses_nothing(
+def test_a_conflicting_edit_does_not_overwrite_a_concurrent_write(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     petcd_client["colour"] = "red"
@@ -86,7 +86,7 @@ def test_an_edit_that_somebody_else_was_quicker_with_loses_nothing(
     assert petcd_client["colour"] == "blue"
 
 
-def test_what_was_discarded_comes_back_to_its_own_key(
+def test_a_discarded_edit_is_restored_to_its_own_key(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     petcd_client["a"] = petcd_client["b"] = "1"
@@ -112,7 +112,7 @@ def test_an_old_value_is_restored(page: Browser, petcd_client: petcd.Client[str]
     assert petcd_client["a"] == "first"
 
 
-def test_a_deletion_says_how_much_it_takes_and_can_be_undone(
+def test_a_deletion_shows_the_key_count_and_can_be_undone(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     keys = {f"old/{number}": str(number) for number in range(3)}
@@ -130,7 +130,7 @@ def test_a_deletion_says_how_much_it_takes_and_can_be_undone(
     assert {kv.key: kv.value for kv in petcd_client.range(prefix="old/")} == keys
 
 
-def test_the_read_only_mode_hides_what_changes_and_stays_in_the_tab(
+def test_read_only_mode_hides_editing_controls_and_persists_in_the_tab(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     petcd_client["a"] = "1"
@@ -210,7 +210,7 @@ def test_the_ranges_of_a_user_stay_whatever_is_in_them(
     assert shown == [["b/1", "b/1"], rows]
 
 
-def test_keys_are_read_anew_once_their_changes_are_watched_again(
+def test_keys_are_reloaded_after_their_watch_is_reestablished(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     petcd_client["a"] = "1"
@@ -254,7 +254,7 @@ def test_no_range_misses_changes_when_the_connection_breaks_between_two(
     assert seen == written
 
 
-def test_a_watch_ends_when_nobody_reads_on(page: Browser) -> None:
+def test_a_watch_closes_when_its_consumer_stops_reading(page: Browser) -> None:
     streams = page.run(
         """return import("/console/api.js").then(async ({ lines }) => {
           const request = { create_request: { key: btoa("a") } };
@@ -272,7 +272,7 @@ def test_a_watch_ends_when_nobody_reads_on(page: Browser) -> None:
     assert streams == [1, 1]
 
 
-def test_strangers_text_stays_text_on_every_page(
+def test_untrusted_strings_are_rendered_as_text_on_every_page(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     lease = petcd_client.lease(60, renew=False)
@@ -292,7 +292,7 @@ def test_strangers_text_stays_text_on_every_page(
     assert page.run("return document.body.scrollWidth <= innerWidth")
 
 
-def test_a_file_of_the_page_is_one_of_petcd_dump_and_comes_back(
+def test_an_export_has_the_petcd_dump_format_and_can_be_imported(
     page: Browser, petcd_client: petcd.Client[str]
 ) -> None:
     petcd_client.put("job", "x", lease=petcd_client.lease(60, renew=False))
@@ -319,14 +319,16 @@ def test_a_file_of_the_page_is_one_of_petcd_dump_and_comes_back(
     assert petcd_client.get("job").lease and petcd_client["text"] == "ß\n"
 
 
-def test_a_key_of_api_2_ends_when_api_2_says(page: Browser, petcd_server: petcd.Server) -> None:
+def test_a_v2_key_shows_its_v2_expiry_time(page: Browser, petcd_server: petcd.Server) -> None:
     page.run("return fetch('/v2/keys/a?ttl=50', { method: 'PUT' }).then((answer) => answer.text())")
     page.run("location.hash = '#/keys//a'")
     page.see("expires in ", ".expiry")
     assert 30 < int(page.text(".expiry").split()[2]) <= 50
 
 
-def test_the_audit_log_tells_who_asked_for_a_key(browser: Browser, tmp_path: Path) -> None:
+def test_the_audit_page_shows_which_client_requested_a_key(
+    browser: Browser, tmp_path: Path
+) -> None:
     with petcd.Server() as server:
         port = server.port
         open_console(browser, server.endpoint)
@@ -370,7 +372,7 @@ def test_a_reader_sees_only_her_keys_and_no_editing_controls(
 
 
 @pytest.mark.petcd(users={"root": "r", "ann": "a"})
-def test_who_logs_in_next_does_not_see_what_the_last_one_saw(
+def test_a_new_login_shows_no_data_of_the_previous_user(
     browser: Browser, petcd_server: petcd.Server
 ) -> None:
     open_console(browser, petcd_server.endpoint)
@@ -393,7 +395,7 @@ def test_who_logs_in_next_does_not_see_what_the_last_one_saw(
 
 
 @pytest.mark.petcd(users={"root": "r"})
-def test_a_token_that_ends_in_an_edit_asks_for_a_login_and_goes_on(
+def test_an_edit_resumes_after_a_login_when_its_token_expires(
     browser: Browser, petcd_server: petcd.Server
 ) -> None:
     with petcd_server.client() as client:
@@ -415,7 +417,7 @@ def test_a_token_that_ends_in_an_edit_asks_for_a_login_and_goes_on(
         assert client["a"] == "2"
 
 
-def test_an_edit_outlives_the_leader_and_the_majority(
+def test_an_edit_survives_leader_loss_and_quorum_loss(
     browser: Browser, petcd_cluster: petcd.Server, petcd_client: petcd.Client[str]
 ) -> None:
     petcd_client["a"] = "1"

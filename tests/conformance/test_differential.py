@@ -52,7 +52,7 @@ def hashes_at(pair: Pair, revisions: list[int]) -> list[tuple[object, object]]:
 
 
 @pytest.mark.timeout(900)
-def test_a_long_random_history_gets_equal_answers(pair: Pair) -> None:
+def test_a_long_random_history_gets_the_same_responses_as_on_etcd(pair: Pair) -> None:
     print(f"PETCD_DIFF_SEED={SEED}")
     history = History(random.Random(int(SEED)))
     follow(pair, history, OPERATIONS, f"PETCD_DIFF_SEED={SEED} repeats it")
@@ -107,7 +107,7 @@ def pairs() -> Iterator[Pairs]:
 
 
 @pytest.mark.timeout(600)
-def test_short_histories_that_hypothesis_shrinks_get_equal_answers(pairs: Pairs) -> None:
+def test_short_hypothesis_histories_get_the_same_responses_as_on_etcd(pairs: Pairs) -> None:
     @settings(
         max_examples=25,
         derandomize=SEED == USUAL_SEED,

@@ -126,7 +126,7 @@ def test_three_members_find_each_other_and_the_fourth_becomes_a_proxy(
 
 
 @pytest.mark.real_etcd
-def test_real_members_and_ours_gather_under_one_url(start_server, found):
+def test_etcd_and_petcd_members_bootstrap_from_one_discovery_url(start_server, found):
     flags = v2_token(start_server("petcd"))
     founders = [
         found("etcd", "a", *flags, "--enable-v2"),

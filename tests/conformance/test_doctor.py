@@ -257,7 +257,7 @@ class TestSecureCluster:
         secure.authority.sign("m3", days=YEAR)
         until(ask, lambda report: "certificates" in report["passed"])
 
-    def test_lost_quorum_is_reported_although_nobody_can_log_in(self, secure: Secure) -> None:
+    def test_lost_quorum_is_reported_although_logins_fail(self, secure: Secure) -> None:
         survivor, *lost = secure.members
         for member in lost:
             member.kill()

@@ -74,7 +74,9 @@ def hash_of(port: int) -> HashKVResponse:
             time.sleep(0.05)
 
 
-def test_it_gets_the_keys_and_api_2_is_told_why_it_writes_no_more(program, cluster, tmp_path):
+def test_a_joining_etcd_member_gets_the_keys_and_v2_writes_are_then_rejected(
+    program, cluster, tmp_path
+):
     assert cluster.http("a", "/v2/keys/timed", "value=1&ttl=8")[0] == 201
     written = [cluster.http("a", f"/v2/keys/dir/{number}", "value=1")[0] for number in range(50)]
     assert set(written) == {201}
@@ -110,7 +112,7 @@ def test_it_gets_the_keys_and_api_2_is_told_why_it_writes_no_more(program, clust
         process.wait()
 
 
-def test_an_old_one_is_removed_again_while_users_are_on(program, cluster, tmp_path):
+def test_an_outdated_etcd_member_is_removed_while_auth_is_enabled(program, cluster, tmp_path):
     """3.5.1 would apply what others refuse."""
 
     def call(method: bytes, request, token: str = "") -> bytes:

@@ -119,6 +119,8 @@ def reference() -> list[Seen]:
 
 
 @pytest.mark.parametrize("ctl", ["etcd", "petcd"], ids=["real-etcdctl", "our-etcdctl"])
-def test_a_cluster_is_managed_as_one_of_etcd(reference: list[Seen], ctl: str) -> None:
+def test_etcdctl_manages_a_petcd_cluster_like_an_etcd_cluster(
+    reference: list[Seen], ctl: str
+) -> None:
     different = differences(reference, told(ctl, "petcd"))
     assert not different, f"{len(different)} differ\n" + "\n".join(different)

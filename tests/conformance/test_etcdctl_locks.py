@@ -66,7 +66,9 @@ def end(player: subprocess.Popen[str], number: int = signal.SIGINT) -> tuple[int
 
 
 @pytest.mark.parametrize("command", ["lock", "elect"])
-def test_both_programs_take_turns(players: Players, command: str) -> None:
+def test_both_etcdctl_implementations_acquire_in_queue_order(
+    players: Players, command: str
+) -> None:
     line = ("lock", "name") if command == "lock" else ("elect", "name", "me")
     turns = []
     for place, ctl in enumerate(("etcd", "petcd", "etcd", "petcd"), 1):
@@ -78,7 +80,7 @@ def test_both_programs_take_turns(players: Players, command: str) -> None:
         assert end(player, signal.SIGTERM if number % 2 else signal.SIGINT) == (0, "")
 
 
-def test_who_gives_up_leaves_the_queue(players: Players) -> None:
+def test_an_interrupted_waiter_leaves_the_queue(players: Players) -> None:
     holder = players.start("etcd", "lock", "name")
     assert holder.stdout is not None and holder.stdout.readline()
     impatient = players.queue(2, "petcd", "lock", "name", "true")
@@ -108,7 +110,7 @@ def test_a_command_keeps_the_lock_until_it_ends(players: Players) -> None:
         assert waits.wait(10) == 0
 
 
-def test_who_loses_the_key_is_told_at_once(players: Players) -> None:
+def test_a_holder_exits_with_an_error_when_its_key_is_deleted(players: Players) -> None:
     for words, complaint in (
         (("lock", "name"), "Error: session expired\n"),
         (("elect", "name", "me"), "Error: elect: session expired\n"),

@@ -78,7 +78,7 @@ ACCESS = [
 ]
 
 
-def test_etcdctl_learns_that_there_is_no_access_control(start_server: StartServer) -> None:
+def test_etcdctl_reports_disabled_authentication_as_on_etcd(start_server: StartServer) -> None:
     def told(server: str) -> list[Seen]:
         run = Run("etcd", start_server(server))
         run.identities()
@@ -113,7 +113,7 @@ class Watching:
 @pytest.mark.parametrize(
     ("ctl", "kind"), [("petcd", "etcd"), ("petcd", "petcd"), ("etcd", "petcd")]
 )
-def test_a_watch_goes_on_when_the_server_comes_back(
+def test_a_watch_resumes_after_a_server_restart(
     start_server: StartServer, ctl: str, kind: str
 ) -> None:
     server = start_server(kind)
@@ -210,7 +210,9 @@ def verdict_of(text: str) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.timeout(200)
-def test_check_perf_says_the_same_on_both_sides(start_server: StartServer, side_by_side) -> None:
+def test_check_perf_prints_the_same_report_in_both_implementations(
+    start_server: StartServer, side_by_side
+) -> None:
     step = Step("check perf --auto-compact --auto-defrag --prefix /p/", hide=(r"\d\.\d{6}s",))
     runs = [
         Run(ctl, start_server(server)) for ctl, server in (("etcd", "etcd"), ("petcd", "petcd"))

@@ -69,7 +69,7 @@ def end_of_start(kind: str, words: list[str], folder: Path) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
-def test_a_start_that_cannot_be_ends_as_that_of_etcd(mistake: str, tmp_path: Path) -> None:
+def test_an_invalid_bootstrap_fails_as_in_etcd(mistake: str, tmp_path: Path) -> None:
     client, peer, other = (f"http://127.0.0.1:{port}" for port in free_ports(3))
     words = ["--name", "a", "--listen-client-urls", client, "--advertise-client-urls", client]
     words += ["--listen-peer-urls", peer]

@@ -86,7 +86,7 @@ def write(client: petcd.Client) -> None:
 
 
 @pytest.mark.parametrize("kind", ["lock", "election", "read_and_write"])
-def test_go_and_python_take_turns(
+def test_go_and_python_holders_exclude_each_other(
     kind: str, program: str, endpoint: str, client: petcd.Client
 ) -> None:
     client["log"] = ""
@@ -120,7 +120,7 @@ def test_go_and_python_open_and_close_the_same_barriers(
 
 
 @pytest.mark.parametrize("first", ["go", "python"])
-def test_go_and_python_begin_and_end_together(
+def test_go_and_python_enter_and_leave_a_double_barrier_together(
     first: str, program: str, endpoint: str, client: petcd.Client
 ) -> None:
     barrier = client.double_barrier("step", 2)

@@ -88,7 +88,7 @@ TOLD = {
 """What the proxy says of its member, and of itself."""
 
 
-def test_proxies_of_both_kinds_own_keys_in_turn(start_server: StartServer) -> None:
+def test_etcd_and_petcd_leasing_proxies_transfer_key_ownership(start_server: StartServer) -> None:
     member = start_server("etcd")
     flags = ("--experimental-leasing-prefix", "leasing/")
     with (
@@ -105,5 +105,5 @@ def test_proxies_of_both_kinds_own_keys_in_turn(start_server: StartServer) -> No
                 assert told in page.read()
 
 
-def test_the_same_script_gives_the_same_through_both(start_server: StartServer) -> None:
+def test_a_script_gets_the_same_results_through_both_proxies(start_server: StartServer) -> None:
     assert_same(outputs_of("etcd", start_server), outputs_of("petcd", start_server))

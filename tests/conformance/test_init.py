@@ -118,7 +118,7 @@ def cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Depl
 
 
 @pytest.mark.real_etcd
-def test_certificates_and_authorities_change_under_clients_that_never_notice(
+def test_certificate_and_ca_rotation_does_not_disrupt_clients(
     cluster: Deployment,
 ) -> None:
     folder, late = cluster.folder, cluster.folder.parent / "late"

@@ -59,7 +59,7 @@ def is_excused(body: bytes, answers: tuple[bytes, bytes]) -> bool:
 
 
 @pytest.mark.timeout(1800)
-def test_random_requests_get_equal_answers() -> None:
+def test_random_requests_get_the_same_responses_as_on_etcd() -> None:
     print(f"PETCD_DIFF_SEED={SEED}")
     chance = random.Random(int(SEED))
     recent: deque[str] = deque(maxlen=SHOWN)

@@ -15,7 +15,7 @@ def command(endpoint: str, *words: str, stdin: bytes = b"") -> tuple[int, str]:
     return run(program, *words, stdin=stdin, env={"ETCDCTL_ENDPOINTS": endpoint})[:2]
 
 
-def test_keys_go_to_the_real_etcd_and_back(
+def test_keys_round_trip_through_etcd_with_dump_and_load(
     start_server: StartServer, petcd_server: petcd.Server
 ) -> None:
     real, ours = f"127.0.0.1:{start_server('etcd', '--enable-v2').port}", petcd_server.endpoint

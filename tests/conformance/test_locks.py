@@ -91,7 +91,7 @@ def plain(answer: tuple[int, str, Message | None]) -> object:
     return code, text, message
 
 
-def test_the_same_calls_get_equal_answers(pair: Pair) -> None:
+def test_lock_and_election_calls_get_the_same_responses_as_on_etcd(pair: Pair) -> None:
     for calls in CALLS:
         calls = calls if isinstance(calls, tuple) else (calls,)
         waits: dict[str, list] = {"petcd": [], "etcd": []}
@@ -105,7 +105,7 @@ def test_the_same_calls_get_equal_answers(pair: Pair) -> None:
         assert answers["petcd"] == answers["etcd"], calls
 
 
-def test_observers_hear_the_same(pair: Pair) -> None:
+def test_election_observers_get_the_same_updates_as_on_etcd(pair: Pair) -> None:
     told = {}
     for peer in (pair.petcd, pair.etcd):
 

@@ -77,7 +77,7 @@ def mirror() -> Iterator[Callable[..., None]]:
         yield begin
 
 
-def test_ours_copies_what_the_real_one_copies(start_server: StartServer, mirror) -> None:
+def test_make_mirror_copies_the_same_keys_as_etcdctl(start_server: StartServer, mirror) -> None:
     source, theirs, ours = (KeyClient(start_server(kind)) for kind in ("petcd", "petcd", "etcd"))
     with contextlib.ExitStack() as stack:
         for cluster in (source, theirs, ours):
@@ -108,7 +108,7 @@ def test_ours_copies_what_the_real_one_copies(start_server: StartServer, mirror)
         assert more.items() <= contents[1].items()
 
 
-def test_a_mirror_goes_on_from_a_revision_and_over_a_restart(
+def test_a_mirror_resumes_from_a_revision_and_after_a_restart(
     start_server: StartServer, mirror
 ) -> None:
     servers = [start_server("petcd"), start_server("petcd")]

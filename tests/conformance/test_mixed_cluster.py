@@ -40,7 +40,7 @@ def with_real_etcd() -> None:
         pytest.skip(f"no real etcd to join: {error}")
 
 
-def test_v2_writes_are_refused_while_a_member_of_etcd_is_there() -> None:
+def test_v2_writes_are_rejected_while_the_cluster_has_an_etcd_member() -> None:
     """etcd keeps the keys of v2 apart from those of v3: its members would not have them."""
 
     async def write() -> tuple[int, str]:
@@ -98,7 +98,7 @@ def test_odd_names_of_users_and_roles_are_the_same_everywhere() -> None:
     asyncio.run(add())
 
 
-def test_users_are_not_turned_on_beside_an_etcd_that_checks_less() -> None:
+def test_auth_cannot_be_enabled_while_an_etcd_member_lacks_permission_checks() -> None:
     """3.5.1 does not ask for rights inside nested transactions: its data would come to differ."""
 
     async def turn_on() -> tuple[str, str]:

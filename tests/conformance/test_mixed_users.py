@@ -81,7 +81,7 @@ def world(tmp_path: Path) -> Iterator[World]:
         world.close()
 
 
-def test_petcd_neither_stays_nor_starts_beside_an_old_etcd(world: World) -> None:
+def test_petcd_exits_if_auth_is_enabled_with_an_outdated_etcd_member(world: World) -> None:
     for _ in range(2):
         log = world.late.folder / "log"
         log.write_text("")
@@ -91,7 +91,7 @@ def test_petcd_neither_stays_nor_starts_beside_an_old_etcd(world: World) -> None
     assert ctl(world.members[0], "put a b") == "OK\n"
 
 
-def test_members_that_check_all_rights_have_the_same_data(world: World) -> None:
+def test_members_that_check_all_permissions_have_the_same_data(world: World) -> None:
     world.late.spawn()
     ctl(world.late, f"get a --dial-timeout {WAIT_S}s --command-timeout {WAIT_S}s")  # await startup
     everyone = [*world.members, world.late]

@@ -184,7 +184,7 @@ def wait_for_equal_revisions(cluster: Cluster) -> list[dict[str, Metric]]:
     return [scrape(member) for member in cluster.members]
 
 
-def test_all_that_alerts_and_dashboards_read_is_there_with_its_type(watched) -> None:
+def test_every_metric_that_alerts_and_dashboards_use_has_the_expected_type(watched) -> None:
     for member in watched["petcd"].members:
         found = scrape(member)
         types = {name: found[name].kind for name in WATCHED if name in found}
@@ -192,7 +192,7 @@ def test_all_that_alerts_and_dashboards_read_is_there_with_its_type(watched) -> 
         assert all(found[name].samples for name in WATCHED)
 
 
-def test_what_etcd_tells_of_petcd_tells_of_in_the_same_form(watched) -> None:
+def test_etcd_metrics_are_exported_in_the_same_form(watched) -> None:
     ours, theirs = scrape(watched["petcd"].members[0]), scrape(watched["etcd"].members[0])
     missing = [name for name in theirs if name not in ours]
     assert [name for name in missing if not name.startswith(tuple(LEFT_OUT))] == []
@@ -201,12 +201,12 @@ def test_what_etcd_tells_of_petcd_tells_of_in_the_same_form(watched) -> None:
             assert getattr(ours[name], form) == getattr(theirs[name], form), (name, form)
 
 
-def test_nothing_is_left_out_that_is_there(watched) -> None:
+def test_no_metric_that_is_listed_as_omitted_is_exported(watched) -> None:
     ours = scrape(watched["petcd"].members[0])
     assert [name for name in ours if name.startswith(tuple(LEFT_OUT))] == []
 
 
-def test_equal_traffic_gives_equal_numbers(watched) -> None:
+def test_equal_traffic_gives_equal_metrics(watched) -> None:
     ours = wait_for_equal_revisions(watched["petcd"])
     theirs = wait_for_equal_revisions(watched["etcd"])
     for name in EQUAL:
@@ -223,7 +223,7 @@ def test_equal_traffic_gives_equal_numbers(watched) -> None:
         assert counts[0] == counts[1] == 10, name
 
 
-def test_lost_members_are_seen_by_the_numbers_that_raise_the_alerts(watched) -> None:
+def test_lost_members_show_in_the_metrics_that_alerts_use(watched) -> None:
     """etcdMembersDown, etcdNoLeader and etcdHighNumberOfFailedProposals have their reasons."""
     cluster = watched["petcd"]
     leader = asyncio.run(cluster.leader())

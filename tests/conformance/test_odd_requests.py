@@ -277,7 +277,7 @@ def without_order(answer: object) -> object:
     return answer
 
 
-def test_odd_requests_get_equal_answers(peers: tuple[Peer, Peer]) -> None:
+def test_unusual_requests_get_the_same_responses_as_on_etcd(peers: tuple[Peer, Peer]) -> None:
     steps = [*KEYS, *PUTS, *RANGES, *BOUNDS, *LEASES, *TXNS, *COMPARES, *COMPARED_RANGES, *THE_END]
     different = []
     for step in [*steps, *MEMBERS, *NO_VOTERS, *ALARMS]:
@@ -319,7 +319,7 @@ def remove_learners(peer: Peer) -> None:
     raise AssertionError(f"{peer.kind} keeps its learners")
 
 
-def test_a_keep_alive_stream_answers_each_request_whatever_it_names(
+def test_a_keep_alive_stream_responds_to_each_request_for_any_lease_id(
     peers: tuple[Peer, Peer],
 ) -> None:
     heard = []
@@ -336,7 +336,7 @@ def test_a_keep_alive_stream_answers_each_request_whatever_it_names(
     assert heard[0] == heard[1] and len(heard[0]) == 6
 
 
-def test_a_client_may_compress_what_it_sends(peers: tuple[Peer, Peer]) -> None:
+def test_compressed_requests_are_accepted(peers: tuple[Peer, Peer]) -> None:
     for peer in peers:
         call = peer.channel.unary_unary("/etcdserverpb.KV/Put")
         request = PutRequest(key=b"packed", value=b"again and " * 50_000)

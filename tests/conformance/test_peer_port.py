@@ -88,7 +88,7 @@ INTERNAL = LeaseInternalRequest(LeaseTimeToLiveRequest=LeaseTimeToLiveRequest(ID
         ("GET", "/members/other", b""),
     ],
 )
-def test_a_question_is_answered_as_by_etcd(
+def test_a_peer_request_gets_the_same_response_as_on_etcd(
     servers: Servers, method: str, target: str, body: bytes
 ) -> None:
     ours = asyncio.run(ask(servers.ours, method, target, body))

@@ -239,7 +239,7 @@ def message_kinds(cluster: MixedCluster, peer: int, raw: bytes) -> set[int]:
     return {piece[0] for piece in split(cluster, peer, APPEND, raw)}
 
 
-def test_members_and_versions_are_asked_of_etcd(tmp_path: Path) -> None:
+def test_members_and_versions_are_fetched_from_etcd(tmp_path: Path) -> None:
     async def scenario(cluster: MixedCluster) -> None:
         urls = ["http://127.0.0.1:1", cluster.servers[0].peer_url]
         found = await get_cluster_from_remote_peers(cluster.client, urls)
@@ -258,7 +258,7 @@ STREAM = "/raft/stream/message/"
 Change = dict[bytes, bytes | None]
 
 
-def test_bad_requests_are_refused_as_by_etcd(tmp_path: Path) -> None:
+def test_bad_requests_are_rejected_as_by_etcd(tmp_path: Path) -> None:
     """The same requests to etcd and to the endpoint: equal statuses, texts and headers."""
 
     async def scenario(cluster: MixedCluster) -> None:

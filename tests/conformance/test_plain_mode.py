@@ -80,7 +80,7 @@ SCRIPT: tuple[tuple[str, str, bytes, dict[str, str]], ...] = (
 )
 
 
-def test_one_handler_serves_both(both) -> None:
+def test_plain_mode_gives_the_same_responses_for_petcd_and_etcd(both) -> None:
     for step in SCRIPT:
         petcd, etcd = (ask(step[0], step[1], step[2], **step[3]) for ask in both)
         assert petcd.status == etcd.status, (step[:2], petcd.body, etcd.body)
@@ -88,7 +88,7 @@ def test_one_handler_serves_both(both) -> None:
     assert json.loads(etcd.body)["result"]["TTL"] == "0"
 
 
-def test_a_watch_without_rights_is_refused_alike(both) -> None:
+def test_a_watch_without_permission_is_rejected_on_both_servers(both) -> None:
     for ask in both:
         for path, body in (
             ("user/add", {"name": "root", "password": "r"}),

@@ -100,7 +100,7 @@ def outcome(proxy, who, method, path, body):
 
 @pytest.mark.real_etcd
 @pytest.mark.parametrize("mode", ["", " readonly"])
-def test_both_proxies_answer_alike(proxies, mode):
+def test_both_proxies_return_the_same_responses(proxies, mode):
     ours, theirs = (
         [outcome(proxies[kind + mode], f"{kind[0]}-side{mode[1:]}", *call) for call in CALLS]
         for kind in KINDS
@@ -116,7 +116,7 @@ def test_both_remember_the_members_in_the_same_file(proxies):
 
 
 @pytest.mark.real_etcd
-def test_a_watch_passes_the_moment_it_fires(proxies):
+def test_a_watch_event_is_forwarded_without_delay(proxies):
     proxy = proxies["petcd"]
     _, headers, _ = proxy.ask("PUT", "/v2/keys/w", b"value=1")
     index = int(headers["x-etcd-index"])

@@ -96,7 +96,7 @@ def test_both_proxies_use_the_same_flags_on_both_sides(place: Place) -> None:
         assert place.member.peer_url in (place.folder / kind / "proxy" / "cluster").read_text()
 
 
-def test_a_proxy_says_whom_it_does_not_trust(place: Place) -> None:
+def test_a_proxy_logs_an_untrusted_certificate(place: Place) -> None:
     server = place.clients.sign("server")
     strange = place.files("peer-", place.peers.sign("proxy"), place.clients.ca)
     with place.proxy("petcd", "strange", *strange, *place.files("", server, place.clients.ca)):

@@ -50,14 +50,14 @@ def endpoint(request):
         yield f"127.0.0.1:{peer.server.port}"
 
 
-def test_each_has_its_revision_and_a_bad_one_fails_alone(endpoint):
+def test_each_batched_put_has_its_own_revision_and_an_invalid_put_fails_alone(endpoint):
     check_all_are_written(endpoint)
     for bad, why in (((b"", b"v"), "key is not provided"), ((b"k", b"v" * 990), "too large")):
         *others, refusal = together(endpoint, [*PAIRS[:9], bad])
         assert why in refusal and all(type(other) is int for other in others)
 
 
-def test_one_whose_key_had_a_lease_takes_it_off(endpoint):
+def test_a_batched_put_detaches_the_previous_lease_of_its_key(endpoint):
     with petcd.Client(endpoint) as client, client.lease(60) as lease:
         client.put("k5", "leased", lease=lease)
         assert sorted(together(endpoint, PAIRS[:9])) == list(range(3, 12))
@@ -65,12 +65,12 @@ def test_one_whose_key_had_a_lease_takes_it_off(endpoint):
         assert client["k5"] == "vvvvvv"
 
 
-def test_a_follower_takes_them_too():
+def test_a_follower_accepts_batched_puts():
     with petcd.Server(members=3, election_timeout=1000) as server:
         check_all_are_written(server.endpoints[server.members.index(server.leader()) - 1])
 
 
-def test_what_is_acknowledged_while_leaders_change_is_there_at_its_revision():
+def test_puts_acknowledged_during_leader_changes_are_stored_at_their_revisions():
     async def write(client, numbers, acknowledged, is_over):
         while not is_over.is_set():
             key = f"k{next(numbers)}"
@@ -107,12 +107,12 @@ def check_none_gets_into_the_log(server, pairs, refusal):
         assert client.maintenance.status().raft_index <= before + 1  # an alarm
 
 
-def test_none_passes_the_login():
+def test_batched_puts_require_authentication():
     with petcd.Server(users={"root": "secret"}) as server:
         check_none_gets_into_the_log(server, PAIRS, "user name is empty")
 
 
-def test_none_passes_the_quota():
+def test_batched_puts_respect_the_quota():
     full = "mvcc: database space exceeded"
     with petcd.Server(quota_backend_bytes=5000) as server:
         check_none_gets_into_the_log(server, [(b"k", b"v" * 5000)] * 8, full)

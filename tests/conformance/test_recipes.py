@@ -37,7 +37,7 @@ def fresh_store(endpoint: str) -> None:
 
 @pytest.mark.parametrize("endpoint", ["petcd"], indirect=True)
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_recipes_for_programs_that_await(name: str, endpoint: str) -> None:
+def test_recipes_work_in_the_asyncio_client(name: str, endpoint: str) -> None:
     async def main() -> None:
         async with petcd.AsyncClient(endpoint) as ann, petcd.AsyncClient(endpoint) as bob:
             await getattr(recipes_script, name)(ann, bob)
@@ -47,14 +47,14 @@ def test_recipes_for_programs_that_await(name: str, endpoint: str) -> None:
 
 @pytest.mark.parametrize("endpoint", ["etcd"], indirect=True)
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_recipes_for_programs_that_wait(name: str, endpoint: str) -> None:
+def test_recipes_work_in_the_blocking_client(name: str, endpoint: str) -> None:
     with petcd.Client(endpoint) as ann, petcd.Client(endpoint) as bob:
         BLOCKING[name](ann, bob)
 
 
 @pytest.mark.parametrize("endpoint", ["petcd"], indirect=True)
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_recipes_whose_answers_are_lost(name: str, endpoint: str, monkeypatch) -> None:
+def test_recipes_tolerate_lost_responses(name: str, endpoint: str, monkeypatch) -> None:
     for module in ("context", "writer"):
         monkeypatch.setattr(f"petcd.client.aio.recipes.{module}.PAUSE_S", 0.0)
 
@@ -81,7 +81,7 @@ with petcd.Client(sys.argv[1]) as client:
 
 
 @pytest.mark.parametrize("endpoint", ["petcd"], indirect=True)
-def test_what_child_processes_count_is_not_lost(endpoint: str) -> None:
+def test_counter_increments_of_forked_children_are_not_lost(endpoint: str) -> None:
     subprocess.run([sys.executable, "-c", FORKING, endpoint], check=True, timeout=30)
 
 

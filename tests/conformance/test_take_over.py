@@ -98,7 +98,7 @@ def test_members_that_are_converted_one_after_another_agree(stack: ExitStack) ->
         }
 
 
-def test_what_the_real_restore_made_is_taken_over(stack: ExitStack) -> None:
+def test_a_directory_that_etcd_restored_is_taken_over(stack: ExitStack) -> None:
     source, target = Server("etcd"), Server("etcd")
     stack.callback(target.close)
     stack.callback(source.close)

@@ -44,7 +44,7 @@ def test_etcdctl_writes_and_reads_with_a_certificate(member: Member) -> None:
     assert "is healthy" in member.etcdctl(*pair, "endpoint", "health")
 
 
-def test_etcdctl_without_a_certificate_is_turned_away(member: Member) -> None:
+def test_etcdctl_without_a_certificate_is_rejected(member: Member) -> None:
     assert "DeadlineExceeded" in member.etcdctl("get", "k")
     assert "peer did not return a certificate" in (member.server.folder / "log").read_text()
 
@@ -57,7 +57,7 @@ def test_curl_is_served_in_both_versions_of_http(member: Member, version: str) -
     assert out == '{"health":"true","reason":""}'
 
 
-def test_curl_that_does_not_trust_the_server_says_so_and_the_log_does(member: Member) -> None:
+def test_curl_reports_an_untrusted_certificate_and_a_plaintext_request(member: Member) -> None:
     out = member.run("curl", "-sS", f"https://{member.secure}/health")
     assert "certificate" in out and "curl: (60)" in out
     plain = member.run("curl", "-sS", "--http0.9", f"http://{member.secure}/health")

@@ -92,7 +92,7 @@ def reference(play: Play) -> list[Seen]:
     [("petcd", "etcd"), ("etcd", "petcd"), ("petcd", "petcd")],
     ids=["our-etcdctl-at-etcd", "etcdctl-at-petcd", "our-etcdctl-at-petcd"],
 )
-def test_the_same_flags_give_the_same(
+def test_the_same_tls_flags_give_the_same_results(
     play: Play, reference: list[Seen], ctl: str, kind: str
 ) -> None:
     assert_same(reference, play(ctl, kind))

@@ -147,7 +147,7 @@ def matrices(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Mat
         yield made
 
 
-def test_who_gets_in_and_what_both_sides_say(matrices: dict[str, Matrix]) -> None:
+def test_access_errors_and_log_lines_match_the_tls_matrix(matrices: dict[str, Matrix]) -> None:
     asks = [
         (kind, client, cell)
         for kind, client in (
@@ -170,7 +170,9 @@ def test_who_gets_in_and_what_both_sides_say(matrices: dict[str, Matrix]) -> Non
         assert cell.logged in matrices["petcd"].log(cell.mode), cell
 
 
-def test_changed_files_count_for_the_next_client(matrices: dict[str, Matrix]) -> None:
+def test_changed_certificate_files_apply_to_the_next_connection(
+    matrices: dict[str, Matrix],
+) -> None:
     trusting, known = Cell("server", "trusting"), Cell("mutual", "known")
     for kind, matrix in matrices.items():
         pair, gone = matrix.server, matrix.ours.sign("old", days=(-2, -1))

@@ -47,12 +47,12 @@ def differences(players: list[Player], calls: list[Call]) -> list[Call]:
     return found
 
 
-def test_every_call_is_answered_as_by_etcd(players) -> None:
+def test_every_call_gets_the_same_response_as_on_etcd(players) -> None:
     """Only what somebody wrote over is shown to those who may read it, and to nobody else."""
     assert differences(players, AUTH_SCRIPT) == [VALUE_LEFT_OUT]
 
 
-def test_the_differences_are_those_that_the_page_names(players) -> None:
+def test_the_differences_from_etcd_are_the_documented_ones(players) -> None:
     assert not differences(players, PREPARED)
     for call, petcd, etcd in DIFFERENCES:
         assert [player.ask(call)[0] for player in players] == [petcd, etcd], str(call)

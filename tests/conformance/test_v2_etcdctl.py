@@ -96,7 +96,7 @@ def runs() -> Iterator[dict[tuple[str, str], Run]]:
 @pytest.mark.parametrize(
     "part", ["KEYS", "DIRECTORIES", "WATCHES", "CLUSTER", "FLAGS", "ELSEWHERE"]
 )
-def test_every_line_gives_the_same(runs, part: str) -> None:
+def test_every_command_line_gives_the_same_output(runs, part: str) -> None:
     lines = getattr(script, part)
     played = {}
     for pair, run in runs.items():
@@ -121,7 +121,7 @@ def test_help_names_the_same_command_and_flags(runs, topic: str) -> None:
 
 
 @pytest.mark.parametrize(("ctl", "kind"), [("etcd", "etcd"), *COMBINATIONS])
-def test_a_watch_for_ever_goes_on_until_it_is_interrupted(runs, ctl: str, kind: str) -> None:
+def test_watch_forever_runs_until_it_is_interrupted(runs, ctl: str, kind: str) -> None:
     run = runs[ctl, kind]
     index = run.player.ask(put("/mark", "value=x"))[1]["x-etcd-index"]
     watch = subprocess.Popen(
@@ -165,7 +165,7 @@ def test_access_control_is_managed_alike(runs) -> None:
         assert_same(played["etcd", "etcd"], played[pair])
 
 
-def test_what_etcd_takes_and_petcd_refuses(runs) -> None:
+def test_petcd_rejects_specific_auth_commands_that_etcd_accepts(runs) -> None:
     wanted, ours, refused = (
         runs[pair].play(script.ACCESS_OF_ETCD)
         for pair in (("etcd", "etcd"), ("petcd", "etcd"), ("etcd", "petcd"))

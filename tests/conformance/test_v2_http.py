@@ -42,7 +42,7 @@ def test_unclean_paths_are_redirected_as_by_etcd():
 
 
 @pytest.mark.parametrize("group", SCRIPT)
-def test_every_call_is_answered_as_by_etcd(players, group):
+def test_every_call_gets_the_same_response_as_on_etcd(players, group):
     differences = []
     for call in itertools.filterfalse(is_redirected, SCRIPT[group]):
         petcd, etcd = players["petcd"].play(call), players["etcd"].play(call)
@@ -57,7 +57,7 @@ def test_every_call_is_answered_as_by_etcd(players, group):
     assert not re.findall(rb'"ttl":\d{1,3}\D', left), "it would end in a later test"
 
 
-def test_the_differences_are_those_that_the_page_names(players):
+def test_the_differences_from_etcd_are_the_documented_ones(players):
     for call, petcd, etcd in DIFFERENCES:
         statuses = players["petcd"].ask(call)[0], players["etcd"].ask(call)[0]
         assert statuses == (petcd, etcd), str(call)
@@ -65,7 +65,7 @@ def test_the_differences_are_those_that_the_page_names(players):
     assert players["etcd"].base == 3
 
 
-def test_a_watch_from_the_past_goes_on_with_what_is_new(players):
+def test_a_watch_from_a_past_index_continues_with_new_events(players):
     player = players["petcd"]
     index = int(player.ask(put("/s", "value=1"))[1]["x-etcd-index"])
     player.ask(put("/s", "value=2"))
@@ -91,7 +91,7 @@ def test_headers_of_a_watch_come_before_its_event(players):
         assert body.endswith(b"}\n")
 
 
-def test_a_watch_from_what_is_forgotten_is_refused(players):
+def test_a_watch_from_a_cleared_index_is_rejected(players):
     """etcd forgets after 1000 events, petcd what is compacted."""
     for _ in range(1001):
         players["etcd"].ask(put("/many", "value=x"))

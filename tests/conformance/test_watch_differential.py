@@ -220,7 +220,7 @@ def test_random_watches_over_a_random_history_see_the_same(both: Both) -> None:
     assert sum(map(len, both.watchings[0].events().values())) > 200
 
 
-def test_a_watch_from_the_past_gets_history_and_goes_on_live(both: Both) -> None:
+def test_a_watch_from_a_past_revision_replays_history_and_then_gets_new_events(both: Both) -> None:
     both.write_some(100)
     both.open()
     both.watch(**EVERYTHING, start_revision=1, prev_kv=True)
@@ -255,7 +255,7 @@ ODD_WATCHES: list[dict[str, Any]] = [
 ]
 
 
-def test_odd_watches_get_the_same_words(both: Both) -> None:
+def test_unusual_watch_requests_get_the_same_responses(both: Both) -> None:
     for fields in ODD_WATCHES:
         both.write_some(20)
         both.open()
@@ -289,7 +289,7 @@ def test_a_revision_over_the_size_limit_comes_in_fragments(both: Both) -> None:
             assert any(flags) and not flags[-1], (watching.peer.kind, watch_id, flags)
 
 
-def test_one_transaction_is_one_piece_for_every_watch(both: Both) -> None:
+def test_a_transaction_arrives_in_one_response_on_every_watch(both: Both) -> None:
     both.open()
     both.watch(**EVERYTHING)
     both.watch(key=b"a")

@@ -26,12 +26,12 @@ REFERENCE_ETCDCTL = OLD_DIRECTORY
 
 # Tests that run only with etcd 3.5.1.
 NEEDS_OLD = {
-    "test_access.py::test_nobody_at_petcd": "shows the permission checks that 3.5.1 lacks",
+    "test_access.py::test_petcd_enforces": "shows the permission checks that 3.5.1 lacks",
     "test_article.py": "its expected output was recorded with 3.5.1, and it uses the v2 API",
     "test_bench.py": "the benchmarks select their own etcd, so one run is enough",
-    "test_etcd_joins.py::test_an_old_one": "petcd must remove a member that is too old",
-    "test_mixed_cluster.py::test_users_are_not_turned_on": "needs a member that is too old",
-    "test_mixed_users.py::test_petcd_neither_stays": "needs a member that is too old",
+    "test_etcd_joins.py::test_an_outdated_etcd": "petcd must remove a member that is too old",
+    "test_mixed_cluster.py::test_auth_cannot_be_enabled": "needs a member that is too old",
+    "test_mixed_users.py::test_petcd_exits": "needs a member that is too old",
     "test_proxy.py::test_the_smaller_proxies": "lists the flags that were added after 3.5.1",
     "test_snapshots.py::test_a_file_of_one_restores_into_the_other[etcd]": (
         "compares two snapshots byte for byte, but no two snapshots of a current etcd are equal"
@@ -46,22 +46,22 @@ NO_RESTORE = "3.6 removed `etcdctl snapshot restore`; " + MIGRATION
 NEWER_ETCD_DIFFERS = {
     "test_config_render.py::test_documented_files_are_the_same_from_etcd_and_petcd_and_follow_"
     "their_keys[2]": NO_V2,
-    "test_discovery.py::test_real_members_and_ours": "3.7 removed v2 discovery; " + NO_V2,
+    "test_discovery.py::test_etcd_and_petcd_members": "3.7 removed v2 discovery; " + NO_V2,
     "test_discovery.py::test_three_members_find_each_other_and_the_fourth_becomes_a_proxy"
     "[etcd-v2_token]": NO_V2,
-    "test_etcd_joins.py::test_it_gets_the_keys": NO_V2,
+    "test_etcd_joins.py::test_a_joining_etcd_member": NO_V2,
     "test_etcdctl_states.py::test_a_rolling_restart": "involves no newer etcd",
     "test_etcdctl_states.py::test_check_perf": (
         "compares the wording of two etcdctl programs, which does not depend on the server"
     ),
     "test_etcdctl_v3.py::test_our_etcdctl_at_petcd": "involves no newer etcd",
     "test_etcdctl_v3.py::test_etcdctl_through_a_proxy": NO_V2,
-    "test_founding.py::test_a_start_that_cannot_be_ends_as_that_of_etcd"
+    "test_founding.py::test_an_invalid_bootstrap_fails_as_in_etcd"
     "[it joins and asks for discovery]": "3.7 removed --discovery",
     "test_json_gateway.py": "3.6 changed the gateway's JSON parser; petcd keeps that of 3.5",
-    "test_key_commands.py::test_keys_go_to_the_real_etcd": NO_V2,
+    "test_key_commands.py::test_keys_round_trip_through_etcd": NO_V2,
     "test_mixed_cluster.py": MIGRATION,
-    "test_monitoring.py::test_what_etcd_tells_of": "3.6 and 3.7 added metrics that petcd lacks",
+    "test_monitoring.py::test_etcd_metrics": "3.6 and 3.7 added metrics that petcd lacks",
     "test_proxy.py": NO_V2,
     "test_proxy_tls.py": NO_V2,
     "test_python_clients.py::test_the_client_sees_the_same_on_both[etcd3gw]": (
@@ -69,7 +69,7 @@ NEWER_ETCD_DIFFERS = {
     ),
     "test_python_clients.py::test_the_tests_of_python_etcd": NO_V2,
     "test_snapshots.py": NO_RESTORE,
-    "test_take_over.py::test_what_the_real_restore": NO_RESTORE,
+    "test_take_over.py::test_a_directory_that_etcd_restored": NO_RESTORE,
     "test_take_over.py::test_v2_keys": NO_V2,
     "test_v2_auth.py": NO_V2,
     "test_v2_etcdctl.py": NO_V2,
