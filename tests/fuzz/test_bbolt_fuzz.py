@@ -57,7 +57,7 @@ files = st.one_of(
 
 @settings(max_examples=400, deadline=None)
 @given(files)
-def test_any_file_is_read_or_refused(data: bytes) -> None:
+def test_any_file_is_read_or_rejected(data: bytes) -> None:
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "db")
         path.write_bytes(data)

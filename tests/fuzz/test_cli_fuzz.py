@@ -37,12 +37,12 @@ LINES = st.one_of(
 
 
 @given(st.binary(max_size=40))
-def test_what_is_quoted_reads_back(data: bytes) -> None:
+def test_quoting_round_trips(data: bytes) -> None:
     assert unquote(quote(data)) == data
 
 
 @given(st.text(max_size=20))
-def test_a_literal_is_read_or_refused(text: str) -> None:
+def test_a_literal_is_parsed_or_rejected(text: str) -> None:
     with contextlib.suppress(SyntaxFault):
         unquote(f'"{text}"')
     with contextlib.suppress(SyntaxFault):
@@ -50,24 +50,24 @@ def test_a_literal_is_read_or_refused(text: str) -> None:
 
 
 @given(st.text(max_size=24), st.sampled_from([0, 10, 16]))
-def test_a_number_is_read_or_refused(text: str, base: int) -> None:
+def test_a_number_is_parsed_or_rejected(text: str, base: int) -> None:
     with contextlib.suppress(NumberFault):
         assert -(1 << 63) <= parse_int(text, base) < 1 << 63
 
 
 @given(st.integers(-(1 << 62), 1 << 62))
-def test_a_duration_reads_back(nanoseconds: int) -> None:
+def test_a_duration_round_trips(nanoseconds: int) -> None:
     assert parse_duration(format_duration(nanoseconds)) == nanoseconds
 
 
 @given(st.text(alphabet="0123456789.hmsnuµ+-x", max_size=12))
-def test_a_duration_is_read_or_refused(text: str) -> None:
+def test_a_duration_is_parsed_or_rejected(text: str) -> None:
     with contextlib.suppress(DurationFault):
         parse_duration(text)
 
 
 @given(st.lists(WORDS, max_size=6))
-def test_a_command_line_is_understood_or_refused(words: list[str]) -> None:
+def test_a_command_line_is_parsed_or_rejected(words: list[str]) -> None:
     with contextlib.suppress(UnknownCommand):
         find(ROOT, words)
     with contextlib.suppress(FlagError):
@@ -75,7 +75,7 @@ def test_a_command_line_is_understood_or_refused(words: list[str]) -> None:
 
 
 @given(LINES)
-def test_a_line_of_a_transaction_is_understood_or_refused(line: str) -> None:
+def test_a_line_of_a_transaction_is_parsed_or_rejected(line: str) -> None:
     with contextlib.suppress(CommandError):
         parse_compare(line)
     with contextlib.suppress(CommandError):
@@ -83,7 +83,7 @@ def test_a_line_of_a_transaction_is_understood_or_refused(line: str) -> None:
 
 
 @given(st.lists(WORDS, max_size=6), st.lists(st.text(max_size=3), max_size=2))
-def test_a_watch_is_understood_or_refused(words: list[str], env_keys: list[str]) -> None:
+def test_a_watch_command_is_parsed_or_rejected(words: list[str], env_keys: list[str]) -> None:
     flags = FlagSet(FLAGS)
     with contextlib.suppress(FlagError, CommandError, InvalidWatch):
         flags.parse(words)
@@ -106,7 +106,7 @@ HOSTS = st.one_of(
 
 
 @given(st.lists(st.builds("{}={}".format, st.sampled_from("abc"), HOSTS) | HOSTS, max_size=4))
-def test_members_are_read_or_refused_and_certificates_can_be_for_them(words: list[str]) -> None:
+def test_a_member_is_rejected_or_yields_valid_certificate_names(words: list[str]) -> None:
     with contextlib.suppress(ValueError):
         for member in members_from(words):
             values = settings(member, [member], folder="f", data_dir="d", token="t", state="new")

@@ -35,7 +35,7 @@ def is_urls(found):
 @ROUNDS
 @given(st.binary(max_size=60) | JSON.map(lambda value: json.dumps(value).encode()))
 @example(b"[" * 100_000)
-def test_any_response_is_members_or_refused(body):
+def test_any_member_list_response_is_parsed_or_rejected(body):
     try:
         members = parse_members(body)
     except ValueError:
@@ -46,7 +46,7 @@ def test_any_response_is_members_or_refused(body):
 @ROUNDS
 @given(st.binary(max_size=60) | JSON.map(lambda value: json.dumps(value).encode()))
 @example(b"[" * 100_000)
-def test_any_cluster_file_is_urls_or_refused(tmp_path_factory, body):
+def test_any_cluster_file_is_parsed_or_rejected(tmp_path_factory, body):
     file = ClusterFile(str(tmp_path_factory.getbasetemp() / "fuzz"))
     file.make_directory()
     with open(file.path, "wb") as out:
@@ -59,7 +59,7 @@ def test_any_cluster_file_is_urls_or_refused(tmp_path_factory, body):
 
 @ROUNDS
 @given(st.lists(st.text(max_size=30) | st.just("a=http://a:1"), min_size=1, max_size=4))
-def test_any_entries_are_a_cluster_or_refused(peers):
+def test_any_discovery_entries_form_a_cluster_or_are_rejected(peers):
     entries = [Entry(str(at), text, at) for at, text in enumerate(peers)]
     try:
         assert initial_cluster(entries).count("=") >= len(entries)
@@ -69,7 +69,7 @@ def test_any_entries_are_a_cluster_or_refused(peers):
 
 @ROUNDS
 @given(st.text(max_size=30))
-def test_any_endpoint_is_a_remote_or_refused(text):
+def test_any_endpoint_is_parsed_or_rejected(text):
     try:
         remote = remote_of(text)
     except ValueError:
@@ -108,7 +108,7 @@ def requests_in(data):
     st.lists(HEADERS, max_size=5),
     st.binary(max_size=40),
 )
-def test_what_a_client_asks_is_one_request_at_the_member_or_refused(method, target, headers, body):
+def test_a_client_request_is_forwarded_as_one_request_or_rejected(method, target, headers, body):
     request = HttpRequest(method, target, headers, body, "10.0.0.1:5")
     try:
         data = request_bytes(request, "member:2379")
@@ -130,7 +130,7 @@ def test_what_a_client_asks_is_one_request_at_the_member_or_refused(method, targ
 @pytest.mark.parametrize(
     "smuggled", ["/a HTTP/1.1\r\nhost: h\r\n\r\nGET /admin", "/a\r\nx: y", "/a b"]
 )
-def test_the_law_can_be_broken(smuggled):
+def test_the_check_detects_request_smuggling_in_a_naive_proxy(smuggled):
     """A proxy that only joins the parts would send two requests, or another one."""
     naive = f"GET {smuggled} HTTP/1.1\r\nhost: h\r\n\r\n".encode()
     seen, _ = requests_in(naive)

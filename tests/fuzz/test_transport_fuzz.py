@@ -323,7 +323,7 @@ def _cut(rng: random.Random, data: bytes) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_plain_noise_is_refused_by_every_engine(seed: int) -> None:
+def test_random_bytes_are_rejected_by_every_engine(seed: int) -> None:
     rng = random.Random(seed)
     noise = rng.randbytes(rng.choice([1, 30, 1000, 100_000]))
     for prefix in (b"", f.PREFACE, f.PREFACE + f.settings_frame([])):
@@ -405,7 +405,7 @@ def test_the_http_1_engine_survives_any_lines(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_the_same_bytes_in_any_pieces_mean_the_same(seed: int) -> None:
+def test_parsing_does_not_depend_on_chunk_boundaries(seed: int) -> None:
     def run(pieces: list[bytes]) -> tuple[list[bytes], str, dict[int, int]]:
         seen: list[bytes] = []
         router = Router()

@@ -91,13 +91,13 @@ def try_all(data: bytes) -> None:
 
 @settings(max_examples=400, deadline=None)
 @given(segments)
-def test_any_bytes_are_read_or_refused(data: bytes) -> None:
+def test_any_bytes_are_read_or_rejected(data: bytes) -> None:
     try_all(data)
 
 
 @settings(max_examples=400, deadline=None)
 @given(segments, st.integers(0, 60), st.sampled_from(["", "crc"]))
-def test_any_tail_is_judged(data: bytes, end: int, fault: str) -> None:
+def test_any_tail_is_classified_as_torn_or_corrupt(data: bytes, end: int, fault: str) -> None:
     verdict = corruption_at(data, end, content_end(data), fault)
     assert verdict == "" or fault in verdict
 
