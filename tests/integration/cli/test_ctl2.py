@@ -32,7 +32,7 @@ def one_member(asked: Asked) -> bytes:
 # -- which set ------------------------------------------------------------------------------------
 
 
-def test_names_of_one_set_only_are_known_as_such() -> None:
+def test_commands_unique_to_one_api_version_are_recognized() -> None:
     names_2 = {entry.name for entry in SET_2.entries}
     names_3 = {entry.name for entry in SET_3.entries}
     assert names_2 >= ONLY_IN_SET_2
@@ -40,7 +40,7 @@ def test_names_of_one_set_only_are_known_as_such() -> None:
     assert names_2 - ONLY_IN_SET_2 == names_2 & names_3 == both
 
 
-def test_flags_in_front_that_only_set_2_has_need_no_variable(etcdctl, http: Http) -> None:
+def test_leading_v2_only_flags_select_v2_without_the_variable(etcdctl, http: Http) -> None:
     server = http(one_member)
     ran = etcdctl("-o", "extended", "--peers", server.url, "get", "/a")
     assert any(asked.line.startswith("GET /v2/keys/a") for asked in server.asked), ran
@@ -72,38 +72,38 @@ def test_a_word_that_resembles_a_v2_flag_does_not_select_v2(line: str) -> None:
 
 
 @pytest.mark.parametrize("words", [("ls",), ("-o", "json", "ls"), ("--no-sync", "-C", "x", "ls")])
-def test_a_name_that_only_set_2_has_needs_no_variable(etcdctl, words) -> None:
+def test_a_v2_only_command_selects_v2_without_the_variable(etcdctl, words) -> None:
     ran = etcdctl(*words, "--help")
     assert (ran.code, ran.out[:17]) == (0, "NAME:\n   etcdctl ")
 
 
 @pytest.mark.parametrize("name", [entry.name for entry in SET_3.entries])
-def test_a_command_of_api_3_is_never_taken_for_a_flag_of_api_2(etcdctl, name) -> None:
+def test_a_v3_command_is_never_mistaken_for_a_v2_flag(etcdctl, name) -> None:
     """`endpoint` is a command there and `--endpoint` a flag here."""
     assert "NAME:\n   etcdctl " not in etcdctl(name, "--help").out
     assert "No help topic" not in etcdctl(name, "--help").err
 
 
-def test_the_variable_decides_about_names_of_both(etcdctl) -> None:
+def test_the_variable_selects_the_api_for_shared_command_names(etcdctl) -> None:
     assert "--quorum, -q" in etcdctl("get", "--help", API="2").out
     assert "--consistency" in etcdctl("get", "--help", API="3").out
     assert "--consistency" in etcdctl("get", "--help").out
 
 
-def test_the_variable_excludes_the_other_set(etcdctl) -> None:
+def test_the_variable_excludes_the_other_api(etcdctl) -> None:
     ran = etcdctl("put", "a", "b", API="2")
     assert (ran.code, ran.err) == (3, "No help topic for 'put'\n")
     ran = etcdctl("ls", API="3")
     assert ran.code == 1 and 'unknown command "ls"' in ran.err
 
 
-def test_an_argument_that_looks_like_a_command_of_the_other_set_is_none(etcdctl) -> None:
+def test_an_argument_that_resembles_a_v2_command_does_not_select_v2(etcdctl) -> None:
     ran = etcdctl("get", "set", "--nope")
     assert (ran.code, ran.err.splitlines()[0]) == (1, "Error: unknown flag: --nope")
 
 
 @pytest.mark.parametrize("api", ["2", "3"])
-def test_the_help_tells_of_both_sets(etcdctl, api: str) -> None:
+def test_the_help_mentions_both_apis(etcdctl, api: str) -> None:
     shown = etcdctl("--help", API=api).out
     assert "ETCDCTL_API=2" in shown and "v3 API" in shown and "v2 API" in shown
 
@@ -157,7 +157,7 @@ def test_flags_are_read_as_gos_library_reads_them(words, values, args) -> None:
         (("-r", "--recursive"), "Cannot use two forms of the same flag: r recursive"),
     ],
 )
-def test_a_flag_that_cannot_be_read_is_complained_about(words, complaint: str) -> None:
+def test_an_invalid_flag_is_reported(words, complaint: str) -> None:
     with pytest.raises(FlagError, match=f"^{complaint}$"):
         read(*words)
 
@@ -177,7 +177,7 @@ def test_a_flag_that_cannot_be_read_is_complained_about(words, complaint: str) -
     ],
     ids=str,
 )
-def test_the_first_source_of_endpoints_that_says_something_counts(etcdctl, http, given) -> None:
+def test_the_first_nonempty_source_of_endpoints_is_used(etcdctl, http, given) -> None:
     server = http(one_member)
     variables = {name: text.replace("{good}", server.url) for name, text in given[0].items()}
     words = [word.replace("{good}", server.url) for word in given[1]]
@@ -229,7 +229,7 @@ def test_a_password_is_asked_for(etcdctl, http: Http) -> None:
     assert "Authorization: Basic bWU6c2VjcmV0" in server.asked[0].head
 
 
-def test_tls_files_that_are_not_there_are_told(etcdctl) -> None:
+def test_missing_tls_files_are_reported(etcdctl) -> None:
     ran = etcdctl("--ca-file", "/none", "--no-sync", "--endpoints", "https://127.0.0.1:1", "ls")
     assert (ran.code, ran.err) == (1, "cannot read /none: no such file or directory\n")
 
@@ -237,7 +237,7 @@ def test_tls_files_that_are_not_there_are_told(etcdctl) -> None:
 # -- members, users, roles ------------------------------------------------------------------------
 
 
-def test_an_unhealthy_member_spoils_the_verdict(etcdctl, http: Http) -> None:
+def test_an_unhealthy_member_fails_the_health_check(etcdctl, http: Http) -> None:
     sick = http(lambda asked: answer('{"health":"false"}', "503 Service Unavailable"))
     members = [
         {"id": "1", "name": "a", "clientURLs": [sick.url]},
@@ -320,7 +320,7 @@ ROLE = '{"role":"r","permissions":{"kv":{"read":["/a"],"write":null}}}'
         ("auth disable", "DELETE /v2/auth/enable", "", "", "Authentication Disabled\n"),
     ],
 )
-def test_access_control_is_asked_for_as_etcd_does(
+def test_auth_commands_send_the_same_requests_as_etcdctl(
     etcdctl, http: Http, words: str, line: str, body: str, reply: str, out: str | None
 ) -> None:
     server = http(lambda asked: answer(reply))
@@ -331,13 +331,13 @@ def test_access_control_is_asked_for_as_etcd_does(
     assert out is None or ran.out == out
 
 
-def test_what_access_control_refuses_is_said_in_the_servers_words(etcdctl, http: Http) -> None:
+def test_an_auth_error_shows_the_message_of_the_server(etcdctl, http: Http) -> None:
     server = http(lambda asked: answer('{"message":"auth: no"}', "409 Conflict"))
     ran = etcdctl("--no-sync", "auth", "enable", API="2", ENDPOINTS=server.url)
     assert (ran.code, ran.err) == (1, "auth: no\n")
 
 
-def test_a_server_without_access_control_is_told_by_its_status(etcdctl, http: Http) -> None:
+def test_a_server_without_auth_routes_is_reported_by_status_code(etcdctl, http: Http) -> None:
     server = http(lambda asked: answer("404 page not found", "404 Not Found"))
     ran = etcdctl("--no-sync", "user", "list", API="2", ENDPOINTS=server.url)
     assert (ran.code, ran.err) == (1, "unexpected status code 404\n")

@@ -66,7 +66,7 @@ def event(revision: int, value: bytes = b"") -> Event:
     return Event(type=kind, kv=KeyValue(key=b"name/1", value=value, mod_revision=revision))
 
 
-def test_what_comes_together_with_a_first_leader_is_seen(serve) -> None:
+def test_events_in_the_same_response_as_the_first_leader_are_observed(serve) -> None:
     member = Election(event(2, b"a"), event(3, b"b"), event(4), event(5, b"c"))
     server = serve().unary(methods.RANGE, member.read).stream(methods.WATCH, member.watch).start()
     channel = Channel(endpoints=[server.endpoint])

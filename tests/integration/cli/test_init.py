@@ -100,7 +100,7 @@ def test_the_configuration_is_one_that_a_member_starts_with(made: Path) -> None:
     assert everyone_connects(made)
 
 
-def test_the_banner_of_a_member_with_tls_says_what_its_clients_need(made: Path) -> None:
+def test_the_banner_of_a_tls_member_shows_the_required_client_flags(made: Path) -> None:
     text = banner(load_config(["--config-file", str(made / "members/m1/etcd.yaml")], {}), "member")
     needed = "--cacert CA --cert CERT --key KEY"
     assert f"etcdctl --endpoints https://127.0.0.1:2379 {needed} put hello world" in text
@@ -147,7 +147,7 @@ def test_members_on_other_hosts_get_their_files_by_lines_to_paste(
     assert values["peer-transport-security"]["cert-file"] == "/etc/etcd/m3/peer.pem"
 
 
-def test_what_is_there_is_added_to_and_never_replaced(
+def test_existing_files_are_extended_and_never_replaced(
     made: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = contents(made)
@@ -163,7 +163,7 @@ def test_what_is_there_is_added_to_and_never_replaced(
     assert everyone_connects(made, settings(made / "clients/bob.pem", made / "ca.pem"))
 
 
-def test_a_folder_of_something_else_is_left_alone(
+def test_an_unrelated_directory_is_not_modified(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "mine").write_text("")
@@ -189,7 +189,7 @@ def test_renewing_makes_new_keys_for_the_same_names_and_only_when_it_is_time(mad
     assert certificate(server) != new and everyone_connects(made)
 
 
-def test_authorities_change_in_two_steps_and_whoever_is_late_still_connects(made: Path) -> None:
+def test_ca_rotation_takes_two_steps_and_members_with_old_files_still_connect(made: Path) -> None:
     late = made.parent / "late"
     shutil.copytree(made, late)
     client = settings(late / "clients/root.pem", late / "ca.pem")
@@ -223,7 +223,7 @@ class Killed(BaseException):
 
 
 @pytest.mark.parametrize("step", ["--new-ca", "--end-old-ca", "--renew --all"])
-def test_a_run_that_is_interrupted_anywhere_leaves_what_fits_together(
+def test_a_run_interrupted_at_any_write_leaves_consistent_files(
     made: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:
     if step == "--end-old-ca":
@@ -248,7 +248,7 @@ def test_a_run_that_is_interrupted_anywhere_leaves_what_fits_together(
     assert everyone_connects(made)
 
 
-def test_making_a_folder_is_all_or_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_creating_the_directory_is_atomic(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(path: str, data: bytes) -> None:
         raise OSError(28, "No space left on device", path)
 
@@ -271,9 +271,7 @@ def test_an_empty_folder_is_used_as_it_is(tmp_path: Path) -> None:
     assert tmp_path.stat().st_ino == before and everyone_connects(tmp_path)
 
 
-def test_the_list_says_for_whom_and_until_when(
-    made: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_the_list_shows_subjects_and_expiry(made: Path, capsys: pytest.CaptureFixture[str]) -> None:
     capsys.readouterr()
     assert run([str(made), "--list"], LATER) == 0
     lines = {line.split()[0]: line for line in capsys.readouterr().out.splitlines()}
@@ -308,7 +306,7 @@ def test_the_list_says_for_whom_and_until_when(
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
-def test_a_mistake_is_one_line_and_makes_nothing(
+def test_invalid_arguments_give_a_one_line_error_and_create_nothing(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -322,7 +320,7 @@ def test_a_mistake_is_one_line_and_makes_nothing(
     assert os.listdir(tmp_path) == []
 
 
-def test_an_authority_that_ends_soon_is_reported_and_an_ended_one_replaced(
+def test_an_expiring_ca_is_reported_and_an_expired_ca_is_replaced(
     made: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     years = datetime.timedelta(days=3400), datetime.timedelta(days=3700)
@@ -335,7 +333,7 @@ def test_an_authority_that_ends_soon_is_reported_and_an_ended_one_replaced(
     assert run([str(made), "--renew"], now + years[1]) == 0
 
 
-def test_a_damaged_file_is_named(made: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_corrupt_file_is_named(made: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (made / "ca.key").write_bytes((made / "ca.key").read_bytes()[:100])
     assert run([str(made), "--client=bob"]) == 1
     assert f"{made}/ca.key cannot be used: it contains no private key" in capsys.readouterr().err

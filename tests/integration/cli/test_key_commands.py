@@ -59,7 +59,7 @@ def test_a_tree_has_the_keys_and_the_numbers_of_its_folders(command: Run, client
 
 
 @pytest.mark.parametrize(("words", "later_s"), [([], 60.0), (["--command-timeout=2s"], 2.0)])
-def test_a_cluster_that_has_answered_gets_more_time_unless_the_flag_says_how_much(
+def test_the_timeout_grows_after_the_first_response_unless_the_flag_sets_it(
     petcd_server: petcd.Server, words: list[str], later_s: float
 ) -> None:
     flags = FlagSet(ROOT.flags)
@@ -79,7 +79,7 @@ def test_a_tree_needs_a_separator(command: Run, client) -> None:
         assert (code, out, err) == (128, "", "Error: --separator cannot be empty\n")
 
 
-def test_what_was_dumped_is_loaded(command: Run, client, tmp_path: Path) -> None:
+def test_dump_and_load_round_trip(command: Run, client, tmp_path: Path) -> None:
     lease = client.lease(100, renew=False)
     client.put("a", b"1", lease=lease)
     client.put(b"\xff", b"\x00\xff")
@@ -100,7 +100,7 @@ def test_what_was_dumped_is_loaded(command: Run, client, tmp_path: Path) -> None
     ("existing", "code", "value", "new"),
     [("fail", 1, b"2", False), ("keep", 0, b"2", True), ("replace", 0, b"1", True)],
 )
-def test_what_happens_to_keys_that_are_there_is_chosen(
+def test_a_flag_selects_how_existing_keys_are_handled(
     command: Run, client, existing: str, code: int, value: bytes, new: bool
 ) -> None:
     client.put("a", b"1")
@@ -113,7 +113,7 @@ def test_what_happens_to_keys_that_are_there_is_chosen(
     assert (client.get("a") is not None) == new
 
 
-def test_an_interrupted_load_says_how_to_go_on(
+def test_an_interrupted_load_prints_how_to_resume(
     command: Run, client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for key in "abcdef":
@@ -136,7 +136,7 @@ def test_an_interrupted_load_says_how_to_go_on(
     assert len(content(client)) == 6
 
 
-def test_a_load_that_ends_while_it_only_looks_has_nothing_to_skip(
+def test_a_load_interrupted_before_its_first_write_reports_no_resume_line(
     command: Run, client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for key in "abc":
@@ -156,7 +156,7 @@ def test_a_load_that_ends_while_it_only_looks_has_nothing_to_skip(
     assert sorted(content(client)) == [b"b", b"c"]
 
 
-def test_a_damaged_dump_writes_nothing(command: Run, client) -> None:
+def test_a_corrupt_dump_writes_nothing(command: Run, client) -> None:
     client.put("a", b"1")
     dump = command("dump")[1].encode().replace(b'{"end"', b'{"key":"b"}\n{"end"')
     client.delete("a")
@@ -165,7 +165,7 @@ def test_a_damaged_dump_writes_nothing(command: Run, client) -> None:
     assert "line 3: the value is missing" in err and "nothing was written" in err
 
 
-def test_keys_of_a_lease_that_had_ended_do_not_come_back(command: Run, client) -> None:
+def test_keys_of_an_expired_lease_are_not_loaded(command: Run, client) -> None:
     lines = (
         b'{"dump":1,"api":3,"revision":9,"time":""}\n{"lease":"7","granted":0,"remaining":-1}\n'
         b'{"key":"a","value":"1","lease":"7"}\n{"key":"b","value":"1"}\n{"end":true}\n'
@@ -174,7 +174,7 @@ def test_keys_of_a_lease_that_had_ended_do_not_come_back(command: Run, client) -
     assert list(content(client)) == [b"b"]
 
 
-def test_keys_whose_lease_ends_during_a_load_are_reported(
+def test_keys_whose_lease_expires_during_a_load_are_reported(
     command: Run, client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lines = (
@@ -197,9 +197,7 @@ def test_keys_whose_lease_ends_during_a_load_are_reported(
     assert client.get("a").lease == client.get("b").lease == 7
 
 
-def test_nodes_of_api_2_keep_their_directories_and_times(
-    command: Run, petcd_server: petcd.Server
-) -> None:
+def test_v2_nodes_keep_their_directories_and_ttls(command: Run, petcd_server: petcd.Server) -> None:
     lines = [
         '{"key":"/a","dir":true,"ttl":500}',
         '{"key":"/a/b","value":"1"}',
@@ -221,7 +219,7 @@ def dump_of_nodes(*lines: str) -> bytes:
     ("existing", "code", "value"),
     [("fail", 1, "theirs"), ("keep", 0, "theirs"), ("replace", 0, "1")],
 )
-def test_nodes_that_others_write_during_a_load_are_decided_on_anew(
+def test_nodes_written_concurrently_with_a_load_are_checked_again(
     command: Run, monkeypatch: pytest.MonkeyPatch, existing: str, code: int, value: str
 ) -> None:
     name, read = f"/written-{existing}", load.read_tree

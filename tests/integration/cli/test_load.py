@@ -48,7 +48,7 @@ class Counting:
             call.reply(b"")
 
 
-def test_a_load_of_calls_makes_exactly_so_many(serve) -> None:
+def test_a_load_makes_exactly_the_requested_number_of_calls(serve) -> None:
     handler = Counting()
     outcome = ran(driver(Load(clients=5, calls=500), serve().unary(PATH, handler).start()))
     assert (len(outcome.latencies), handler.calls, outcome.errors) == (500, 500, {})
@@ -104,7 +104,7 @@ def test_without_a_server_nothing_starts() -> None:
         ran(driver(Load(clients=1, calls=1), parse_endpoint("127.0.0.1:1")))
 
 
-def test_progress_is_told(serve) -> None:
+def test_progress_is_reported(serve) -> None:
     seen: list[int] = []
     server = serve().unary(PATH, Counting()).start()
     ran(driver(Load(clients=1, calls=5), server, on_tick=lambda elapsed, done: seen.append(done)))
@@ -160,7 +160,9 @@ def outcome_of(latencies: list[float], total_s: float) -> Outcome:
         ),
     ],
 )
-def test_the_verdict_judges_rate_slowest_and_deviation(latencies, total_s, good, lines) -> None:
+def test_the_verdict_checks_throughput_maximum_latency_and_deviation(
+    latencies, total_s, good, lines
+) -> None:
     assert verdict(outcome_of(latencies, total_s), 100) == (lines, good)
 
 

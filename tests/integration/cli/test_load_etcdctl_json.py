@@ -39,7 +39,7 @@ def content(client: petcd.Client[bytes]) -> dict[bytes, bytes]:
     return {kv.raw_key: kv.value for kv in client.range(prefix="")}
 
 
-def test_what_etcdctl_printed_is_compared_and_loaded(
+def test_etcdctl_json_output_is_compared_and_loaded(
     petcd_server: petcd.Server, client, load, tmp_path: Path
 ) -> None:
     keys = {**LOADED, b"\xff": b"\x00\xfe"}

@@ -15,7 +15,7 @@ from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchRequest, WatchResponse
 
 
-def test_a_quiet_watch_goes_on_over_lost_leaders_and_compactions(serve) -> None:
+def test_an_idle_watch_resumes_across_leader_losses_and_compactions(serve) -> None:
     """Behind what the source has said of its progress."""
     asked: list[int] = []
 
@@ -51,7 +51,7 @@ make_mirror._show_progress(SimpleNamespace(console=Console(*streams)), SimpleNam
 """
 
 
-def test_a_mirror_ends_without_a_word_when_nobody_reads_its_progress() -> None:
+def test_a_mirror_exits_silently_when_its_stdout_is_closed() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     ended = subprocess.run(

@@ -40,7 +40,7 @@ def add(serve, etcdctl, added):
     return lambda *words: etcdctl("member", "add", *words, ENDPOINTS=server.endpoint.text)
 
 
-def test_an_added_member_is_told_how_to_start(add, added) -> None:
+def test_member_add_prints_the_settings_for_the_new_member(add, added) -> None:
     ran = add("m2", "--peer-urls=http://n:2,http://n:1", "--learner")
     assert added.asked == [
         c.MemberAddRequest(peerURLs=["http://n:1", "http://n:2"], isLearner=True)
@@ -55,13 +55,13 @@ def test_an_added_member_is_told_how_to_start(add, added) -> None:
     assert (ran.code, ran.err) == (0, "")
 
 
-def test_json_shows_the_answer_alone(add) -> None:
+def test_json_output_contains_only_the_response(add) -> None:
     ran = add("m2", "--peer-urls=http://n:1", "-w", "json")
     assert json.loads(ran.out)["member"]["ID"] == 0xB2
 
 
 @pytest.mark.parametrize("style", ["table", "fields"])
-def test_formats_that_cannot_show_a_change_say_so_after_it(add, added, style: str) -> None:
+def test_an_unsupported_output_format_fails_after_the_change(add, added, style: str) -> None:
     ran = add("m2", "--peer-urls=http://n:1", "-w", style)
     assert (ran.code, ran.err) == (4, f"Error: {style} not supported as output format\n")
     assert added.asked
@@ -87,7 +87,7 @@ def test_formats_that_cannot_show_a_change_say_so_after_it(add, added, style: st
         ),
     ],
 )
-def test_what_cannot_be_added_is_refused_before_anybody_is_asked(
+def test_invalid_member_add_arguments_are_rejected_before_any_request(
     add, added, words, code, complaint
 ) -> None:
     ran = add(*words)
@@ -132,7 +132,7 @@ def test_a_member_is_changed_by_its_id(
 
 
 @pytest.mark.parametrize("command", ["remove", "update", "promote"])
-def test_a_bad_id_is_refused(etcdctl, command: str) -> None:
+def test_a_bad_id_is_rejected(etcdctl, command: str) -> None:
     assert etcdctl("member", command).err == "Error: member ID is not provided\n"
     ran = etcdctl("member", command, "xyz")
     assert ran.code == 128
@@ -142,7 +142,7 @@ def test_a_bad_id_is_refused(etcdctl, command: str) -> None:
     )
 
 
-def test_the_lead_is_moved_by_the_leader_among_the_endpoints(serve, etcdctl) -> None:
+def test_move_leader_is_sent_to_the_leader_among_the_endpoints(serve, etcdctl) -> None:
     moved = Answering(MoveLeaderRequest, MoveLeaderResponse(header=HEADER))
 
     def server(member_id: int):

@@ -42,7 +42,7 @@ def test_jobs_are_pushed_listed_and_pulled_by_priority(command: Run) -> None:
     assert command(*words) == (1, "", "Error: timed out waiting for a job\n")
 
 
-def test_a_job_is_done_when_its_command_says_so(command: Run, tmp_path) -> None:
+def test_a_job_is_done_when_its_command_succeeds(command: Run, tmp_path) -> None:
     done = tmp_path / "done"
     command("queue", "push", "mails", "to ann")
     code, _, err = command("queue", "pull", "mails", "--", "sh", "-c", "exit 7")
@@ -98,14 +98,14 @@ def test_no_job_is_taken_for_a_command_that_does_not_exist(command: Run, petcd_s
         assert client.range(prefix="mails/jobs/")[0].version == 1
 
 
-def test_a_full_queue_says_how_many_jobs_it_took(command: Run) -> None:
+def test_a_push_to_a_full_queue_reports_how_many_jobs_were_accepted(command: Run) -> None:
     code, _, err = command("queue", "push", "--max-jobs=2", "mails", "a", "b", "c")
     assert code == 1
     assert "the queue is full" in err
     assert err.endswith("; 2 earlier job(s) were pushed\n")
 
 
-def test_messages_come_to_subscribers_from_a_position_on(command: Run) -> None:
+def test_subscribers_receive_messages_from_a_given_position(command: Run) -> None:
     positions = command("topic", "publish", "prices", "apples 3", "apples 4")[1].split()
     _, out, _ = command("topic", "subscribe", "--after=0", "--count=2", "--positions", "prices")
     assert out == f"{positions[0]} apples 3\n{positions[1]} apples 4\n"
@@ -140,17 +140,19 @@ def test_members_of_a_group_share_messages(command: Run) -> None:
         (("topic", "pull", "prices"), "the name of the consumer group is missing"),
     ],
 )
-def test_mistakes_are_told_in_a_line(command: Run, words: tuple[str, ...], complaint: str) -> None:
+def test_invalid_arguments_give_a_one_line_error(
+    command: Run, words: tuple[str, ...], complaint: str
+) -> None:
     assert command(*words) == (128, "", f"Error: {complaint}\n")
 
 
-def test_flags_of_tls_do_not_keep_from_a_plain_cluster(petcd_server: petcd.Server) -> None:
+def test_tls_flags_do_not_prevent_a_plaintext_connection(petcd_server: petcd.Server) -> None:
     env = {"ETCDCTL_ENDPOINTS": petcd_server.endpoint.removeprefix("http://")}
     words = ("--insecure-skip-tls-verify", "queue", "list", "mails")
     assert run(words, env, Console(io.BytesIO(), io.BytesIO(), io.BytesIO())) == 0
 
 
-def test_a_cluster_that_is_not_there_is_reported_in_time() -> None:
+def test_an_unreachable_cluster_is_reported_within_the_timeout() -> None:
     err = io.BytesIO()
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))  # and does not listen

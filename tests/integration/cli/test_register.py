@@ -19,7 +19,7 @@ from petcd.cli.recipes.service_file import read_services
 from petcd.tools.health_checks import command_check, http_check, tcp_check, with_timeout
 
 
-def test_services_are_found_until_the_program_is_ended(
+def test_services_stay_registered_until_the_process_exits(
     petcd_server: petcd.Server, tmp_path: Path
 ) -> None:
     file = tmp_path / "services.yaml"
@@ -53,7 +53,7 @@ def test_services_are_found_until_the_program_is_ended(
         assert client.registry().discover() == []
 
 
-def test_a_port_is_well_while_somebody_listens() -> None:
+def test_a_tcp_check_passes_while_the_port_is_listening() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         check = tcp_check(f"127.0.0.1:{server.getsockname()[1]}")
         assert check()
@@ -64,13 +64,13 @@ def test_a_port_is_well_while_somebody_listens() -> None:
 @pytest.mark.parametrize(
     ("path", "is_healthy"), [("/health", True), ("/health?für=a b", True), ("/no-such-page", False)]
 )
-def test_a_page_is_well_when_its_code_says_so(
+def test_an_http_check_depends_on_the_status_code(
     petcd_server: petcd.Server, path: str, is_healthy: bool
 ) -> None:
     assert http_check(f"{petcd_server.endpoint}{path}")() is is_healthy
 
 
-def test_a_check_has_one_limit_for_all_that_it_does(monkeypatch) -> None:
+def test_a_check_has_one_overall_timeout(monkeypatch) -> None:
     monkeypatch.setattr("petcd.tools.health_checks.TIMEOUT_S", 0.01)
     ended, asked = Event(), []
     check = with_timeout(lambda: asked.append(1) or ended.wait())
@@ -81,7 +81,7 @@ def test_a_check_has_one_limit_for_all_that_it_does(monkeypatch) -> None:
     ended.set()
 
 
-def test_changes_are_told_once() -> None:
+def test_each_health_change_is_reported_once() -> None:
     told: list[str] = []
     answers = iter([True, False, False, True])
     service = parse_service({"name": "web", "address": "a:80", "command": "true"})
@@ -108,14 +108,14 @@ def test_changes_are_told_once() -> None:
         (["--file=/no/such/file"], "/no/such/file: No such file or directory"),
     ],
 )
-def test_mistakes_are_told_in_a_line(words: list[str], complaint: str) -> None:
+def test_invalid_arguments_give_a_one_line_error(words: list[str], complaint: str) -> None:
     out, err = io.BytesIO(), io.BytesIO()
     assert run(["register", *words], {}, Console(io.BytesIO(), out, err)) == 128
     assert err.getvalue().decode().startswith(f"Error: {complaint}")
     assert err.getvalue().count(b"\n") == 1
 
 
-def test_a_service_stands_in_a_file_once(tmp_path: Path) -> None:
+def test_a_duplicate_service_in_a_file_is_rejected(tmp_path: Path) -> None:
     err, file = io.BytesIO(), tmp_path / "services.yaml"
     file.write_text("- {name: web, address: 'a:80'}\n" * 2, encoding="utf-16")  # as PowerShell does
     assert run(["register", f"--file={file}"], {}, Console(io.BytesIO(), io.BytesIO(), err)) == 128

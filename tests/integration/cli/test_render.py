@@ -40,7 +40,7 @@ def test_the_articles_cluster_gets_its_keys():
     }
 
 
-def test_etcd_reads_the_file_and_what_is_a_comment_is_the_default():
+def test_the_environment_file_loads_and_its_comments_show_the_defaults():
     members = parse_members([])
     text = environment_file(members[0], members, "/var/lib/etcd/default.etcd", "etcd-cluster")
     config = load_config([], variables(text))
@@ -74,7 +74,7 @@ def test_the_unit_waits_for_readiness_and_may_do_without_the_environment_file():
         assert line in lines
 
 
-def test_systemd_has_nothing_to_say_against_the_unit(tmp_path):
+def test_systemd_verifies_the_unit_without_warnings(tmp_path):
     (tmp_path / "etcd.service").write_text(unit("/bin/true"))
     command = ["systemd-analyze", "verify", str(tmp_path / "etcd.service")]
     try:
@@ -117,7 +117,7 @@ def test_a_wrong_call_writes_nothing(words, tmp_path, monkeypatch, capsys):
     assert not list(tmp_path.iterdir())
 
 
-def test_a_directory_that_cannot_be_made_is_told(capsys):
+def test_a_directory_that_cannot_be_created_is_reported(capsys):
     assert run_petcd(["render", "/proc/nowhere"]) == 1
     assert "/proc/nowhere" in capsys.readouterr().err
 

@@ -67,5 +67,5 @@ def test_a_supervisor_that_is_gone_is_an_error_of_the_system(tmp_path):
         ({}, 0.0),
     ],
 )
-def test_signs_of_life_come_twice_in_the_time_that_is_allowed(environment, seconds):
+def test_the_watchdog_interval_is_half_of_the_systemd_timeout(environment, seconds):
     assert Notifier(environment).watchdog_s == seconds

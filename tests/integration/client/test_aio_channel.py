@@ -50,7 +50,7 @@ def test_all_calls_share_one_connection(serve) -> None:
     assert len(peers) == 1
 
 
-def test_a_member_that_is_left_goes_on_with_the_calls_it_has(serve) -> None:
+def test_calls_in_flight_complete_on_the_old_member_after_a_failover(serve) -> None:
     """One request fails with "no leader", while those in flight complete on the old member."""
     waiting = []
     first = serve().unary(PUT, lambda call, body: waiting.append(call))
@@ -133,7 +133,7 @@ def test_a_server_that_restarts_under_many_callers_fails_no_read_and_sees_one_lo
     run([server.endpoint], main, credentials=Credentials(user="root", password="secret"))
 
 
-def test_the_first_calls_log_in_once_also_where_no_users_are_wanted(serve) -> None:
+def test_the_first_calls_log_in_once_even_if_auth_is_disabled(serve) -> None:
     logins = []
 
     def log_in(call, body: bytes) -> None:
@@ -148,7 +148,7 @@ def test_the_first_calls_log_in_once_also_where_no_users_are_wanted(serve) -> No
     run([server.endpoint], main, credentials=Credentials(user="root", password=lambda: "secret"))
 
 
-def test_each_caller_waits_for_a_connection_as_long_as_it_likes(dead_endpoint) -> None:
+def test_each_caller_waits_for_a_connection_with_its_own_timeout(dead_endpoint) -> None:
     async def main(channel: Channel) -> None:
         patient = asyncio.create_task(channel.unary(GET, b"", None))
         with pytest.raises(e.DeadlineExceeded) as caught:
@@ -162,7 +162,7 @@ def test_each_caller_waits_for_a_connection_as_long_as_it_likes(dead_endpoint) -
     run([dead_endpoint], main)
 
 
-def test_a_caller_that_comes_when_another_gives_up_gets_a_connection_of_its_own(serve) -> None:
+def test_a_caller_connects_although_an_earlier_caller_aborted_its_attempt(serve) -> None:
     async def main(channel: Channel) -> None:
         early = asyncio.create_task(channel.unary(GET, b"", 10.0))
         await asyncio.sleep(0)  # Let the request start dialing.
@@ -192,7 +192,7 @@ def test_a_caller_that_is_cancelled_leaves_the_others_alone(serve) -> None:
     run([server.endpoint], main)
 
 
-def test_a_closed_channel_says_so(serve) -> None:
+def test_a_closed_channel_raises_client_closed(serve) -> None:
     waiting = []
     server = serve().unary(PUT, lambda call, body: waiting.append(call)).unary(GET, echo).start()
 

@@ -75,7 +75,7 @@ def test_calls_pass_and_end_with_the_connection():
     asyncio.run(main())
 
 
-def test_what_waited_for_the_socket_is_written_in_a_turn_of_its_own():
+def test_pending_output_is_written_in_a_separate_loop_iteration():
     """Within the callback a connection that breaks leaves a traceback of asyncio's."""
 
     async def main():
@@ -92,7 +92,7 @@ def test_what_waited_for_the_socket_is_written_in_a_turn_of_its_own():
     asyncio.run(main())
 
 
-def test_a_quiet_server_that_answers_pings_is_kept():
+def test_an_idle_connection_stays_open_while_pings_are_acknowledged():
     async def main():
         async with server() as address:
             connection = await connect(
@@ -107,7 +107,7 @@ def test_a_quiet_server_that_answers_pings_is_kept():
     asyncio.run(main())
 
 
-def test_a_server_that_hangs_is_found_out_by_its_silence():
+def test_a_hung_server_is_detected_by_the_keepalive_timeout():
     async def main():
         async def hang(reader, writer):
             writer.write(b"\0\0\0\4\0\0\0\0\0")  # SETTINGS, then nothing
@@ -128,7 +128,7 @@ def test_a_server_that_hangs_is_found_out_by_its_silence():
     asyncio.run(main())
 
 
-def test_a_port_that_accepts_and_says_nothing_is_no_connection():
+def test_connecting_to_a_silent_port_times_out():
     async def main():
         async def swallow(reader, writer):
             await reader.read(-1)
@@ -148,6 +148,6 @@ def test_a_port_that_accepts_and_says_nothing_is_no_connection():
     ("text", "error"),
     [("127.0.0.1:1", OSError), ("nonsense", AddressError), ("h:http", AddressError)],
 )
-def test_what_cannot_be_dialled_is_an_error(text, error):
+def test_an_endpoint_that_cannot_be_dialed_raises(text, error):
     with pytest.raises(error):
         asyncio.run(connect(parse_endpoint(text), b"test", 5.0, Dialer()))

@@ -41,26 +41,26 @@ class Caller:
         return spent
 
 
-def test_quick_answers_are_looked_for_but_not_the_first():
+def test_polling_starts_after_the_first_fast_responses():
     spent = Caller().awake_s([QUICK_S] * 100)
     assert not any(spent[:SKIP_MIN])
     assert all(QUICK_S <= each < 1.1 * QUICK_S for each in spent[SKIP_MIN:])
 
 
 @pytest.mark.parametrize("pattern", [[SLOW_S], [QUICK_S, SLOW_S], [QUICK_S] * 4 + [SLOW_S]])
-def test_slow_answers_cost_next_to_nothing(pattern):
+def test_slow_responses_cause_almost_no_polling(pattern):
     spent = Caller().awake_s(pattern * (20_000 // len(pattern)))
     assert max(spent) < 1.1 * POLL_S
     assert sum(spent) / len(spent) < POLL_S / 100
 
 
-def test_a_slow_one_now_and_then_changes_nothing():
+def test_an_occasional_slow_response_does_not_stop_polling():
     caller = Caller()
     caller.awake_s([QUICK_S] * 100)
     assert all(caller.awake_s(([SLOW_S] + [QUICK_S] * 20) * 50))
 
 
-def test_it_looks_again_when_answers_have_become_quick():
+def test_polling_resumes_when_responses_become_fast():
     caller = Caller()
     caller.awake_s([SLOW_S] * 20_000)
     assert all(caller.awake_s([QUICK_S] * 2 * SKIP_MAX)[SKIP_MAX:])
@@ -68,7 +68,7 @@ def test_it_looks_again_when_answers_have_become_quick():
     assert all(caller.awake_s([QUICK_S] * 100)[2 * SKIP_MIN :])  # The backoff has been reset.
 
 
-def test_it_never_looks_beside_other_threads(threads):
+def test_polling_is_disabled_while_other_threads_exist(threads):
     threads.append("another")
     assert not any(Caller().awake_s([QUICK_S] * 100))
 
@@ -83,14 +83,14 @@ def test_it_never_looks_beside_other_threads(threads):
         ("/run/etcd.sock", "", True),
     ],
 )
-def test_only_members_on_this_machine_are_near(peer, own, is_near):
+def test_only_members_on_this_machine_are_local(peer, own, is_near):
     assert (
         should_busy_poll(SimpleNamespace(getpeername=lambda: peer, getsockname=lambda: own))
         == is_near
     )
 
 
-def test_a_socket_that_is_lost_is_not():
+def test_a_disconnected_socket_is_not_local():
     with socket.socket() as sock:
         assert not should_busy_poll(sock)
 

@@ -37,7 +37,7 @@ class Scripted:
 NO_LEADER = (14, "etcdserver: no leader")
 
 
-def test_a_read_is_tried_again_on_the_next_endpoint(serve, open_channel) -> None:
+def test_a_read_is_retried_on_the_next_endpoint(serve, open_channel) -> None:
     first, second = Scripted(NO_LEADER), Scripted()
     channel = open_channel(serve().unary(GET, first).start(), serve().unary(GET, second).start())
     assert channel.unary(GET, b"x", 10.0, repeatable=True) == b"x"
@@ -45,7 +45,7 @@ def test_a_read_is_tried_again_on_the_next_endpoint(serve, open_channel) -> None
     assert channel.errors() == ["rpc error: code = Unavailable desc = etcdserver: no leader"]
 
 
-def test_a_write_is_not_tried_again(serve, open_channel) -> None:
+def test_a_write_is_not_retried(serve, open_channel) -> None:
     put = Scripted(NO_LEADER)
     channel = open_channel(serve().unary(PUT, put).start())
     with pytest.raises(e.Unavailable, match="no leader"):
@@ -62,7 +62,7 @@ def test_a_write_after_the_server_stopped_goes_to_the_next_endpoint(serve, open_
     assert channel.unary(PUT, b"y", 10.0) == b"y" and put.calls == 1
 
 
-def test_a_write_that_a_member_gave_up_on_is_not_sent_again(serve, open_channel) -> None:
+def test_a_write_that_timed_out_on_the_member_is_not_retried(serve, open_channel) -> None:
     """The write may have been applied despite the error."""
     put = Scripted((4, "context deadline exceeded"))
     channel = open_channel(serve().unary(PUT, put).start())
@@ -78,7 +78,7 @@ def test_an_error_knows_where_it_happened(serve, open_channel) -> None:
     assert caught.value.endpoint == server.endpoint.text
 
 
-def test_what_the_request_itself_got_wrong_is_not_tried_again(serve, open_channel) -> None:
+def test_an_invalid_request_is_not_retried(serve, open_channel) -> None:
     get = Scripted((3, "etcdserver: key is not provided"))
     channel = open_channel(serve().unary(GET, get).start())
     with pytest.raises(e.InvalidArgument):
@@ -87,14 +87,14 @@ def test_what_the_request_itself_got_wrong_is_not_tried_again(serve, open_channe
     assert [message for _, message, _ in channel.lines] == ["retrying of unary invoker failed"]
 
 
-def test_a_learner_is_left_for_a_voter(serve, open_channel) -> None:
+def test_a_call_fails_over_from_a_learner_to_a_voter(serve, open_channel) -> None:
     refusing = Scripted((9, e.NOT_SUPPORTED_FOR_LEARNER))
     voter = Scripted()
     channel = open_channel(serve().unary(PUT, refusing).start(), serve().unary(PUT, voter).start())
     assert channel.unary(PUT, b"x", 10.0) == b"x"
 
 
-def test_trying_again_ends_some_time(serve, open_channel, monkeypatch) -> None:
+def test_retries_are_bounded(serve, open_channel, monkeypatch) -> None:
     monkeypatch.setattr("petcd.client.blocking.channel.BACKOFF_S", 0.0)
     get = Scripted(*[NO_LEADER] * (RETRIES_MAX + 1))
     channel = open_channel(serve().unary(GET, get).start())
@@ -103,13 +103,15 @@ def test_trying_again_ends_some_time(serve, open_channel, monkeypatch) -> None:
     assert get.calls == RETRIES_MAX
 
 
-def test_an_endpoint_that_is_dead_is_passed_over(serve, open_channel, dead_endpoint) -> None:
+def test_a_dead_endpoint_is_skipped(serve, open_channel, dead_endpoint) -> None:
     channel = open_channel(dead_endpoint, serve().unary(PUT, Scripted()).start())
     assert channel.unary(PUT, b"x", 10.0) == b"x"
     assert channel.lines == []
 
 
-def test_when_all_are_dead_the_deadline_tells_why(open_channel, dead_endpoint) -> None:
+def test_the_deadline_error_has_the_cause_when_all_endpoints_are_dead(
+    open_channel, dead_endpoint
+) -> None:
     channel = open_channel(dead_endpoint)
     with pytest.raises(e.DeadlineExceeded) as caught:
         channel.unary(PUT, b"", 0.1)
@@ -136,7 +138,7 @@ def test_a_deadline_during_a_resend_keeps_the_reason_for_the_resend(serve, open_
     assert caught.value.unprocessed == (len(calls) == 1)
 
 
-def test_a_member_that_hangs_is_passed_over(serve, open_channel) -> None:
+def test_a_hung_member_is_skipped(serve, open_channel) -> None:
     """The member's kernel still accepts connections."""
     with socket.create_server(("127.0.0.1", 0)) as hanging:
         hung = parse_endpoint(f"127.0.0.1:{hanging.getsockname()[1]}")
@@ -144,13 +146,15 @@ def test_a_member_that_hangs_is_passed_over(serve, open_channel) -> None:
         assert channel.unary(PUT, b"x", 10.0) == b"x"
 
 
-def test_a_write_that_no_server_has_seen_is_known_as_such(open_channel, dead_endpoint) -> None:
+def test_an_unsent_write_is_marked_unprocessed(open_channel, dead_endpoint) -> None:
     with pytest.raises(e.DeadlineExceeded) as caught:
         open_channel(dead_endpoint).unary(PUT, b"x", 0.01)
     assert caught.value.unprocessed
 
 
-def test_a_write_that_wants_a_leader_goes_where_there_is_one(serve, open_channel) -> None:
+def test_a_write_that_requires_a_leader_fails_over_to_a_member_with_one(
+    serve, open_channel
+) -> None:
     """A member without a leader rejects the write before processing it."""
     first, second = Scripted(NO_LEADER), Scripted()
     channel = open_channel(serve().unary(PUT, first).start(), serve().unary(PUT, second).start())
@@ -158,9 +162,7 @@ def test_a_write_that_wants_a_leader_goes_where_there_is_one(serve, open_channel
     assert (first.calls, second.calls) == (1, 1)
 
 
-def test_a_member_that_does_not_answer_is_left_for_the_next(
-    serve, open_channel, monkeypatch
-) -> None:
+def test_the_next_call_avoids_an_unresponsive_member(serve, open_channel, monkeypatch) -> None:
     monkeypatch.setattr("petcd.client.blocking.channel.UNRESPONSIVE_S", 0.0)
     silent = serve().unary(PUT, lambda call, body: None).start()
     channel = open_channel(silent, serve().unary(PUT, Scripted()).start())
@@ -170,7 +172,7 @@ def test_a_member_that_does_not_answer_is_left_for_the_next(
     assert channel.unary(PUT, b"x", 10.0) == b"x"
 
 
-def test_members_that_are_learnt_take_over(serve, open_channel) -> None:
+def test_discovered_members_replace_the_initial_endpoints(serve, open_channel) -> None:
     first, second = (serve().unary(PUT, Scripted()).start() for _ in range(2))
     channel = open_channel(first)
     channel.add_endpoints([f"http://{second.endpoint.text}", first.endpoint.text, "https://x:1"])
@@ -195,7 +197,9 @@ def test_a_call_after_the_connection_broke_goes_to_the_next_endpoint(serve, open
     assert channel.unary(PUT, b"2", 10.0) == b"2"
 
 
-def test_a_call_under_way_when_the_connection_breaks_may_have_happened(serve, open_channel) -> None:
+def test_a_call_in_flight_on_a_broken_connection_has_an_unknown_outcome(
+    serve, open_channel
+) -> None:
     server = serve()
     server.unary(PUT, lambda call, body: None)
     server.unary(GET, lambda call, body: call.reply(body))
@@ -237,7 +241,7 @@ def test_a_token_is_fetched_once_and_sent_with_every_call(serve, open_channel) -
     assert [(one.name, one.password) for one in seen] == [("root", "secret")]
 
 
-def test_logging_in_is_part_of_the_time_that_a_call_has(serve, open_channel) -> None:
+def test_login_time_counts_against_the_call_deadline(serve, open_channel) -> None:
     passed, deadlines = [0.0], []
 
     def authenticate(call, body: bytes) -> None:
@@ -256,7 +260,7 @@ def test_logging_in_is_part_of_the_time_that_a_call_has(serve, open_channel) -> 
     assert deadlines[1] < deadlines[0]
 
 
-def test_a_stale_token_is_replaced_and_the_call_tried_again(serve, open_channel) -> None:
+def test_a_stale_token_is_replaced_and_the_call_retried(serve, open_channel) -> None:
     handler, _ = authenticating(b"T1", b"T2")
     put = Scripted((16, e.INVALID_AUTH_TOKEN))
     server = serve().unary(methods.AUTHENTICATE, handler).unary(PUT, put).start()
@@ -331,7 +335,7 @@ def test_while_authentication_is_off_no_token_is_needed(serve, open_channel) -> 
     assert b"token" not in put.metadata[0]
 
 
-def test_a_call_goes_on_without_a_token_once_users_are_turned_off(serve, open_channel) -> None:
+def test_a_call_is_retried_without_a_token_after_auth_is_disabled(serve, open_channel) -> None:
     handler, _ = authenticating(b"T1", (9, e.AUTH_NOT_ENABLED))
     put = Scripted((16, e.INVALID_AUTH_TOKEN))
     server = serve().unary(methods.AUTHENTICATE, handler).unary(PUT, put).start()
@@ -340,7 +344,7 @@ def test_a_call_goes_on_without_a_token_once_users_are_turned_off(serve, open_ch
     assert [item.get(b"token") for item in put.metadata] == [b"T1", None]
 
 
-def test_a_wrong_password_is_told(serve, open_channel) -> None:
+def test_a_wrong_password_is_reported(serve, open_channel) -> None:
     handler, _ = authenticating(
         (3, "etcdserver: authentication failed, invalid user ID or password")
     )
@@ -350,7 +354,7 @@ def test_a_wrong_password_is_told(serve, open_channel) -> None:
         channel.log_in()
 
 
-def test_whoever_notices_the_deadline_first_it_is_told_the_same(serve, open_channel) -> None:
+def test_client_and_server_deadlines_raise_the_same_error(serve, open_channel) -> None:
     """The server's deadline may expire slightly before the client's."""
     late = Scripted()
     channel = open_channel(serve().unary(GET, late).start())
@@ -363,7 +367,7 @@ def test_whoever_notices_the_deadline_first_it_is_told_the_same(serve, open_chan
     assert str(caught.value) == "context deadline exceeded"
 
 
-def test_a_server_that_first_leaves_and_then_is_silent_is_said_to_have_left(open_channel) -> None:
+def test_a_deadline_after_a_disconnect_reports_the_disconnect(open_channel) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor(1) as pool:
 
         def leave_once() -> socket.socket:

@@ -129,7 +129,7 @@ def breaking(server):
     ],
     ids=["put", "create", "transaction"],
 )
-def test_a_write_without_an_answer_may_have_happened(serve, write) -> None:
+def test_a_write_without_a_response_raises_outcome_unknown(serve, write) -> None:
     server = breaking(serve())
     with petcd.Client(server.endpoint.text) as client:
         with pytest.raises(errors.OutcomeUnknown, match="read before you retry") as caught:
@@ -138,7 +138,7 @@ def test_a_write_without_an_answer_may_have_happened(serve, write) -> None:
         assert caught.value.endpoint == server.endpoint.text
 
 
-def test_a_write_that_nobody_took_certainly_did_not_happen(dead_endpoint) -> None:
+def test_an_undelivered_write_raises_deadline_exceeded(dead_endpoint) -> None:
     client = petcd.Client(dead_endpoint.text, timeout=0.3)
     with client, pytest.raises(errors.DeadlineExceeded) as caught:
         client.put("a", "1")
@@ -153,21 +153,21 @@ def test_a_server_that_is_silent_holds_a_call_up_until_its_deadline(serve) -> No
             client.put("a", "1", timeout=0.05)
 
 
-def test_a_write_that_was_taken_and_never_answered_may_have_happened(serve) -> None:
+def test_a_delivered_write_that_times_out_raises_outcome_unknown(serve) -> None:
     server = serve().unary(methods.PUT, lambda call, body: None).start()
     client = petcd.Client(server.endpoint.text, timeout=0.3)
     with client, pytest.raises(errors.OutcomeUnknown, match="timed out"):
         client.put("a", "1")
 
 
-def test_an_answer_that_is_none_is_an_error_of_the_member(serve) -> None:
+def test_a_malformed_response_raises_an_internal_error(serve) -> None:
     server = serve().unary(methods.RANGE, lambda call, body: call.reply(b"\xff")).start()
     client = petcd.Client(server.endpoint.text)
     with client, pytest.raises(errors.Internal, match="malformed response"):
         client.get("a")
 
 
-def test_a_closed_client_says_so(serve) -> None:
+def test_a_closed_client_raises_client_closed(serve) -> None:
     server = serve()
     a_store(server)
     client = petcd.Client(server.endpoint.text, timeout=math.inf)
@@ -188,23 +188,23 @@ def test_a_closed_client_says_so(serve) -> None:
         ("", "use HOST:PORT"),
     ],
 )
-def test_endpoints_that_cannot_work_are_refused_at_once(endpoints, why: str) -> None:
+def test_invalid_endpoints_are_rejected_by_the_constructor(endpoints, why: str) -> None:
     with pytest.raises(errors.InvalidArgument, match=why):
         petcd.Client(endpoints)
 
 
-def test_endpoints_are_given_as_is_convenient() -> None:
+def test_endpoints_are_accepted_in_several_forms() -> None:
     for given in ("a:1,b:2", "a:1, b:2", ["a:1", "b:2"], ("a:1", "b:2")):
         assert petcd.Client(given).endpoints == ["a:1", "b:2"]
     assert petcd.AsyncClient().endpoints == ["localhost:2379"]
 
 
-def test_a_password_for_nobody_is_refused() -> None:
+def test_a_password_without_a_user_is_rejected() -> None:
     with pytest.raises(petcd.errors.InvalidArgument, match="without a user"):
         petcd.Client(password="secret")
 
 
-def test_a_password_that_cannot_be_had_now_is_asked_for_again(serve, tmp_path) -> None:
+def test_a_password_function_that_fails_is_called_again(serve, tmp_path) -> None:
     """The failure must be a ClientError, because lease renewal survives no other exception."""
     file = tmp_path / "password"
     token = AuthenticateResponse(token="T").encode()
@@ -221,14 +221,14 @@ def test_a_password_that_cannot_be_had_now_is_asked_for_again(serve, tmp_path) -
         assert kept == {b"a": b"1"}
 
 
-def test_files_for_tls_that_are_not_there_are_named(tmp_path) -> None:
+def test_missing_tls_files_are_named_in_the_error(tmp_path) -> None:
     tls = petcd.Tls(ca=tmp_path / "ca.pem")
     with pytest.raises(errors.InvalidArgument, match=r"ca\.pem"):
         petcd.Client("a:1", tls=tls)
     assert "ca.pem" in repr(tls) and pickle.loads(pickle.dumps(tls)).ca == tls.ca
 
 
-def test_a_write_that_comes_too_late_to_be_sent_certainly_did_not_happen(serve) -> None:
+def test_a_write_that_times_out_before_it_is_sent_is_not_applied(serve) -> None:
     server = serve()
     kept = a_store(server)
     with petcd.Client(server.endpoint.text) as client:
@@ -238,7 +238,7 @@ def test_a_write_that_comes_too_late_to_be_sent_certainly_did_not_happen(serve) 
         assert client["a"] == "1" and kept == {b"a": b"1"}
 
 
-def test_a_login_is_repeated_through_an_election_and_a_write_behind_it_is_not_sent(serve) -> None:
+def test_a_login_is_retried_during_an_election_and_the_waiting_write_is_not_sent(serve) -> None:
     server = serve()
     refusals = [1] * 1000
 
@@ -277,20 +277,20 @@ class LateMember(VirtualIo):
         return RangeResponse(header=HEADER).encode()
 
 
-def test_a_call_without_an_end_also_waits_for_ever_to_log_in(monkeypatch) -> None:
+def test_a_call_without_a_timeout_waits_indefinitely_for_its_login(monkeypatch) -> None:
     io = LateMember()
     monkeypatch.setattr("petcd.client.aio.client.Io", lambda **settings: io)
     client = petcd.AsyncClient("a:1", user="ann", password="secret", timeout=math.inf)
     assert io.run(client.get("a")) is None and io.now() >= 10
 
 
-def test_what_the_client_finds_wrong_itself_reads_like_a_sentence(serve) -> None:
+def test_a_client_side_validation_error_explains_the_fix(serve) -> None:
     with petcd.Client(serve().endpoint.text) as client, pytest.raises(errors.InvalidArgument) as no:
         client.get("")
     assert str(no.value) == "a key cannot be empty; use prefix='' to select all keys"
 
 
-def test_the_name_of_a_codec_is_refused_before_it_spoils_values(serve) -> None:
+def test_a_codec_given_as_a_string_is_rejected(serve) -> None:
     with pytest.raises(TypeError, match=r"codec='json': use petcd\.TEXT"):
         petcd.Client(serve().endpoint.text, codec="json")
 
@@ -312,7 +312,9 @@ def test_closing_ends_a_call_that_waits_for_a_server_to_speak() -> None:
         (3, "etcdserver: authentication failed, invalid user ID or password", True),
     ],
 )
-def test_an_etcd_without_auth_status_tells_whether_users_are_on(serve, code, text, are_on) -> None:
+def test_auth_state_is_detected_on_an_etcd_without_the_auth_status_rpc(
+    serve, code, text, are_on
+) -> None:
     server = serve().unary(methods.AUTHENTICATE, lambda call, body: call.fail(code, text)).start()
     with petcd.Client(server.endpoint.text) as client:
         assert client.users.enabled() is are_on

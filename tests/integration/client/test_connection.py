@@ -44,7 +44,7 @@ def _echo_stream(call) -> None:
     call.on_half_close = call.finish
 
 
-def test_a_unary_call_brings_its_answer(connect) -> None:
+def test_a_unary_call_returns_its_response(connect) -> None:
     connection = connect()
     assert connection.unary(ECHO, b"one", 5.0) == b"one"
     assert connection.unary(ECHO, b"two", None, ((b"x", b"meta "),)) == b"meta two"
@@ -67,7 +67,7 @@ def test_an_unknown_method_is_unimplemented(connect) -> None:
         connect().unary(b"/t.T/Nope", b"")
 
 
-def test_a_deadline_ends_the_wait_and_the_connection_goes_on(connect) -> None:
+def test_the_connection_stays_usable_after_a_deadline(connect) -> None:
     connection = connect()
     with pytest.raises(e.DeadlineExceeded) as caught:
         connection.unary(SILENT, b"", 0.0)
@@ -75,7 +75,7 @@ def test_a_deadline_ends_the_wait_and_the_connection_goes_on(connect) -> None:
     assert connection.unary(ECHO, b"still there", 5.0) == b"still there"
 
 
-def test_an_answer_that_is_long_in_coming_is_polled_for(connect, monkeypatch) -> None:
+def test_a_slow_response_is_awaited_with_poll(connect, monkeypatch) -> None:
     """`recv` itself waits first; it gives up after a moment, and other waits have their turn."""
     monkeypatch.setattr("petcd.client.blocking.connection.RECEIVE_S", 0.001)
     connection = connect()
@@ -93,7 +93,7 @@ def test_a_stream_carries_messages_both_ways_until_its_end(connect) -> None:
     assert [stream.receive(5.0), stream.receive(5.0)] == [b"c", None]
 
 
-def test_a_stream_that_fails_says_so_after_its_messages(connect) -> None:
+def test_a_failed_stream_raises_after_its_messages(connect) -> None:
     stream = connect().stream(STREAM)
     stream.send(b"a")
     stream.send(b"fail")
@@ -111,7 +111,7 @@ def test_waiting_too_long_for_a_message_leaves_the_stream_open(connect) -> None:
     assert stream.receive(5.0) == b"a"
 
 
-def test_calls_go_on_while_a_stream_is_open(connect) -> None:
+def test_calls_work_while_a_stream_is_open(connect) -> None:
     connection = connect()
     stream = connection.stream(STREAM)
     stream.send(b"a")
@@ -132,7 +132,7 @@ def test_a_broken_connection_ends_its_calls_unavailable(connect) -> None:
         connection.unary(ECHO, b"", 5.0)
 
 
-def test_another_descriptor_can_be_waited_for_beside(connect) -> None:
+def test_polling_can_wait_for_an_additional_descriptor(connect) -> None:
     connection = connect()
     connection.unary(ECHO, b"", 5.0)
     ours, theirs = socket.socketpair()
@@ -151,7 +151,7 @@ class Clock:
         return self.now
 
 
-def test_a_silent_connection_is_pinged_and_then_given_up() -> None:
+def test_a_silent_connection_is_pinged_and_then_closed() -> None:
     clock = Clock()
     ours, theirs = socket.socketpair()
     with theirs:

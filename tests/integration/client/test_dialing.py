@@ -43,7 +43,7 @@ def test_the_first_that_listens_is_taken(listening: str) -> None:
         assert sock.getpeername()[1] == int(listening.rpartition(":")[2])
 
 
-def test_one_that_refuses_is_passed_over(listening: str) -> None:
+def test_an_endpoint_with_connection_refused_is_skipped(listening: str) -> None:
     endpoint, sock = connect("127.0.0.1:1", "bad", listening)
     sock.close()
     assert endpoint.text == listening
@@ -74,13 +74,13 @@ def test_a_unix_socket_is_connected(tmp_path) -> None:
         ("unix:/nonexistent", "dial unix /nonexistent: connect: no such file or directory"),
     ],
 )
-def test_when_none_answers_the_reason_is_told_as_go_tells_it(text: str, complaint: str) -> None:
+def test_dial_errors_have_the_same_text_as_in_go(text: str, complaint: str) -> None:
     with pytest.raises(DialError) as caught:
         connect(text)
     assert str(caught.value) == complaint
 
 
-def test_time_up_is_told_from_failure() -> None:
+def test_a_dial_timeout_is_distinct_from_a_dial_failure() -> None:
     with pytest.raises(DialTimeout) as caught:
         connect("127.0.0.1:1", until=0.0)
     assert str(caught.value) == ""
@@ -128,7 +128,7 @@ def test_an_address_that_swallows_packets_does_not_hold_up_the_next(listening: s
             assert sock.getpeername() == ("127.0.0.1", port)
 
 
-def test_a_name_without_an_answer_does_not_hold_up_the_next_endpoint(listening, names) -> None:
+def test_a_hung_dns_lookup_does_not_delay_the_next_endpoint(listening, names) -> None:
     names["dead.example"] = []
     endpoints = [parse_endpoint(text) for text in ("dead.example:1", listening)]
     endpoint, sock = connect_any(endpoints, time.monotonic() + 20, time.monotonic)
@@ -136,13 +136,13 @@ def test_a_name_without_an_answer_does_not_hold_up_the_next_endpoint(listening, 
     assert endpoint.text == listening
 
 
-def test_a_name_without_an_answer_does_not_outlast_the_time(names) -> None:
+def test_a_hung_dns_lookup_respects_the_timeout(names) -> None:
     names["dead.example"] = []
     with pytest.raises(DialTimeout):
         connect("dead.example:1", until=0.5, step=0.1)
 
 
-def test_of_several_addresses_the_first_failure_is_told(monkeypatch) -> None:
+def test_the_first_failure_among_several_addresses_is_reported(monkeypatch) -> None:
     def two(host, port, **wanted):
         family, kind = socket.AF_INET, socket.SOCK_STREAM
         return [(family, kind, 6, "", (name, 1)) for name in ("127.0.0.2", "127.0.0.1")]

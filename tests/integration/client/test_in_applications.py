@@ -273,7 +273,7 @@ def test_the_blocking_client_works_without_poll(monkeypatch) -> None:
             assert len(watch.next(20).value) == 1_000_000
 
 
-def test_an_overloaded_member_is_told_apart_from_a_full_one() -> None:
+def test_an_overloaded_member_is_distinguished_from_a_full_one() -> None:
     overloaded = e.error_of(8, "petcd: the memory budget is exhausted; retry later")
     assert isinstance(overloaded, e.Overloaded) and overloaded.unprocessed
     assert not e.is_transient(e.error_of(8, "etcdserver: mvcc: database space exceeded"))

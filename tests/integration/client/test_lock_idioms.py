@@ -47,7 +47,7 @@ KINDS = ["Lock", "RLock", "BoundedSemaphore"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_calls_that_give_up_return_false(new, kind, threads):
+def test_an_unsuccessful_acquire_returns_false(new, kind, threads):
     lock = new[kind]()
     with lock:
         for call in (

@@ -12,12 +12,12 @@ from petcd.client.requests.call import Call
 
 
 @pytest.mark.parametrize("limits", [{"attempts": 0}, {"max_jobs": 0}, {"max_age": 0}])
-def test_a_queue_refuses_limits_that_let_nothing_through(limits: dict[str, int]) -> None:
+def test_a_queue_rejects_limits_below_one(limits: dict[str, int]) -> None:
     with petcd.Client() as client, pytest.raises(errors.InvalidArgument, match="at least 1"):
         client.queue("q", **limits)
 
 
-def test_a_topic_refuses_to_keep_nothing() -> None:
+def test_a_topic_rejects_a_message_limit_of_zero() -> None:
     with petcd.Client() as client, pytest.raises(errors.InvalidArgument, match="max_messages=0"):
         client.topic("news", max_messages=0)
 
@@ -55,7 +55,7 @@ def test_a_claim_that_cannot_be_taken_back_is_renewed_no_more(petcd_server: petc
     asyncio.run(main())
 
 
-def test_a_refused_pull_keeps_the_jobs_that_others_have(petcd_server: petcd.Server) -> None:
+def test_a_rejected_pull_keeps_renewing_other_claimed_jobs(petcd_server: petcd.Server) -> None:
     async def refuse(call: Call, send: Send) -> object:
         if not call.what.startswith("transaction"):
             return await send()
@@ -77,7 +77,7 @@ def test_a_refused_pull_keeps_the_jobs_that_others_have(petcd_server: petcd.Serv
     asyncio.run(main())
 
 
-def test_a_push_that_may_have_happened_is_not_reported_as_refused(
+def test_a_push_with_an_unknown_outcome_is_not_reported_as_rejected(
     petcd_server: petcd.Server,
 ) -> None:
     async def main() -> None:
@@ -124,7 +124,7 @@ def test_a_job_in_front_of_others_that_are_taken_is_not_overlooked(
     asyncio.run(main())
 
 
-def test_a_job_is_given_back_only_while_it_is_not_lost(petcd_server: petcd.Server) -> None:
+def test_a_job_is_requeued_only_while_it_is_not_lost(petcd_server: petcd.Server) -> None:
     async def main() -> None:
         async with WatchedClient(petcd_server) as ann:
             queue = ann.queue("q")
@@ -187,7 +187,7 @@ def test_a_job_that_was_reported_as_lost_is_not_ended_by_a_late_request(
     asyncio.run(main())
 
 
-def test_what_a_program_pushes_shares_a_lease_for_its_age(petcd_server: petcd.Server) -> None:
+def test_jobs_of_one_client_share_a_lease_that_tracks_their_age(petcd_server: petcd.Server) -> None:
     with petcd.Client(petcd_server.endpoint) as client:
         for name in ("a", "b"):
             with client.queue(name) as queue:
@@ -195,7 +195,7 @@ def test_what_a_program_pushes_shares_a_lease_for_its_age(petcd_server: petcd.Se
         assert len({pair.lease for pair in client.range(prefix="")}) == 1
 
 
-def test_who_is_no_longer_patient_at_a_double_barrier_keeps_nobody(
+def test_a_timed_out_participant_does_not_block_a_double_barrier(
     petcd_server: petcd.Server,
 ) -> None:
     async def main() -> None:
@@ -226,7 +226,9 @@ def test_a_double_barrier_that_was_ready_for_a_moment_lets_all_in(
     asyncio.run(main())
 
 
-def test_who_opens_a_double_barrier_is_inside(petcd_server: petcd.Server) -> None:
+def test_the_participant_that_opens_a_double_barrier_has_entered_it(
+    petcd_server: petcd.Server,
+) -> None:
     async def main() -> None:
         async with WatchedClient(petcd_server) as ann:
 

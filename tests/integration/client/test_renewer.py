@@ -9,7 +9,7 @@ from petcd.client.renewal_session import RenewalSession
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 
-def test_a_renewal_is_due_at_once_and_then_after_a_third_of_the_time() -> None:
+def test_a_renewal_is_due_immediately_and_then_after_a_third_of_the_ttl() -> None:
     """Counting from the send time means the client never sees the expiry later than the server."""
     session = RenewalSession(lease_id=7, now=100.0, ttl_s=3.0)
     assert (session.due, session.deadline) == (100.0, 103.0)
@@ -42,7 +42,7 @@ def lease_server(*ttls: int | tuple[int, str]):
     return handler
 
 
-def test_one_renewal_brings_one_answer(serve, open_channel) -> None:
+def test_a_single_renewal_returns_its_response(serve, open_channel) -> None:
     server = serve().stream(methods.LEASE_KEEP_ALIVE, lease_server(30)).start()
     assert renew_once(open_channel(server), 7) == LeaseKeepAliveResponse(ID=7, TTL=30)
 
@@ -52,13 +52,13 @@ def test_one_renewal_survives_a_broken_stream(serve, open_channel) -> None:
     assert renew_once(open_channel(server), 7).TTL == 30
 
 
-def test_one_renewal_of_a_lease_that_is_gone_says_so(serve, open_channel) -> None:
+def test_a_single_renewal_of_a_missing_lease_raises_not_found(serve, open_channel) -> None:
     server = serve().stream(methods.LEASE_KEEP_ALIVE, lease_server(0)).start()
     with pytest.raises(e.NotFound, match="requested lease not found"):
         renew_once(open_channel(server), 7)
 
 
-def test_a_refused_renewal_is_raised(serve, open_channel) -> None:
+def test_a_rejected_renewal_raises(serve, open_channel) -> None:
     server = serve().stream(methods.LEASE_KEEP_ALIVE, lease_server((7, "denied"))).start()
     with pytest.raises(e.PermissionDenied):
         renew_once(open_channel(server), 7)

@@ -13,7 +13,7 @@ from petcd.client import methods
 from petcd.wire.maintenance import MoveLeaderRequest, SnapshotResponse
 
 
-def test_a_client_without_tls_refuses_a_member_that_wants_it(serve) -> None:
+def test_a_client_without_tls_rejects_an_https_member(serve) -> None:
     server = serve().start()
     wanted = f"https://{server.endpoint.text}"
 
@@ -58,7 +58,7 @@ def test_closing_a_client_ends_its_calls_to_single_members(serve) -> None:
             client.maintenance.status(member)
 
 
-def test_a_snapshot_comes_from_whichever_member_answers(serve, dead_endpoint, tmp_path) -> None:
+def test_a_snapshot_is_read_from_the_first_reachable_member(serve, dead_endpoint, tmp_path) -> None:
     data = b"database" * 100
 
     def send(call) -> None:

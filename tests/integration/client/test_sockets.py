@@ -17,11 +17,11 @@ assert sockets.socket is socket.socket
 """
 
 
-def test_the_small_module_serves_until_somebody_has_the_large_one() -> None:
+def test_the_c_socket_module_is_used_until_socket_is_imported() -> None:
     subprocess.run([sys.executable, "-c", PROBE], check=True)
 
 
-def test_what_a_program_replaces_in_socket_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_monkeypatched_socket_functions_are_used(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("socket.getaddrinfo", "another")
     assert sockets.getaddrinfo == "another"
 

@@ -35,7 +35,7 @@ def test_one_service_is_enough():
     assert [url for url, _ in found] == ["http://blue.example.com:1"]
 
 
-def test_a_domain_without_records_is_refused_with_both_names():
+def test_a_domain_without_records_is_reported_with_both_srv_names():
     with name_server(ZONE) as address, pytest.raises(LookupFailed) as error:
         client_endpoints(resolver(address), "other.org", "")
     assert str(error.value) == (
@@ -57,7 +57,7 @@ def test_a_short_domain_is_completed_by_the_search_list(monkeypatch):
 
 
 @pytest.mark.parametrize("domain", ["", "a..b", "x" * 70])
-def test_a_domain_that_is_none_is_refused_in_one_line(domain):
+def test_an_invalid_domain_gives_a_one_line_error(domain):
     with name_server({}) as address, pytest.raises(LookupFailed) as error:
         resolver(address)("etcd-client", domain)
     assert "\n" not in str(error.value)
@@ -84,7 +84,7 @@ def test_priorities_come_first_and_weights_decide_among_equals():
     assert 2800 < firsts.count(heavy) < 3200
 
 
-def test_endpoints_without_tls_are_left_out_and_told_unless_they_are_wanted(monkeypatch):
+def test_insecure_endpoints_are_skipped_with_a_warning_unless_allowed(monkeypatch):
     told = []
     with name_server(ZONE) as address:
         monkeypatch.setattr(srv, "resolver", lambda: resolver(address))
@@ -95,7 +95,7 @@ def test_endpoints_without_tls_are_left_out_and_told_unless_they_are_wanted(monk
     assert told[0] == 'ignoring discovered insecure endpoint "http://a.example.com:2378"'
 
 
-def test_a_client_finds_members_by_their_domain_and_looks_again_when_they_have_moved(
+def test_a_client_repeats_srv_discovery_when_the_members_have_moved(
     serve, open_channel, monkeypatch
 ) -> None:
     name = "_etcd-client._tcp.example.com"

@@ -83,7 +83,7 @@ def test_a_client_shows_its_certificate_where_one_is_demanded(authority: Authori
     assert "remote error: tls: certificate required" in refusal(stranger, endpoint)
 
 
-def test_a_server_that_cannot_be_trusted_is_left_for_a_reason(
+def test_an_untrusted_server_is_rejected_with_the_reason(
     authority: Authority, secure, tmp_path: Path
 ) -> None:
     (tmp_path / "other").mkdir()
@@ -111,7 +111,7 @@ def test_a_server_without_tls_is_named_as_such(authority: Authority, serve) -> N
     assert "http://" in reason
 
 
-def test_a_client_without_tls_hears_that_the_server_has_it(authority: Authority, secure) -> None:
+def test_a_plaintext_client_reports_that_the_server_uses_tls(authority: Authority, secure) -> None:
     endpoint = secure(authority.sign("server"))
     plain = parse_endpoint(endpoint.text.replace("https", "http"))
     assert refusal(None, plain).endswith("the server speaks TLS, its URL begins with https://")
@@ -129,6 +129,6 @@ def test_the_next_endpoint_is_taken_after_a_failed_handshake_or_a_silent_server(
             connect_any([mute], time.monotonic() + 0.05, time.monotonic, tls)
 
 
-def test_a_certificate_and_its_key_go_together(authority: Authority) -> None:
+def test_a_certificate_and_its_key_must_both_be_given(authority: Authority) -> None:
     with pytest.raises(TlsError, match="must both be present"):
         ClientTls("h2", cert_file=authority.sign("client").cert)

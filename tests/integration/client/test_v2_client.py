@@ -53,13 +53,13 @@ def reach() -> Iterator[Callable[..., Cluster]]:
 # -- endpoints ------------------------------------------------------------------------------------
 
 
-def test_the_next_endpoint_is_asked_when_one_refuses(http: Http, reach) -> None:
+def test_the_next_endpoint_is_tried_after_connection_refused(http: Http, reach) -> None:
     good = http(lambda asked: answer(NODE))
     cluster = reach(NOWHERE, good.url)
     assert Keys(cluster).get("/a", until()).node.value == "1"
 
 
-def test_the_endpoint_that_answered_is_asked_first_the_next_time(http: Http, reach) -> None:
+def test_the_last_successful_endpoint_is_tried_first(http: Http, reach) -> None:
     bad = http(lambda asked: answer("", "503 Service Unavailable"))
     good = http(lambda asked: answer(NODE))
     keys = Keys(reach(bad.url, good.url))
@@ -69,7 +69,7 @@ def test_the_endpoint_that_answered_is_asked_first_the_next_time(http: Http, rea
     assert good.connections == 1
 
 
-def test_what_must_not_happen_twice_is_sent_to_one_endpoint_only(http: Http, reach) -> None:
+def test_a_non_idempotent_request_is_sent_to_one_endpoint_only(http: Http, reach) -> None:
     bad, good = http(lambda asked: None), http(lambda asked: answer(NODE))
     keys = Keys(reach(bad.url, good.url))
     with pytest.raises(EndpointFailure, match="EOF"):
@@ -79,7 +79,7 @@ def test_what_must_not_happen_twice_is_sent_to_one_endpoint_only(http: Http, rea
     assert len(good.asked) == 1
 
 
-def test_all_failures_are_told_when_nobody_answers(http: Http, reach) -> None:
+def test_all_errors_are_reported_when_every_endpoint_fails(http: Http, reach) -> None:
     no_leader = http(lambda asked: answer("", "500 Internal Server Error"))
     gateway = http(lambda asked: answer("", "502 Bad Gateway"))
     with pytest.raises(ClusterUnavailable) as caught:
@@ -93,13 +93,13 @@ def test_all_failures_are_told_when_nobody_answers(http: Http, reach) -> None:
     assert not is_connecting(caught.value)
 
 
-def test_no_connection_at_all_is_told_from_other_failures(reach) -> None:
+def test_connection_failures_are_distinguished_from_other_failures(reach) -> None:
     with pytest.raises(ClusterUnavailable) as caught:
         Keys(reach(NOWHERE, "http://127.0.0.1:2")).get("/a", until())
     assert is_connecting(caught.value)
 
 
-def test_sync_takes_over_what_the_members_publish(http: Http, reach) -> None:
+def test_sync_adopts_the_advertised_client_urls(http: Http, reach) -> None:
     member = '{"id":"1","name":"m","peerURLs":[],"clientURLs":["http://a:1","http://b:2"]}'
     server = http(lambda asked: answer('{"members":[%s]}' % member))  # noqa: UP031
     cluster = reach(server.url)
@@ -107,7 +107,7 @@ def test_sync_takes_over_what_the_members_publish(http: Http, reach) -> None:
     assert sorted(cluster.endpoints) == ["http://a:1", "http://b:2"]
 
 
-def test_sync_refuses_to_have_no_endpoints(http: Http, reach) -> None:
+def test_sync_rejects_an_empty_endpoint_list(http: Http, reach) -> None:
     server = http(lambda asked: answer('{"members":[{"id":"1"}]}'))
     cluster = reach(server.url)
     with pytest.raises(NoEndpoints):
@@ -115,7 +115,7 @@ def test_sync_refuses_to_have_no_endpoints(http: Http, reach) -> None:
     assert cluster.endpoints == [server.url]
 
 
-def test_redirects_are_followed_but_not_for_ever(http: Http, reach) -> None:
+def test_redirects_are_followed_up_to_a_limit(http: Http, reach) -> None:
     target = http(lambda asked: answer(NODE))
     here = http(lambda asked: answer("", "307 Temporary", f"Location: {target.url}/v2/keys/b"))
     assert Keys(reach(here.url)).get("/a", until()).node.value == "1"
@@ -137,14 +137,14 @@ def test_a_silent_endpoint_costs_its_own_time_only(http: Http, reach) -> None:
         Keys(reach(silent.url, header_timeout_s=0.05)).get("/a", until())
 
 
-def test_the_time_for_all_is_over_at_once(http: Http, reach) -> None:
+def test_no_further_endpoint_is_tried_after_the_total_deadline(http: Http, reach) -> None:
     silent, good = http(lambda asked: b""), http(lambda asked: answer(NODE))
     with pytest.raises(DeadlinePassed):
         Keys(reach(silent.url, good.url)).get("/a", time.monotonic() + 0.05)
     assert good.asked == []
 
 
-def test_a_watch_has_no_time_and_goes_on_when_the_server_ends_it(http: Http, reach) -> None:
+def test_a_watch_has_no_timeout_and_reconnects_when_the_server_closes_it(http: Http, reach) -> None:
     replies = itertools.chain([answer(""), answer("")], itertools.repeat(answer(NODE)))
     server = http(lambda asked: next(replies))
     keys = Keys(reach(server.url, header_timeout_s=0.001))
@@ -167,7 +167,7 @@ def test_a_watch_has_no_time_and_goes_on_when_the_server_ends_it(http: Http, rea
     ],
     ids=["length", "chunks", "end of connection", "continue"],
 )
-def test_an_answer_ends_as_its_head_says(http: Http, raw: bytes, reach) -> None:
+def test_a_response_body_is_framed_according_to_its_headers(http: Http, raw: bytes, reach) -> None:
     server = http(lambda asked: raw)
     assert Keys(reach(server.url)).get("/a", until()).node.value == "1"
 
@@ -183,7 +183,7 @@ def test_an_answer_ends_as_its_head_says(http: Http, raw: bytes, reach) -> None:
     ],
     ids=["nothing", "another protocol", "half a head", "bad chunk", "endless head"],
 )
-def test_what_is_no_http_is_a_failure_of_the_endpoint(http: Http, raw, why: str, reach) -> None:
+def test_a_non_http_response_is_an_endpoint_failure(http: Http, raw, why: str, reach) -> None:
     server = http(lambda asked: raw)
     with pytest.raises(ClusterUnavailable, match=why):
         Keys(reach(server.url)).get("/a", until())
@@ -202,14 +202,14 @@ def test_what_is_no_http_is_a_failure_of_the_endpoint(http: Http, raw, why: str,
     ],
 )
 @pytest.mark.parametrize("status", ["200 OK", "404 Not Found"])
-def test_what_is_not_etcds_json_is_told(http: Http, body: str, status: str, reach) -> None:
+def test_an_invalid_json_response_raises(http: Http, body: str, status: str, reach) -> None:
     server = http(lambda asked: answer(body, status))
     with pytest.raises((InvalidResponse, KeysError)) as caught:
         Keys(reach(server.url)).get("/a", until())
     assert isinstance(caught.value, InvalidResponse) or status[:3] == "404"
 
 
-def test_a_value_that_is_too_large_is_said_so(http: Http, reach) -> None:
+def test_a_value_that_is_too_large_is_reported(http: Http, reach) -> None:
     """The HTTP server rejects the request itself, so the response is not JSON."""
     raw = answer("request body too large\n", status="413 Request Entity Too Large")
     with pytest.raises(Refused, match="too large"):
@@ -264,7 +264,7 @@ def test_an_endpoint_may_leave_out_scheme_and_port(text: str, shown: str, dialle
 
 
 @pytest.mark.parametrize("text", ["ftp://h:1", "", "http://"])
-def test_an_endpoint_that_cannot_be_dialled_is_refused(text: str) -> None:
+def test_an_invalid_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(V2Failure):
         Url(text).endpoint()
 

@@ -78,14 +78,14 @@ def test_another_endpoint_takes_over(serve, open_channel) -> None:
 @pytest.mark.parametrize(
     "end", [(14, "etcdserver: no leader"), (7, "etcdserver: permission denied")]
 )
-def test_an_end_that_trying_again_cannot_mend_ends_the_watch(serve, open_channel, end) -> None:
+def test_a_non_retryable_error_ends_the_watch(serve, open_channel, end) -> None:
     watcher = Watcher(open_channel(serve().stream(methods.WATCH, WatchServer(([], end))).start()))
     watch = watcher.create(WatchCreateRequest(key=b"a"))
     (update,) = collect(watcher, 1)
     assert (update.watch, update.canceled, update.reason) == (watch, True, end[1])
 
 
-def test_an_answer_that_is_no_message_ends_the_watch(serve, open_channel) -> None:
+def test_a_malformed_response_ends_the_watch(serve, open_channel) -> None:
     def handler(call) -> None:
         call.on_message = lambda body: call.send(b"\xff")
 

@@ -142,7 +142,7 @@ async def watches_of(*servers, **settings):
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-def test_what_happens_once_it_is_entered_comes(history) -> None:
+def test_a_watch_delivers_the_events_after_its_creation(history) -> None:
     async def main() -> None:
         async with watches_of(history.server) as watches, watches.open(request(), read) as watch:
             assert watch.revision == 1
@@ -152,7 +152,7 @@ def test_what_happens_once_it_is_entered_comes(history) -> None:
     asyncio.run(main())
 
 
-def test_a_watch_is_as_far_as_its_events_were_delivered(history) -> None:
+def test_the_revision_of_a_watch_follows_its_delivered_events(history) -> None:
     """An application that resumes after a saved `revision` misses no event."""
     history.revision, history.compacted = 9, 7
 
@@ -169,7 +169,7 @@ def test_a_watch_is_as_far_as_its_events_were_delivered(history) -> None:
 
 
 @pytest.mark.parametrize("end", [UNAVAILABLE, (13, "broken"), (0, ""), (14, e.NO_LEADER)])
-def test_events_go_on_without_gap_or_repetition_when_a_stream_breaks(history, end) -> None:
+def test_events_continue_without_gap_or_repetition_when_a_stream_breaks(history, end) -> None:
     async def main() -> None:
         async with watches_of(history.server) as watches, watches.open(request(), read) as watch:
             for round_ in range(5):
@@ -182,7 +182,7 @@ def test_events_go_on_without_gap_or_repetition_when_a_stream_breaks(history, en
     asyncio.run(main())
 
 
-def test_many_watches_share_a_stream_and_whoever_waits_reads_for_all(history) -> None:
+def test_many_watches_share_a_stream_and_one_waiter_reads_for_all(history) -> None:
     async def main() -> None:
         async with watches_of(history.server) as watches:
             opened = [watches.open(request(), read) for _ in range(50)]
@@ -220,7 +220,7 @@ def test_a_cancelled_watch_ends_its_loop_and_leaves_the_others_alone(history) ->
     asyncio.run(main())
 
 
-def test_lost_history_is_an_error_that_says_what_is_left(history) -> None:
+def test_a_compacted_watch_raises_with_the_compact_revision(history) -> None:
     history.revision, history.compacted = 9, 7
 
     async def main() -> None:
@@ -233,7 +233,7 @@ def test_lost_history_is_an_error_that_says_what_is_left(history) -> None:
     asyncio.run(main())
 
 
-def test_lost_history_is_replaced_by_what_there_is_if_wanted(history) -> None:
+def test_a_compacted_watch_can_resync_from_the_current_keys(history) -> None:
     history.revision, history.compacted = 9, 7
 
     async def main() -> None:
@@ -246,7 +246,7 @@ def test_lost_history_is_replaced_by_what_there_is_if_wanted(history) -> None:
     asyncio.run(main())
 
 
-def test_a_watch_that_is_cancelled_while_all_is_read_again_leaves_nothing(history) -> None:
+def test_a_watch_cancelled_during_a_resync_leaks_nothing(history) -> None:
     history.revision, history.compacted = 9, 7
 
     async def main() -> None:
@@ -267,7 +267,7 @@ def test_a_watch_that_is_cancelled_while_all_is_read_again_leaves_nothing(histor
     asyncio.run(main())
 
 
-def test_an_event_does_not_wait_for_the_stream_that_ended_behind_it(history, monkeypatch) -> None:
+def test_a_received_event_is_delivered_before_the_stream_reconnects(history, monkeypatch) -> None:
     """Otherwise a consumer that is cancelled during the backoff would lose the event."""
     monkeypatch.setattr(aio_watcher, "BACKOFF_FIRST_S", 60.0)
 
@@ -298,7 +298,7 @@ def test_a_rejected_watch_is_an_error(history, prefix) -> None:
     asyncio.run(main())
 
 
-def test_a_watch_that_an_expired_token_has_refused_is_asked_again_with_a_new_one(history) -> None:
+def test_a_watch_rejected_for_an_expired_token_is_retried_with_a_new_token(history) -> None:
     logins = []
 
     def log_in(call, body: bytes) -> None:
@@ -322,7 +322,7 @@ def test_a_watch_that_an_expired_token_has_refused_is_asked_again_with_a_new_one
     asyncio.run(main())
 
 
-def test_a_watch_whose_events_nobody_takes_is_paused(history, monkeypatch) -> None:
+def test_a_watch_whose_events_are_not_consumed_is_paused(history, monkeypatch) -> None:
     monkeypatch.setattr(aio, "KEPT_EVENTS_MAX", 10)
 
     async def main() -> None:
@@ -341,7 +341,7 @@ def test_a_watch_whose_events_nobody_takes_is_paused(history, monkeypatch) -> No
     asyncio.run(main())
 
 
-def test_a_silent_server_is_asked_and_then_left(serve, history, monkeypatch) -> None:
+def test_a_silent_server_is_probed_before_a_failover(serve, history, monkeypatch) -> None:
     """The server has responded to a progress request before, so its silence means failure."""
     monkeypatch.setattr(aio_watcher, "SILENCE_S", 0.01)
     monkeypatch.setattr(aio_watcher, "PROGRESS_TIMEOUT_S", 0.05)

@@ -23,14 +23,14 @@ def test_each_name_is_there_with_its_parameters(line):
         assert set(parameters.split()) <= set(ours)
 
 
-def test_a_login_fails_at_once_when_nobody_listens():
+def test_a_login_fails_immediately_on_a_closed_port():
     options = {"user": "ann", "password": "secret", "timeout": 1}
     failed = etcd3.exceptions.ConnectionFailedError
     with etcd3.client("127.0.0.1", free_port(), **options) as client, pytest.raises(failed):
         client.get("a")
 
 
-def test_a_call_fails_at_once_when_nobody_listens():
+def test_a_call_fails_immediately_on_a_closed_port():
     with etcd3.client("127.0.0.1", free_port()) as client:
         for call in (lambda: client.get("a"), lambda: client.put("a", "b")):
             with pytest.raises(etcd3.exceptions.ConnectionFailedError, match="connection failed"):
@@ -41,11 +41,11 @@ def test_a_call_fails_at_once_when_nobody_listens():
     "options",
     [{"user": "root"}, {"password": "x"}, {"cert_key": "k"}, {"cert_cert": "c", "cert_key": "k"}],
 )
-def test_options_that_do_not_fit_together_are_refused(options):
+def test_inconsistent_options_are_rejected(options):
     with pytest.raises(ValueError, match="given together"):
         etcd3.client(**options)
 
 
-def test_a_comparison_with_nothing_is_refused():
+def test_a_comparison_without_an_operator_is_rejected():
     with pytest.raises(ValueError, match="op must be"):
         etcd3.Transactions().value("a").build_message()

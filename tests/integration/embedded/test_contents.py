@@ -13,7 +13,7 @@ from petcd.wire import auth
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmResponse, AlarmType
 
 
-def test_time_that_passes_ends_leases_with_their_keys(server, connect):
+def test_advancing_the_clock_expires_leases_and_their_keys(server, connect):
     client = connect(server)
     short, long = client.grant(30), client.grant(60)
     client.put(b"a", lease=short)
@@ -26,7 +26,7 @@ def test_time_that_passes_ends_leases_with_their_keys(server, connect):
     assert client.keys() == []
 
 
-def test_many_leases_end_at_once(server, connect):
+def test_advancing_the_clock_expires_many_leases_together(server, connect):
     client = connect(server)
     for _ in range(50):
         client.put(b"a%d" % _, lease=client.grant(10))
@@ -34,7 +34,7 @@ def test_many_leases_end_at_once(server, connect):
     assert client.keys() == []
 
 
-def test_a_lease_that_is_granted_later_lives_as_long_as_any(server, connect):
+def test_a_lease_granted_after_a_clock_advance_gets_its_full_ttl(server, connect):
     server.clock.advance(1000)
     client = connect(server)
     client.put(b"a", lease=client.grant(30))
@@ -42,7 +42,7 @@ def test_a_lease_that_is_granted_later_lives_as_long_as_any(server, connect):
     assert client.keys() == [b"a"]
 
 
-def test_time_that_passes_ends_nodes_of_api_2(server):
+def test_advancing_the_clock_expires_v2_nodes(server):
     assert v2(server, "/a", value="1", ttl=30)[0] == 201
     server.clock.advance(20)
     status, answer = v2(server, "/a")
@@ -51,7 +51,7 @@ def test_time_that_passes_ends_nodes_of_api_2(server):
     assert v2(server, "/a")[0] == 404
 
 
-def test_time_that_passes_ends_tokens(connect):
+def test_advancing_the_clock_expires_tokens(connect):
     with petcd.Server(users={"root": "secret"}) as server:
         client = connect(server, user="root", password="secret")
         token = client.channel.credentials.token
@@ -63,7 +63,7 @@ def test_time_that_passes_ends_tokens(connect):
         assert client.channel.credentials.token != token
 
 
-def test_time_that_passes_ends_history(connect):
+def test_advancing_the_clock_triggers_auto_compaction(connect):
     with petcd.Server(auto_compaction_retention="1h") as server:
         client = connect(server)
         first = client.put(b"a")
@@ -76,7 +76,7 @@ def test_time_that_passes_ends_history(connect):
         assert client.get(b"a", revision=last)
 
 
-def test_nobody_is_elected_because_time_has_passed(trio, connect):
+def test_advancing_the_clock_causes_no_election(trio, connect):
     client = connect(trio)
     leader, lease = trio.leader(), client.grant(60)
     client.put(b"a", lease=lease)
@@ -96,7 +96,7 @@ def test_history_can_be_compacted_now(server, connect):
     assert server.compact() == last  # Compacting twice is not an error.
 
 
-def test_nothing_is_left_of_what_clients_did(server, connect):
+def test_clear_removes_keys_leases_users_roles_and_alarms(server, connect):
     client = connect(server)
     client.put(b"a", lease=client.grant(60))
     client.put(b"\0")

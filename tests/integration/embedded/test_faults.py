@@ -21,7 +21,7 @@ def endpoint_of(server, member):
     return server.endpoints[server.members.index(member)]
 
 
-def test_a_killed_server_refuses_clients_and_comes_back_with_its_data(server, connect):
+def test_a_killed_server_is_unreachable_and_restarts_with_its_data(server, connect):
     client = connect(server)
     client.put(b"a", b"1")
     port = server.port
@@ -34,7 +34,7 @@ def test_a_killed_server_refuses_clients_and_comes_back_with_its_data(server, co
     assert client.get(b"a") == b"1"
 
 
-def test_a_paused_server_answers_when_it_goes_on(server, connect):
+def test_a_paused_server_responds_after_it_is_resumed(server, connect):
     client = connect(server)
     client.put(b"a", b"1")
     server.pause()
@@ -47,7 +47,7 @@ def test_a_paused_server_answers_when_it_goes_on(server, connect):
     assert client.get(b"b") == b"3"
 
 
-def test_syncs_take_as_long_as_a_slow_disk_wants(server, connect):
+def test_a_slow_disk_delays_syncs_by_the_given_time(server, connect):
     client = connect(server)
     server.slow_disk(0.1)
     began_s = time.monotonic()
@@ -58,7 +58,7 @@ def test_syncs_take_as_long_as_a_slow_disk_wants(server, connect):
     assert time.monotonic() - began_s < 5
 
 
-def test_when_the_leader_is_killed_the_others_go_on(trio, connect):
+def test_the_cluster_stays_available_when_the_leader_is_killed(trio, connect):
     client = connect(trio)
     client.put(b"a", b"1")
     gone = trio.leader()
@@ -115,7 +115,7 @@ def test_clearing_undoes_all_faults(trio, connect):
         assert connect(endpoint).keys() == []
 
 
-def test_a_member_that_is_not_there_is_named(trio):
+def test_an_unknown_member_is_named_in_the_error(trio):
     with pytest.raises(ServerError, match="no member 'm4'; the members are m1, m2, m3"):
         trio.kill("m4")
 
@@ -135,7 +135,7 @@ def test_a_member_that_was_away_for_long_gets_a_snapshot(connect, tmp_path, capl
         assert f"{away}: installed a snapshot" in caplog.text
 
 
-def test_a_removed_member_ends(connect, caplog):
+def test_a_removed_member_stops(connect, caplog):
     with petcd.Server(members=3, strict_reconfig_check=False) as server:
         client = connect(endpoint_of(server, server.leader()))
         listed = client.call(m.MEMBER_LIST, MemberListRequest(), MemberListResponse).members
@@ -153,7 +153,7 @@ def test_a_removed_member_ends(connect, caplog):
             server.clear()
 
 
-def test_a_member_that_cannot_go_on_does_not_take_the_program_along(connect):
+def test_a_fatal_member_error_does_not_exit_the_application(connect):
     with petcd.Server() as server:
         connect(server).put(b"a")
         guest = server._members_on_loop._members["default"]._guest

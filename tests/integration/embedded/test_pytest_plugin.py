@@ -120,7 +120,7 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_the_programs_of_the_page_run_beside_each_other(folder: Path) -> None:
+def test_the_documented_examples_run_in_parallel(folder: Path) -> None:
     (folder / "test_shared.py").write_text(SHARED)
     assert "passed" in run_pytest(folder, "-n", "2", "--dist", "loadfile")
 
@@ -144,7 +144,7 @@ def test_the_plugin_costs_nothing_where_it_is_not_used(tmp_path: Path) -> None:
 
 
 @pytest.mark.real_etcd
-def test_another_etcd_can_take_the_place(folder: Path) -> None:
+def test_the_fixtures_can_use_an_external_etcd(folder: Path) -> None:
     (folder / "test_shared.py").write_text(SHARED)
     program = os.path.join(os.environ["PETCD_REAL_ETCD"], "etcd")
     assert "2 skipped" in run_pytest(folder, f"--petcd-server={program}")

@@ -18,7 +18,7 @@ from petcd.client.errors import ClientError
 from petcd.embedded.errors import ServerError
 
 
-def test_any_client_reaches_it(server, connect):
+def test_any_client_can_connect_to_the_server(server, connect):
     client = connect(server)
     client.put(b"/greeting", b"hello")
     assert client.get(b"/greeting") == b"hello"
@@ -45,7 +45,7 @@ assert not os.path.exists(folder)
 
 
 @pytest.mark.parametrize("members", [1, 3])
-def test_nothing_of_it_is_left(members, tmp_path):
+def test_a_closed_server_leaks_no_resources(members, tmp_path):
     """Runs in a separate process, because other tests' servers may open sockets at any time."""
     command = [sys.executable, "-W", "error", "-c", USE_AND_LOOK, str(members), str(tmp_path)]
     folder = os.path.dirname(open_files.__file__)
@@ -54,7 +54,7 @@ def test_nothing_of_it_is_left(members, tmp_path):
     assert "ResourceWarning" not in ended.stderr
 
 
-def test_members_that_all_stop_hand_nothing_over(caplog, tmp_path):
+def test_stopping_all_members_transfers_no_leadership(caplog, tmp_path):
     with petcd.Server(members=3, data_dir=tmp_path, unsafe_no_fsync=True) as server:
         server.leader()
         caplog.set_level(logging.INFO, "petcd")
@@ -62,7 +62,7 @@ def test_members_that_all_stop_hand_nothing_over(caplog, tmp_path):
     assert not [message for message in caplog.messages if "leadership transfer" in message]
 
 
-def test_what_belongs_to_the_program_stays_as_it_is():
+def test_the_server_changes_no_process_wide_settings():
     def settings():
         handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)]
         return handlers, gc.get_threshold(), sys.getswitchinterval()
@@ -75,19 +75,19 @@ def test_what_belongs_to_the_program_stays_as_it_is():
     assert logging.getLogger().handlers == root
 
 
-def test_it_says_what_it_does_where_the_program_wants_to_hear_it(caplog):
+def test_the_server_logs_through_the_petcd_logger(caplog):
     with caplog.at_level(logging.INFO, "petcd"), petcd.Server():
         pass
     assert "default: ready to serve client requests" in caplog.messages
 
 
-def test_several_run_beside_each_other(connect):
+def test_two_servers_in_one_process_are_independent(connect):
     with petcd.Server() as one, petcd.Server() as other:
         connect(one).put(b"a")
         assert connect(other).get(b"a") is None
 
 
-def test_it_serves_the_loop_of_the_main_thread(server):
+def test_the_server_serves_a_client_on_the_event_loop_of_the_main_thread(server):
     async def ask():
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
         writer.write(b"GET /health HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
@@ -99,7 +99,7 @@ def test_it_serves_the_loop_of_the_main_thread(server):
     assert b'"health":"true"' in asyncio.run(ask())
 
 
-def test_it_runs_on_the_running_loop_without_a_thread():
+def test_the_async_server_runs_on_the_running_loop_without_a_thread():
     async def run():
         threads = set(threading.enumerate())
         async with petcd.Server() as server:
@@ -115,7 +115,7 @@ def test_it_runs_on_the_running_loop_without_a_thread():
     asyncio.run(run())
 
 
-def test_data_in_a_directory_is_there_again(connect, tmp_path):
+def test_a_data_directory_persists_across_restarts(connect, tmp_path):
     with petcd.Server(data_dir=tmp_path, unsafe_no_fsync=True) as server:
         connect(server).put(b"a", b"1")
         server.kill()
@@ -125,7 +125,7 @@ def test_data_in_a_directory_is_there_again(connect, tmp_path):
         assert connect(server).keys() == [b"a", b"b"]
 
 
-def test_so_is_that_of_several_members(connect, tmp_path):
+def test_the_data_of_several_members_persists_across_restarts(connect, tmp_path):
     with petcd.Server(members=3, data_dir=tmp_path, unsafe_no_fsync=True) as server:
         connect(server).put(b"a", b"1")
     with petcd.Server(members=3, data_dir=tmp_path, unsafe_no_fsync=True) as server:
@@ -134,7 +134,7 @@ def test_so_is_that_of_several_members(connect, tmp_path):
         petcd.Server(members=5, data_dir=tmp_path).start()
 
 
-def test_clients_may_have_to_use_tls(connect):
+def test_the_server_can_require_tls(connect):
     with petcd.Server(tls=True) as server:
         assert server.endpoint.startswith("https://")
         client = connect(server, ca=server.ca)
@@ -142,7 +142,7 @@ def test_clients_may_have_to_use_tls(connect):
         assert client.get(b"a") == b"1"
 
 
-def test_clients_may_have_to_log_in(connect):
+def test_the_server_can_require_authentication(connect):
     with petcd.Server(users={"root": "secret", "ann": "pw"}) as server:
         for _ in range(2):
             with pytest.raises(ClientError, match="user name is empty"):
@@ -153,7 +153,7 @@ def test_clients_may_have_to_log_in(connect):
             server.clear()
 
 
-def test_settings_are_those_of_etcd(connect):
+def test_etcd_flags_are_accepted_as_keyword_arguments(connect):
     with petcd.Server(max_request_bytes=1000, enable_v2=False) as server:
         client = connect(server)
         with pytest.raises(ClientError, match="request is too large"):
@@ -171,7 +171,7 @@ def test_settings_are_those_of_etcd(connect):
         ({"users": {"ann": "pw"}}, "must include 'root'"),
     ],
 )
-def test_settings_that_cannot_be_used_are_refused(options, why):
+def test_invalid_settings_are_rejected(options, why):
     with pytest.raises(ServerError, match=why):
         petcd.Server(**options)
 
@@ -186,14 +186,14 @@ def test_a_directory_that_is_in_use_is_named(tmp_path):
         petcd.Server(data_dir=tmp_path).start()
 
 
-def test_it_does_not_hang_where_gevent_has_replaced_threads(monkeypatch):
+def test_starting_under_gevent_raises_instead_of_hanging(monkeypatch):
     patched = SimpleNamespace(is_module_patched=lambda name: name == "threading")
     monkeypatch.setitem(sys.modules, "gevent.monkey", patched)
     with pytest.raises(ServerError, match="--petcd-server=etcd"):
         petcd.Server().start()
 
 
-def test_a_server_that_does_not_run_says_so():
+def test_a_server_that_is_not_running_raises_an_explanatory_error():
     server = petcd.Server()
     with pytest.raises(ServerError, match="has not started: use a `with` block"):
         server.endpoint  # noqa: B018
@@ -209,7 +209,7 @@ def test_a_server_that_does_not_run_says_so():
     server.close()
 
 
-def test_it_starts_once():
+def test_a_server_can_start_only_once():
     with petcd.Server() as server:
         with pytest.raises(ServerError, match="can start only once"):
             server.start()
@@ -218,7 +218,7 @@ def test_it_starts_once():
 
 # The warning about forking with threads.
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_a_forked_process_leaves_it_alone(server, connect):
+def test_a_forked_child_does_not_affect_the_server(server, connect):
     connect(server).put(b"a")
     child = os.fork()
     if not child:
@@ -240,7 +240,7 @@ def test_importing_petcd_loads_no_server():
     assert ended.stdout == "['petcd.version'] <class 'petcd.embedded.server.Server'>\n"
 
 
-def test_its_clients_take_the_options_of_a_client():
+def test_clients_of_the_server_accept_client_options():
     options = {"codec": petcd.JSON, "namespace": "app/", "timeout": 60}
     secure = petcd.Server(tls=True, users={"root": "secret"})
     with secure, secure.client(**options) as client, secure.client() as plain:

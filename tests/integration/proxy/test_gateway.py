@@ -84,7 +84,7 @@ async def greeting(gateway):
     return name
 
 
-def test_connections_go_to_the_endpoints_in_turn(run):
+def test_connections_are_distributed_round_robin(run):
     async def main():
         one, two = await Endpoint(b"1").start(), await Endpoint(b"2").start()
         gateway = await gateway_to(one.port, two.port)
@@ -118,7 +118,7 @@ def test_a_gateway_on_all_addresses_takes_callers_of_both_families(run):
     run(main())
 
 
-def test_bytes_pass_both_ways_and_each_end_is_handed_on(run):
+def test_data_and_eof_are_forwarded_in_both_directions(run):
     async def main():
         endpoint = await Endpoint(b"1").start()
         gateway = await gateway_to(endpoint.port)
@@ -137,7 +137,7 @@ def test_bytes_pass_both_ways_and_each_end_is_handed_on(run):
     run(main())
 
 
-def test_what_a_client_sends_before_it_is_connected_is_not_lost(run):
+def test_data_sent_before_the_upstream_connects_is_not_lost(run):
     async def main():
         endpoint = await Endpoint(b"1").start()
         gateway = await gateway_to(endpoint.port)
@@ -155,7 +155,7 @@ def test_what_a_client_sends_before_it_is_connected_is_not_lost(run):
     run(main())
 
 
-def test_a_dead_endpoint_is_left_out_and_taken_back_when_it_responses(run):
+def test_a_dead_endpoint_is_skipped_until_it_responds_again(run):
     async def main():
         alive, dead = await Endpoint(b"a").start(), Endpoint(b"d")
         dead.port = free_port()
@@ -176,7 +176,7 @@ def test_a_dead_endpoint_is_left_out_and_taken_back_when_it_responses(run):
     run(main())
 
 
-def test_without_any_endpoint_the_client_is_hung_up_on(run):
+def test_the_client_is_disconnected_if_no_endpoint_is_available(run):
     async def main():
         gateway = await gateway_to(free_port())
         assert await greeting(gateway) == b""
@@ -185,7 +185,7 @@ def test_without_any_endpoint_the_client_is_hung_up_on(run):
     run(main())
 
 
-def test_a_client_that_does_not_read_holds_up_the_endpoint_and_not_the_memory(run):
+def test_a_slow_reader_causes_backpressure_and_bounded_memory_use(run):
     async def main():
         taken = 0
 
@@ -215,7 +215,7 @@ def test_a_client_that_does_not_read_holds_up_the_endpoint_and_not_the_memory(ru
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the period is set on Linux")
-def test_a_machine_that_vanishes_on_either_side_is_found_out_by_the_system(run):
+def test_both_sides_use_tcp_keepalive(run):
     async def main():
         endpoint = await Endpoint(b"1").start()
         gateway = await gateway_to(endpoint.port)

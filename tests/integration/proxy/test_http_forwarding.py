@@ -30,7 +30,7 @@ def test_requests_and_responses_pass_and_a_client_stays_with_its_member(world, t
     world.run(main())
 
 
-def test_a_member_that_is_gone_is_left_out_and_another_responses(world, tmp_path):
+def test_a_dead_member_is_skipped_and_another_responds(world, tmp_path):
     async def main():
         async with (
             world.serving("a", "b") as members,
@@ -91,7 +91,7 @@ def test_only_a_request_that_changes_nothing_is_sent_a_second_time(world, tmp_pa
     world.run(main())
 
 
-def test_a_watch_passes_piece_by_piece_and_ends_with_its_client(world, tmp_path):
+def test_a_watch_is_forwarded_chunk_by_chunk_and_closes_with_its_client(world, tmp_path):
     async def main():
         held = []
 
@@ -133,7 +133,7 @@ def test_a_long_poll_waits_as_long_as_it_takes(world, tmp_path):
     world.run(main())
 
 
-def test_a_client_that_does_not_read_holds_up_its_member_and_not_the_memory(world, tmp_path):
+def test_a_slow_reader_causes_backpressure_and_bounded_memory_use(world, tmp_path):
     async def main():
         piece, total = bytes(64 << 10), 64 << 20
         progress = [0]
@@ -168,7 +168,7 @@ def test_a_client_that_does_not_read_holds_up_its_member_and_not_the_memory(worl
     world.run(main())
 
 
-def test_after_a_long_response_the_connection_to_the_member_serves_on(world, tmp_path):
+def test_after_a_long_response_the_connection_to_the_member_is_reused(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (member,),
@@ -203,7 +203,7 @@ CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n"
         ("/v2/keys/a?wait=true&stream=true", CHUNKED, True),
     ],
 )
-def test_of_a_lost_member_a_watch_may_end_but_half_an_response_is_shown_as_such(
+def test_a_lost_member_ends_a_watch_but_a_truncated_response_is_detectable(
     world, tmp_path, target, rest, looks_whole
 ):
     async def main():
@@ -236,7 +236,7 @@ def test_of_a_lost_member_a_watch_may_end_but_half_an_response_is_shown_as_such(
     world.run(main())
 
 
-def test_the_head_of_an_response_tells_the_length_of_its_body(world, tmp_path):
+def test_a_head_response_keeps_its_content_length(world, tmp_path):
     async def main():
         async with (
             world.serving("abc") as (member,),
@@ -252,7 +252,7 @@ def test_the_head_of_an_response_tells_the_length_of_its_body(world, tmp_path):
 
 
 @pytest.mark.parametrize("status", [204, 304])
-def test_an_response_without_a_body_announces_none(world, tmp_path, status):
+def test_a_response_without_a_body_announces_none(world, tmp_path, status):
     async def main():
         async with (
             world.serving("a") as (member,),
@@ -270,7 +270,7 @@ def test_an_response_without_a_body_announces_none(world, tmp_path, status):
     world.run(main())
 
 
-def test_an_response_before_the_request_is_taken_counts(world, tmp_path):
+def test_a_response_sent_before_the_request_is_fully_read_is_forwarded(world, tmp_path):
     async def main():
         async def refuse(reader, writer):
             await reader.readuntil(b"\r\n\r\n")
@@ -298,7 +298,7 @@ def test_an_response_before_the_request_is_taken_counts(world, tmp_path):
     world.run(main())
 
 
-def test_a_url_that_is_none_is_a_failed_member(world, tmp_path):
+def test_an_invalid_url_counts_as_a_failed_member(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (member,),
@@ -312,7 +312,7 @@ def test_a_url_that_is_none_is_a_failed_member(world, tmp_path):
     world.run(main())
 
 
-def test_a_member_that_stays_silent_is_given_up_after_the_read_timeout(world, tmp_path):
+def test_a_silent_member_causes_a_502_after_the_read_timeout(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (member,),
@@ -325,7 +325,7 @@ def test_a_member_that_stays_silent_is_given_up_after_the_read_timeout(world, tm
     world.run(main())
 
 
-def test_a_member_that_hangs_is_given_up_unless_a_watch_waits(world, tmp_path):
+def test_a_hung_member_causes_a_502_except_for_a_waiting_watch(world, tmp_path):
     async def main():
         async with (
             world.serving("a", "b") as members,
@@ -350,7 +350,7 @@ def test_a_member_that_hangs_is_given_up_unless_a_watch_waits(world, tmp_path):
     world.run(main())
 
 
-def test_a_readonly_proxy_responses_501_to_everything_but_get(world, tmp_path):
+def test_a_readonly_proxy_returns_501_for_everything_but_get(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (member,),
@@ -366,7 +366,7 @@ def test_a_readonly_proxy_responses_501_to_everything_but_get(world, tmp_path):
     world.run(main())
 
 
-def test_the_proxys_own_pages(world, tmp_path):
+def test_the_proxy_serves_its_own_routes(world, tmp_path):
     async def main():
         async with (
             world.serving("a", "b") as members,
@@ -392,7 +392,7 @@ def test_the_proxys_own_pages(world, tmp_path):
     world.run(main())
 
 
-def test_the_headers_for_browsers_are_there_once(world, tmp_path):
+def test_cors_headers_are_not_duplicated(world, tmp_path):
     async def main():
         mine = [(b"access-control-allow-origin", b"*")]
 

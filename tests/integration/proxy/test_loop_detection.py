@@ -28,10 +28,10 @@ def test_an_own_address_is_recognised(target, listening):
         (("192.0.2.7", 2379), ("0.0.0.0", 2379)),
     ],
 )
-def test_another_address_is_not(target, listening):
+def test_a_foreign_address_is_not_recognised_as_own(target, listening):
     assert own_address(target, [listening]) is None
 
 
-def test_a_name_that_nobody_knows_is_an_error_and_not_a_stranger():
+def test_an_unresolvable_name_raises():
     with pytest.raises(OSError):
         own_address(("nowhere.invalid", 1), [("127.0.0.1", 1)])

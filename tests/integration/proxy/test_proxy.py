@@ -21,7 +21,7 @@ def test_members_that_join_and_leave_are_followed_and_remembered(world, tmp_path
     world.run(main())
 
 
-def test_while_nobody_tells_the_members_the_known_ones_stay(world, tmp_path):
+def test_known_members_are_kept_while_the_member_list_is_unavailable(world, tmp_path):
     async def main():
         log = world.Notes()
         async with (
@@ -54,7 +54,7 @@ def test_a_proxy_never_forwards_to_itself(world, tmp_path):
     world.run(main())
 
 
-def test_the_first_peer_that_responses_is_enough(world, tmp_path):
+def test_the_first_peer_that_responds_is_enough(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (a,),

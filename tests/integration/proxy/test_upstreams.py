@@ -41,20 +41,20 @@ def test_a_failed_member_is_back_after_the_wait(upstreams):
     assert upstreams.available() == URLS
 
 
-def test_a_new_list_of_members_does_not_forgive(upstreams):
+def test_a_new_member_list_keeps_failure_marks(upstreams):
     upstreams.failed(URLS[1])
     upstreams.replace([URLS[1], "http://d:1"])
     assert upstreams.available() == ["http://d:1"]
 
 
-def test_a_member_that_left_and_came_back_is_tried_at_once(upstreams):
+def test_a_removed_and_readded_member_is_available_immediately(upstreams):
     upstreams.failed(URLS[1])
     upstreams.replace(URLS[:1])
     upstreams.replace(URLS)
     assert upstreams.available() == URLS
 
 
-def test_one_failure_is_told_once_however_many_requests_saw_it(upstreams):
+def test_one_failure_is_logged_once_however_many_requests_saw_it(upstreams):
     for _ in range(5):
         upstreams.failed(URLS[0])
     assert upstreams._log.messages() == ["marked endpoint unavailable"]

@@ -99,7 +99,7 @@ def secured(plain) -> Secured:
     return plain
 
 
-def test_every_method_has_a_row_and_asks_who_calls(secured) -> None:
+def test_every_method_has_a_row_and_authenticates_the_caller(secured) -> None:
     methods = secured.member.server._listener.router.methods()
     console = {rpc.path for rpc in CONSOLE.values()}
     assert {method.path for method in methods} == RPCS.keys() - console
@@ -117,7 +117,7 @@ def test_every_method_has_a_row_and_asks_who_calls(secured) -> None:
             assert secured.refusal(path, user="ann") == DENIED, path
 
 
-def test_the_codes_are_etcds() -> None:
+def test_status_codes_match_etcd() -> None:
     assert status_of(InvalidToken())[0] == UNAUTHENTICATED
 
 
@@ -166,7 +166,7 @@ def test_users_get_what_their_roles_allow(secured) -> None:
         assert DENIED not in secured.refusal(method, request, "root"), (method, request)
 
 
-def test_rights_count_from_the_moment_at_which_they_are_given(secured) -> None:
+def test_a_granted_permission_takes_effect_immediately(secured) -> None:
     assert secured.refusal("KV/Put", PutRequest(key=b"y"), "ann") == DENIED
     secured.grant(b"y", user="root")
     assert secured.refusal("KV/Put", PutRequest(key=b"y"), "ann") == ""
@@ -192,7 +192,7 @@ def watching(secured, user: str, *ranges: tuple[bytes, bytes]):
     return stream
 
 
-def test_a_watch_is_refused_with_etcds_reasons(secured) -> None:
+def test_a_watch_is_rejected_with_etcds_reasons(secured) -> None:
     stream = watching(secured, "ann", (b"a", b"d"), (b"a", b"\0"), (b"", b"\0"), (b"x", b""))
     answers = [created(stream) for _ in range(4)]
     assert [answer.cancel_reason for answer in answers] == ["", *[NOT_CREATED_DENIED] * 2, ""]
@@ -223,7 +223,7 @@ def test_open_watches_end_when_their_range_may_not_be_read_any_more(plain) -> No
     assert (heard.watch_id, [event.kv.key for event in heard.events]) == (ids[0], [b"b"])
 
 
-def test_a_lease_is_kept_by_those_who_may_write_its_keys(secured) -> None:
+def test_renewing_a_lease_requires_write_permission_for_its_keys(secured) -> None:
     stream = secured.stream("Lease/LeaseKeepAlive", "ann")
     stream.send(LeaseKeepAliveRequest(ID=5).encode())
     assert LeaseKeepAliveResponse.decode(stream.receive(5.0)).TTL == 600
@@ -251,7 +251,7 @@ def test_streams_that_outlive_their_token_get_nothing_new(secured) -> None:
     assert (heard.watch_id, heard.canceled, len(heard.events)) == (watch_id, False, 1)
 
 
-def test_a_snapshot_is_for_root(secured) -> None:
+def test_a_snapshot_requires_root(secured) -> None:
     for user, code in (("", INVALID_ARGUMENT), ("ann", PERMISSION_DENIED)):
         stream = secured.stream("Maintenance/Snapshot", user)
         stream.send(b"", last=True)
@@ -264,7 +264,7 @@ def test_a_snapshot_is_for_root(secured) -> None:
     stream.cancel()
 
 
-def test_watches_of_api_2_end_when_users_are_turned_on(plain) -> None:
+def test_v2_watches_close_when_auth_is_enabled(plain) -> None:
     with socket.create_connection(plain.member.address) as sock:
         sock.sendall(b"GET /v2/keys/a?wait=true&stream=true HTTP/1.1\r\nHost: x\r\n\r\n")
         assert b"200 OK" in sock.recv(65536)
@@ -284,14 +284,14 @@ def test_expired_leases_take_their_keys_with_them(secured) -> None:
     assert found.count == 0
 
 
-def test_users_are_asked_from_the_first_request_after_a_restart(secured, start) -> None:
+def test_auth_is_enforced_from_the_first_request_after_a_restart(secured, start) -> None:
     secured.member.stop()
     member = start()
     with pytest.raises(ClientError, match="user name is empty"):
         member.connection.unary(ALL + b"KV/Range", RangeRequest(key=b"a").encode(), 10.0)
 
 
-def test_writes_begin_anew_when_roles_change_between_the_log_and_their_turn(secured) -> None:
+def test_writes_are_retried_if_roles_change_between_proposal_and_apply(secured) -> None:
     """They were refused with "revision of auth store is old", or "user name is empty" when it was
     users that were turned on."""
     connection, lease = secured.member.connection, LeaseRevokeRequest(ID=5)

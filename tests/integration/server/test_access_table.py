@@ -231,7 +231,7 @@ def test_every_method_and_every_json_route_has_a_row(world) -> None:
 
 
 @pytest.mark.parametrize("row", table.RPCS, ids=str)
-def test_a_request_is_served_for_those_in_the_table_and_nobody_else(world, row) -> None:
+def test_a_request_is_served_only_for_the_callers_in_the_table(world, row) -> None:
     rows = [row, *(table.in_transactions(row) if row in (*table.KEYS, *table.COMPARISONS) else ())]
     for one in rows:
         world.lay_out()
@@ -268,7 +268,7 @@ def test_in_json_a_request_is_served_for_the_same_users(world, path) -> None:
 
 
 @pytest.mark.parametrize("row", table.HTTP, ids=str)
-def test_a_path_is_served_for_those_in_the_table_and_nobody_else(world, row) -> None:
+def test_a_path_is_served_only_for_the_callers_in_the_table(world, row) -> None:
     world.lay_out()
     before = world.state()
     for who in table.EVERYBODY:
@@ -291,7 +291,7 @@ def test_keys_are_read_with_a_name_and_a_password(world) -> None:
         assert world.ask(connection, row, headers) == status, given
 
 
-def test_the_metrics_port_does_not_show_what_needs_a_user(world) -> None:
+def test_the_metrics_port_serves_no_route_that_requires_authentication(world) -> None:
     world.lay_out()
     bound = address_of(world.running.server._sockets._bound[-1])
     for path, status in (("/members", 404), ("/v2/keys/", 404), ("/metrics", 200)):

@@ -184,7 +184,7 @@ def test_a_member_joins_and_is_removed(make):
 
 
 @pytest.mark.parametrize("state", ["new", "existing"])
-def test_a_member_that_lost_its_disk_is_refused(make, tmp_path, state):
+def test_a_member_that_lost_its_disk_is_rejected(make, tmp_path, state):
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     gone = next(name for name in "abc" if name != cluster.leader())
@@ -209,7 +209,7 @@ def restore_in_place(cluster, directory, name):
     restore(str(directory / "backup.db"), cluster.make(name).config, True)
 
 
-def test_a_member_restored_from_a_backup_does_not_go_into_its_old_cluster(make, tmp_path):
+def test_a_member_restored_from_a_backup_cannot_rejoin_its_old_cluster(make, tmp_path):
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     put(cluster, "a", b"old")
@@ -252,7 +252,7 @@ def test_a_member_with_another_token_stays_alone(make):
     assert "cluster ID mismatch" in cluster.log_of("a") + cluster.log_of("b")
 
 
-def test_the_last_member_goes_on_alone_when_it_is_told_to(make):
+def test_force_new_cluster_lets_the_last_member_continue_alone(make):
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     put(cluster, "a", b"kept")
@@ -297,7 +297,7 @@ def test_a_learner_serves_little_until_it_is_promoted(make):
     assert refusal(cluster, "b", *again) == "etcdserver: can only promote a learner member"
 
 
-def test_the_lead_is_moved_by_request(make):
+def test_move_leader_transfers_leadership(make):
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     leader = cluster.leader()
@@ -311,7 +311,7 @@ def test_the_lead_is_moved_by_request(make):
     assert refusal(cluster, other, path, bad, kind) == "etcdserver: bad leader transferee"
 
 
-def test_numbers_tell_who_leads_and_what_runs(make):
+def test_metrics_show_the_leader_and_the_version(make):
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     leader = cluster.leader()
@@ -332,7 +332,7 @@ def test_numbers_tell_who_leads_and_what_runs(make):
             assert f"\n{line}\n" in text, line
 
 
-def test_v2_tells_the_leader_from_its_followers(make):
+def test_v2_stats_distinguish_the_leader_from_followers(make):
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     leader = cluster.leader()
@@ -348,7 +348,7 @@ def test_v2_tells_the_leader_from_its_followers(make):
     assert (status, body["name"]) == (200, leader)
 
 
-def test_v2_writes_do_not_wait_for_a_founder_that_starts_late(make):
+def test_v2_writes_do_not_wait_for_an_initial_member_that_starts_late(make):
     """What it may get of them before it says what it is, the leader decides."""
     cluster = make("a", "b", "c")
     cluster.start("a", "b")
@@ -362,7 +362,7 @@ def test_v2_writes_do_not_wait_for_a_founder_that_starts_late(make):
     assert cluster.http("c", "/v2/keys/k?quorum=true")[1]["node"]["value"] == "1"
 
 
-def test_a_leader_without_room_for_a_snapshot_feeds_a_new_member(make, monkeypatch):
+def test_a_leader_with_a_full_disk_sends_a_snapshot_to_a_new_member(make, monkeypatch):
     """It wrote a file first, and failed: nobody could replace a member whose disk was lost."""
     monkeypatch.setattr(disk_space, "RESERVE_BYTES_MAX", 1 << 60)
     monkeypatch.setattr(disk_space, "RESERVE_PART", 1)
@@ -382,7 +382,7 @@ def test_a_leader_without_room_for_a_snapshot_feeds_a_new_member(make, monkeypat
     wait_for(lambda: not cluster.engine("a").opened.backend._views.open)
 
 
-def test_a_member_that_waits_for_the_others_says_so(make, monkeypatch):
+def test_a_member_logs_that_it_is_waiting_for_its_peers(make, monkeypatch):
     monkeypatch.setattr(ServerConfig, "request_timeout_s", 0.5)
     cluster = make("a", "b", "c")
     start = asyncio.run_coroutine_threadsafe(cluster.make("a").start(), cluster._loop)

@@ -75,7 +75,7 @@ def test_a_message_is_a_revision(curl, listen) -> None:
     assert deleted.data["events"][0]["type"] == "DELETE" and deleted.id == both + 1
 
 
-def test_who_resumes_misses_nothing(curl, listen) -> None:
+def test_a_resumed_stream_misses_no_event(curl, listen) -> None:
     source = listen("/v3/keys/r/?prefix&watch")
     source.next()
     source.close()  # before there was a message
@@ -88,7 +88,7 @@ def test_who_resumes_misses_nothing(curl, listen) -> None:
     assert seen == [(revision, {"r/1": str(n), "r/2": str(n)}) for n, revision in enumerate(missed)]
 
 
-def test_a_watch_can_begin_in_the_past_and_show_what_was_there(curl, listen) -> None:
+def test_a_watch_can_start_at_a_past_revision_and_include_previous_values(curl, listen) -> None:
     first = put(curl, "p", "1")
     put(curl, "p", "2")
     source = listen(f"/v3/keys/p?watch&rev={first}&prev_kv")
@@ -97,7 +97,7 @@ def test_a_watch_can_begin_in_the_past_and_show_what_was_there(curl, listen) -> 
     assert message.data["events"][0]["prev_kv"]["value"] == "1"
 
 
-def test_a_gap_is_said_and_the_stream_goes_on_behind_it(curl, listen) -> None:
+def test_a_compaction_sends_a_reset_event_and_the_stream_continues(curl, listen) -> None:
     last = put(curl, "c", "1")
     revision = put(curl, "c", "2")
     curl("POST", "/v3/kv/compaction?plain", json.dumps({"revision": revision}).encode())
@@ -123,9 +123,7 @@ def test_progress_moves_the_id_of_a_quiet_watch(member, curl, listen) -> None:
     assert source.next() == (revision, "message", None)
 
 
-def test_a_browser_is_not_refused_for_good_by_a_member_without_a_leader(
-    member, listen, monkeypatch
-) -> None:
+def test_a_member_without_a_leader_asks_a_browser_to_retry(member, listen, monkeypatch) -> None:
     """It gets a stream that ends, and tries again."""
 
     def refuse(call) -> None:

@@ -135,12 +135,12 @@ def test_errors_have_the_code_and_the_text_of_grpc(start, connect) -> None:
     assert client.ask("/v3/kv/range", "", "GET") == 405
 
 
-def test_requests_may_be_as_long_as_the_operator_lets_them(start, connect) -> None:
+def test_the_request_size_limit_is_configurable(start, connect) -> None:
     client = connect(start(max_request_bytes=5 << 20))
     ask(client, "/v3/kv/put", key=FOO, value="AAAA" * (5 << 18))
 
 
-def test_a_watch_is_a_line_for_each_answer(start, connect) -> None:
+def test_a_watch_sends_one_line_per_response(start, connect) -> None:
     running = start()
     watcher, writer = connect(running), connect(running)
     request = '{"create_request":{"key":"Zm9v","start_revision":"1"}}'
@@ -170,7 +170,7 @@ def test_a_watch_ends_with_its_client_and_with_the_member(start, connect) -> Non
     assert watchers[1].line() is None
 
 
-def test_a_stream_answers_each_of_many_requests(start, connect) -> None:
+def test_a_stream_responds_to_each_of_many_requests(start, connect) -> None:
     running = start()
     client, socket = connect(running), connect(running)
     ask(client, "/v3/lease/grant", ID="7", TTL=600)
@@ -192,7 +192,7 @@ def test_a_malformed_later_request_is_reported_after_the_earlier_responses(start
     assert last["error"]["message"] == "invalid character 'x' looking for beginning of value"
 
 
-def test_a_long_answer_is_written_in_slices(start, connect) -> None:
+def test_a_large_response_is_written_incrementally(start, connect) -> None:
     client = connect(start())
     value = "AAAA" * (STEP_BYTES // 4)
     for key in (FOO, BAR):
@@ -214,7 +214,7 @@ def test_a_lock_is_not_kept_for_a_client_that_has_left(start, connect) -> None:
     poll(other, lambda: not waiting)
 
 
-def test_leases_are_kept_and_a_snapshot_comes_in_lines(start, connect) -> None:
+def test_keep_alive_and_snapshot_responses_are_streamed_as_lines(start, connect) -> None:
     client = connect(start())
     ask(client, "/v3/lease/grant", ID="7", TTL=600)
     assert client.ask("/v3/lease/keepalive", '{"ID":"7"}\n{"ID":8}') == 200
@@ -239,7 +239,7 @@ SOCKET = (
 )
 
 
-def test_a_web_socket_takes_and_gives_many_messages(start, connect) -> None:
+def test_a_web_socket_receives_and_sends_many_messages(start, connect) -> None:
     running = start()
     client, writer = connect(running), connect(running)
     assert client.ask("/v3/watch", "", "GET", *SOCKET) == 101
@@ -277,7 +277,7 @@ def test_a_web_socket_serves_one_request_of_other_methods(start, connect) -> Non
     assert client.message()[0] == CLOSE and client.file.read() == b""
 
 
-def test_pages_of_other_sites_need_the_leave_of_cors(start, connect) -> None:
+def test_cross_origin_pages_must_be_allowed_by_cors(start, connect) -> None:
     client = connect(start(cors=("http://good.example",)))
     for origin in (PAGE, "Origin: http://["):
         assert client.ask("/v3/watch", "", "GET", *SOCKET, origin) == 403
@@ -290,12 +290,12 @@ def test_pages_of_other_sites_need_the_leave_of_cors(start, connect) -> None:
     assert client.ask("/v3/watch", "", "GET", *SOCKET, "Origin: http://good.example") == 101
 
 
-def test_without_the_gateway_there_are_no_such_paths(start, connect) -> None:
+def test_gateway_paths_return_404_when_the_gateway_is_disabled(start, connect) -> None:
     client = connect(start(enable_grpc_gateway=False))
     assert client.ask("/v3/kv/range", '{"key":"Zm9v"}') == 404
 
 
-def test_its_calls_are_counted_with_those_of_grpc(start, connect) -> None:
+def test_gateway_calls_are_counted_in_the_grpc_metrics(start, connect) -> None:
     client = connect(start())
     client.ask("/v3/kv/range", "{}")
     client.answer()
@@ -307,7 +307,7 @@ def test_its_calls_are_counted_with_those_of_grpc(start, connect) -> None:
         assert f'grpc_server_handled_total{{{labels},grpc_type="unary"}} 1\n' in text
 
 
-def test_its_calls_are_in_the_audit_log(start, connect, tmp_path) -> None:
+def test_gateway_calls_are_in_the_audit_log(start, connect, tmp_path) -> None:
     running = start(audit_log=str(tmp_path / "audit"))
     client = connect(running)
     ask(client, "/v3/kv/put", key=FOO, value=BAR)

@@ -41,14 +41,14 @@ def test_every_path_is_described(document) -> None:
     assert document["paths"].keys() == served | {"/v3/keys", "/v3/keys/{key}"}
 
 
-def test_names_are_unique_and_lead_somewhere(document) -> None:
+def test_operation_ids_are_unique_and_schema_references_resolve(document) -> None:
     ids = [operation["operationId"] for _, _, operation in operations(document)]
     assert len(ids) == len(set(ids))
     named = set(re.findall('"#/components/schemas/(\\w+)"', json.dumps(document)))
     assert named == document["components"]["schemas"].keys()
 
 
-def test_parameters_are_those_that_are_taken(document) -> None:
+def test_documented_parameters_match_the_accepted_parameters(document) -> None:
     for method, path, operation in operations(document):
         if path.startswith("/v3/keys"):
             said = {one["name"] for one in operation["parameters"] if one["in"] == "query"}
@@ -70,7 +70,7 @@ def test_parameters_are_those_that_are_taken(document) -> None:
         ("auth/role/get", {"role": "none"}),
     ],
 )
-def test_answers_are_as_described(curl, document, path: str, body: dict) -> None:
+def test_rpc_responses_match_their_schemas(curl, document, path: str, body: dict) -> None:
     responses = document["paths"][PREFIX + path]["post"]["responses"]
     for query in ("", "?plain"):
         sent = json.dumps(body).replace("YQ==", "a").replace('"/w=="', '{"base64":"/w=="}')
@@ -80,7 +80,7 @@ def test_answers_are_as_described(curl, document, path: str, body: dict) -> None
         assert misfit(document, schema, json.loads(answer.body)) == ""
 
 
-def test_answers_about_keys_are_as_described(curl, document) -> None:
+def test_key_responses_match_their_schemas(curl, document) -> None:
     for method, target in (
         ("put", "/v3/keys/a?ttl=60"),
         ("put", "/v3/keys/a"),

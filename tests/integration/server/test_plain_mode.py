@@ -47,14 +47,14 @@ def test_a_value_is_written_read_and_deleted_as_it_is(curl) -> None:
         ("/v3/keys/%FF", {"base64": "/w=="}),
     ],
 )
-def test_a_key_is_the_bytes_behind_the_slash(curl, target: str, key: object) -> None:
+def test_a_key_is_the_bytes_after_the_slash(curl, target: str, key: object) -> None:
     curl("PUT", target, b"1")
     (kv,) = json.loads(curl("GET", "/v3/keys/?prefix").body)["kvs"]
     assert kv["key"] == key
     assert json.loads(curl("GET", target, Accept="application/json").body) == kv
 
 
-def test_a_write_can_depend_on_what_was_seen(curl) -> None:
+def test_a_write_can_be_conditional_on_an_etag(curl) -> None:
     made = curl("PUT", "/v3/keys/a", b"1", If_None_Match="*")
     assert made.status == 200
     assert curl("PUT", "/v3/keys/a", b"2", If_None_Match="*").status == 412
@@ -72,7 +72,7 @@ def test_a_write_can_depend_on_what_was_seen(curl) -> None:
     assert (gone.status, b"does not exist" in gone.body) == (412, True)
 
 
-def test_many_keys_come_in_pages_and_from_the_past(curl) -> None:
+def test_a_listing_supports_pagination_and_past_revisions(curl) -> None:
     for name in "abc":
         revision = json.loads(curl("PUT", f"/v3/keys/p/{name}", b"1").body)["revision"]
     curl("PUT", "/v3/keys/p/b", b"2")
@@ -93,7 +93,7 @@ def test_a_long_list_is_whole(curl) -> None:
     assert (listed["count"], listed["more"]) == ("5", False) and int(listed["revision"]) > 5
 
 
-def test_a_key_can_go_by_itself(member, curl) -> None:
+def test_a_key_can_have_a_ttl_or_a_lease(member, curl) -> None:
     leases = member.server._engine.member.lessor.leases
     lease = json.loads(curl("PUT", "/v3/keys/a?ttl=600", b"1").body)["lease"]
     assert [int(lease)] == list(leases())
@@ -126,7 +126,7 @@ def test_a_key_can_go_by_itself(member, curl) -> None:
         ("PUT", "/v3/keys/a", {"Host": "page.example"}, 421, "--host-whitelist"),
     ],
 )
-def test_a_refusal_is_a_line_with_the_way_out(
+def test_an_error_is_one_line_with_advice(
     curl, method: str, target: str, headers: dict[str, str], status: int, way_out: str
 ) -> None:
     answer = curl(method, target, b"", **headers)
@@ -136,7 +136,7 @@ def test_a_refusal_is_a_line_with_the_way_out(
     assert "access-control-allow-origin" not in answer.headers
 
 
-def test_pages_that_may_write_may_do_so_on_conditions(curl) -> None:
+def test_the_cors_preflight_allows_conditional_headers(curl) -> None:
     """A browser asks before."""
     asked = curl("OPTIONS", "/v3/keys/a", Origin="http://page.example")
     assert "if-match, if-none-match" in asked.headers["access-control-allow-headers"]

@@ -76,7 +76,7 @@ def joined(found: list[RangeResponse]) -> RangeResponse:
     ],
     ids=str,
 )
-def test_the_pieces_are_the_answer_to_a_range(member: Any, options: dict[str, Any]) -> None:
+def test_the_chunks_combine_to_the_range_response(member: Any, options: dict[str, Any]) -> None:
     request = RangeRequest(**{**ALL, **options})
     assert joined(list(pieces(member, request))) == member.call(m.RANGE, request, RangeResponse)
 
@@ -92,7 +92,7 @@ def test_the_pieces_are_the_answer_to_a_range(member: Any, options: dict[str, An
         ({"revision": 3}, "etcdserver: mvcc: required revision has been compacted"),
     ],
 )
-def test_what_cannot_be_sent_in_pieces_is_refused(
+def test_a_range_that_cannot_be_streamed_is_rejected(
     member: Any, options: dict[str, Any], text: str
 ) -> None:
     member.call(m.COMPACT, CompactionRequest(revision=5), CompactionResponse)
@@ -100,7 +100,7 @@ def test_what_cannot_be_sent_in_pieces_is_refused(
         list(pieces(member, RangeRequest(**{**ALL, **options})))
 
 
-def test_the_command_prints_the_same_with_and_without_pieces(member: Any) -> None:
+def test_the_command_prints_the_same_with_and_without_streaming(member: Any) -> None:
     host, port = member.address
 
     def printed(*words: str) -> bytes:

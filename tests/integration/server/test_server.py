@@ -92,7 +92,7 @@ def test_errors_have_etcds_codes_and_texts(start):
     assert code == 8 and text.startswith("grpc: received message larger than max (")
 
 
-def test_a_message_that_does_not_parse_is_refused_and_changes_nothing(start):
+def test_a_message_that_does_not_parse_is_rejected_and_changes_nothing(start):
     member = start()
     for name in (b"Put", b"Range", b"DeleteRange", b"Txn", b"Compact"):
         code, text = failure(member.connection.unary, KV + name, b"\x0a\xff", 5.0)
@@ -127,7 +127,7 @@ def test_transactions_delete_and_compaction(start):
     assert failure(member.call, KV + b"Compact", compact, kv.CompactionResponse)[0] == 11
 
 
-def test_an_answer_of_many_pairs_is_whole_and_in_order(start):
+def test_a_response_with_many_keys_is_complete_and_ordered(start):
     member = start()
     for first in range(0, 5000, 100):
         puts = [kv.PutRequest(key=b"%05d" % n, value=b"v" * 50) for n in range(first, first + 100)]
@@ -138,7 +138,7 @@ def test_an_answer_of_many_pairs_is_whole_and_in_order(start):
     assert [pair.key for pair in answer.kvs] == [b"%05d" % n for n in range(4500)]
 
 
-def test_a_transaction_that_writes_is_answered_with_long_values_too(start):
+def test_a_write_transaction_returns_large_values(start):
     member = start()
     for name in b"abcd":
         put(member, bytes([name]), bytes([name]) * 400_000)
@@ -178,7 +178,7 @@ def test_leases_are_granted_kept_alive_listed_and_revoked(start):
     assert member.call(LEASE + b"LeaseTimeToLive", ask, lease.LeaseTimeToLiveResponse).TTL == -1
 
 
-def test_a_renewal_of_an_expired_lease_is_answered_when_its_keys_are_gone(start):
+def test_a_renewal_of_an_expired_lease_returns_after_its_keys_are_deleted(start):
     member = start()
     grant = lease.LeaseGrantRequest(TTL=2, ID=77)
     member.call(LEASE + b"LeaseGrant", grant, lease.LeaseGrantResponse)
@@ -191,7 +191,7 @@ def test_a_renewal_of_an_expired_lease_is_answered_when_its_keys_are_gone(start)
     assert get(member, b"k").count == 0
 
 
-def test_a_renewal_takes_back_the_checkpoint_first(start):
+def test_a_renewal_clears_the_checkpoint_first(start):
     member = start()
     grant = lease.LeaseGrantRequest(TTL=600, ID=77)
     member.call(LEASE + b"LeaseGrant", grant, lease.LeaseGrantResponse)
@@ -228,7 +228,7 @@ def test_a_watch_replays_history_follows_and_is_cancelled(start):
     assert receive().canceled
 
 
-def test_status_members_and_health_tell_who_this_is(start):
+def test_status_member_list_and_health_describe_the_member(start):
     member = start()
     status = member.call(
         MAINTENANCE + b"Status", maintenance.StatusRequest(), maintenance.StatusResponse
@@ -262,7 +262,7 @@ def test_an_unknown_method_is_unimplemented(start):
 # -- restart and durability -------------------------------------------------------------------
 
 
-def test_after_a_restart_everything_is_where_it_was(start):
+def test_a_restart_preserves_all_state(start):
     member = start()
     for number in range(300):
         put(member, b"key-%03d" % (number % 50), b"%d" % number)
@@ -281,7 +281,7 @@ def test_without_fsync_a_clean_restart_still_has_everything(start):
     assert get(start(unsafe_no_fsync=True), b"k").kvs[0].value == b"v"
 
 
-def test_the_log_is_cut_and_a_restart_starts_behind_the_cut(start):
+def test_a_restart_after_log_truncation_has_the_same_data(start):
     member = start(snapshot_count=50, snapshot_catchup_entries=10, max_wals=1)
     for number in range(400):
         put(member, b"k%d" % (number % 7), b"%d" % number)
@@ -294,7 +294,7 @@ def test_the_log_is_cut_and_a_restart_starts_behind_the_cut(start):
     assert put(again, b"x").header.revision == 402
 
 
-def test_a_second_process_and_a_foreign_directory_are_refused(start, tmp_path):
+def test_a_second_process_and_a_foreign_directory_are_rejected(start, tmp_path):
     start()
     with pytest.raises(DataDirLocked):
         start()
@@ -314,12 +314,12 @@ def test_a_second_process_and_a_foreign_directory_are_refused(start, tmp_path):
         ({"initial_cluster": "a=http://x:1,b=http://x:1"}, "duplicate url"),
     ],
 )
-def test_a_cluster_that_cannot_be_founded_is_refused(start, settings, text):
+def test_invalid_bootstrap_settings_are_rejected(start, settings, text):
     with pytest.raises(ConfigError, match=text):
         start(**settings)
 
 
-def test_a_taken_port_is_told_before_anything_is_written(start, tmp_path):
+def test_a_taken_port_is_reported_before_anything_is_written(start, tmp_path):
     member = start()
     taken = (f"http://127.0.0.1:{member.address[1]}",)
     config_error = pytest.raises(ConfigError, match="address already in use")
@@ -346,7 +346,7 @@ def test_http_and_grpc_can_have_ports_of_their_own(start, tmp_path):
 
 
 @pytest.mark.parametrize("urls", [[], [""], ["127.0.0.1:2380"], ["http://127.0.0.1"]])
-def test_peer_urls_that_nobody_can_use_are_refused(start, urls):
+def test_invalid_peer_urls_are_rejected(start, urls):
     """In the log they could not be refused any more, and every other member would have them."""
     member = start()
     for name, kind in ((b"MemberAdd", "Add"), (b"MemberUpdate", "Update")):
@@ -357,7 +357,7 @@ def test_peer_urls_that_nobody_can_use_are_refused(start, urls):
 
 
 @pytest.mark.parametrize("other_place", [True, False])
-def test_a_store_without_its_log_is_refused_and_left_as_it_is(start, tmp_path, other_place):
+def test_a_database_without_its_wal_is_rejected_and_not_modified(start, tmp_path, other_place):
     """As when --wal-dir is forgotten."""
     member = start()
     put(member, b"k", b"v")
@@ -391,7 +391,7 @@ def test_an_alarm_or_action_that_does_not_exist_leaves_no_trace_in_the_log(start
     assert alarms(member) == []
 
 
-def test_a_full_quota_refuses_puts_and_the_alarm_clears_itself_when_space_is_back(
+def test_a_full_quota_rejects_puts_and_the_alarm_clears_itself_when_space_is_back(
     start, monkeypatch
 ):
     monkeypatch.setattr(timers, "ALARM_PAUSE_S", 1.0)
@@ -478,7 +478,7 @@ def test_metrics_have_etcds_names(start):
         assert f"\n{name}" in text, name
 
 
-def test_the_log_tells_what_others_wait_for(start):
+def test_the_log_has_the_readiness_messages_that_tools_wait_for(start):
     member = start()
     with open(member.log_path) as file:
         lines = [json.loads(line) for line in file]

@@ -120,7 +120,7 @@ async def cancel(task):
 
 
 @pytest.mark.parametrize("restores", [0, 1, 2])
-def test_an_old_disk_is_rejected_and_harms_no_member(trio, tmp_path, restores):
+def test_an_old_disk_is_rejected_and_disrupts_no_member(trio, tmp_path, restores):
     def recreate(names):
         stop(trio)
         for name in names:

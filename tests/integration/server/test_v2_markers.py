@@ -79,13 +79,13 @@ def test_no_range_shows_a_marker(member, name):
 
 
 @pytest.mark.parametrize("marker", [*MARKERS, b"/timed/"])
-def test_a_marker_asked_for_by_name_is_not_there(member, marker):
+def test_a_get_of_a_marker_returns_nothing(member, marker):
     assert get(member, key=marker).count == 0
     assert get(member, key=marker, count_only=True).count == 0
     assert get(member, key=marker, revision=5).count == 0
 
 
-def test_an_empty_key_of_a_v3_client_is_there(member):
+def test_an_empty_key_of_a_v3_client_is_visible(member):
     assert get(member, key=OWN).count == get(member, key=OWN, revision=4).count == 1
 
 
@@ -126,7 +126,7 @@ def watched(member, start_revision, until):
     yield [(event.type, event.kv.key, event.prev_kv and event.prev_kv.key) for event in events]
 
 
-def test_watches_tell_of_no_marker_now_or_later(start):
+def test_live_and_historical_watches_omit_markers(start):
     member = start()
     live = watched(member, 0, b"end")
     next(live)
@@ -148,7 +148,7 @@ def test_watches_tell_of_no_marker_now_or_later(start):
     assert next(live) == next(later) == wanted
 
 
-def test_a_delete_takes_markers_along_and_counts_what_was_seen(start):
+def test_a_delete_removes_markers_and_counts_only_visible_keys(start):
     member = start()
     for path in ("/a/x", "/b/x"):
         ask(member, "PUT", path, "value=1")
@@ -161,7 +161,7 @@ def test_a_delete_takes_markers_along_and_counts_what_was_seen(start):
     assert gone.response_delete_range.deleted == len(gone.response_delete_range.prev_kvs) == 1
 
 
-def test_a_put_over_a_marker_is_seen_and_tells_of_no_pair_before(start):
+def test_a_put_over_a_marker_is_visible_and_has_no_previous_value(start):
     member = start()
     ask(member, "PUT", "/a/x", "value=1")
     ask(member, "PUT", "/b/x", "value=1")

@@ -104,7 +104,7 @@ def test_a_huge_listing_and_a_huge_value_arrive_whole(start):
     assert sum(len(node["nodes"]) for node in nodes) == 12 * 120
 
 
-def test_a_listing_of_megabytes_leaves_room_for_other_requests(start):
+def test_a_listing_of_megabytes_does_not_block_other_requests(start):
     member = start()
     for batch in range(8):
         ops = [
@@ -128,7 +128,7 @@ def test_a_listing_of_megabytes_leaves_room_for_other_requests(start):
     connection.close()
 
 
-def test_compaction_takes_the_notes_along_and_old_watches_get_401(start):
+def test_compaction_removes_the_notes_and_old_watches_get_401(start):
     member = start()
     ask(member, "PUT", "/k", "value=1")
     for value in range(5):

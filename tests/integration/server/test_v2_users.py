@@ -115,7 +115,7 @@ ROUTES = [
 ]
 
 
-def test_every_route_asks_for_what_it_needs(secured) -> None:
+def test_every_route_enforces_its_permissions(secured) -> None:
     for method, target, form, allowed in ROUTES:
         for user in ("", "ann:pw", "root:pw"):
             status, body = secured.ask(method, target, user, form)
@@ -126,14 +126,14 @@ def test_every_route_asks_for_what_it_needs(secured) -> None:
                 assert body == (KEYS_REFUSAL if "/keys/" in target else plain)
 
 
-def test_wrong_credentials_are_not_those_of_a_guest(secured) -> None:
+def test_invalid_credentials_do_not_fall_back_to_the_guest_role(secured) -> None:
     for user in ("ann:wrong", "none:pw"):
         assert secured.ask("GET", "/v2/keys/open", user) == (401, KEYS_REFUSAL)
         assert secured.ask("DELETE", "/v2/members/1", user)[0] == 401
         assert secured.ask("GET", "/v2/members", user)[0] == 200
 
 
-def test_rights_of_both_apis_are_the_same(secured) -> None:
+def test_both_apis_share_the_same_permissions(secured) -> None:
     assert secured.ask("PUT", "/v2/keys/new", "ann:pw", "value=1")[0] == 401
     permission = a.Permission(permType=a.PermissionType.WRITE, key=b"/new")
     grant = a.AuthRoleGrantPermissionRequest(name="some", perm=permission)
@@ -146,7 +146,7 @@ def test_rights_of_both_apis_are_the_same(secured) -> None:
     assert secured.ask("GET", "/v2/keys/other")[0] == 200
 
 
-def test_a_new_password_counts_at_once(secured) -> None:
+def test_a_new_password_takes_effect_immediately(secured) -> None:
     assert secured.ask("GET", "/v2/keys/ann/x", "ann:pw")[0] == 200
     secured.as_root("UserChangePassword", a.AuthUserChangePasswordRequest(name="ann", password="n"))
     assert secured.ask("GET", "/v2/keys/ann/x", "ann:pw")[0] == 401
@@ -189,7 +189,7 @@ def test_the_log_says_once_that_guests_are_served(plain) -> None:
     assert told() == 1
 
 
-def test_nodes_expire_with_users_on(secured) -> None:
+def test_nodes_expire_with_auth_enabled(secured) -> None:
     assert secured.ask("PUT", "/v2/keys/ann/short?ttl=0", "ann:pw", "value=1")[0] == 201
     until = time.monotonic() + 5
     while secured.ask("GET", "/v2/keys/ann/short", "ann:pw")[0] != 404:

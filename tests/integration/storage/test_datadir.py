@@ -37,7 +37,7 @@ def test_a_new_directory_is_private_and_has_etcds_layout(path: str) -> None:
     data.close()
 
 
-def test_directories_above_are_made_too(path: str) -> None:
+def test_parent_directories_are_created(path: str) -> None:
     DataDir(path=os.path.join(path, "a", "b")).close()
     assert os.path.isdir(os.path.join(path, "a", "b", "member"))
 
@@ -50,7 +50,7 @@ def test_the_log_may_be_elsewhere(path: str, tmp_path: Path) -> None:
     data.close()
 
 
-def test_a_second_use_is_refused_and_the_process_named(path: str) -> None:
+def test_a_directory_in_use_is_rejected_with_the_pid_of_its_holder(path: str) -> None:
     code = f"from petcd.storage.datadir import DataDir as D; d = D(path={path!r}); print(); input()"
     child = subprocess.Popen(
         [sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE
@@ -94,7 +94,7 @@ def test_a_log_made_in_the_place_of_an_empty_directory_is_locked(path: str, tmp_
     first.close()
 
 
-def test_a_member_does_not_begin_anew_beside_a_half_made_one(path: str) -> None:
+def test_a_member_does_not_start_on_an_unfinished_restore(path: str) -> None:
     """It would serve nothing, where somebody has just restored a backup."""
     os.makedirs(os.path.join(path, UNFINISHED, "snap"))
     with pytest.raises(Unfinished, match="rerun the interrupted command"):
@@ -109,7 +109,7 @@ def test_the_lock_is_held_until_close(path: str) -> None:
     DataDir(path=path).close()
 
 
-def test_a_directory_with_something_else_is_refused(path: str) -> None:
+def test_a_directory_with_foreign_content_is_rejected(path: str) -> None:
     os.makedirs(os.path.join(path, "thesis"))
     with pytest.raises(DataDirForeign) as error:
         DataDir(path=path)
@@ -126,19 +126,19 @@ def test_a_stray_file_is_named_and_left_alone(path: str) -> None:
     assert sorted(os.listdir(path)) == ["member", "notes.txt"]
 
 
-def test_a_file_in_the_place_of_the_directory_is_said_so(path: str) -> None:
+def test_a_file_in_the_place_of_the_directory_is_reported(path: str) -> None:
     Path(path).write_text("...")
     with pytest.raises(DataDirUnusable, match="it is a file, not a directory"):
         DataDir(path=path)
 
 
 @pytest.mark.parametrize("name", ["lost+found", ".snapshot", "fixtures", "proxy"])
-def test_what_systems_put_into_directories_is_harmless(path: str, name: str) -> None:
+def test_files_that_the_operating_system_creates_are_ignored(path: str, name: str) -> None:
     os.makedirs(os.path.join(path, name))
     DataDir(path=path).close()
 
 
-def test_a_directory_of_etcd_is_refused(path: str) -> None:
+def test_an_etcd_data_directory_is_rejected(path: str) -> None:
     os.makedirs(os.path.join(path, "member", "snap"))
     page = bytes(16) + 0xED0CDAED.to_bytes(4, "little") + bytes(4076)
     Path(path, "member", "snap", "db").write_bytes(page)

@@ -58,12 +58,12 @@ def test_an_address_that_swallows_packets_does_not_hold_up_the_next():
     assert sorted(network.given_up) == ["a", "b"]
 
 
-def test_an_address_that_refuses_is_left_at_once():
+def test_the_next_address_is_tried_immediately_after_connection_refused():
     network = FakeNetwork(a=ConnectionRefusedError(), b="socket")
     assert dial(network, "a", "b") == ["socket", 0.0]
 
 
-def test_when_no_address_can_be_connected_the_first_failure_is_told():
+def test_when_no_address_can_be_connected_the_first_failure_is_raised():
     network = FakeNetwork(a=ConnectionRefusedError("a"), b=OSError("b"))
     with pytest.raises(ConnectionRefusedError, match="a"):
         dial(network, "a", "b")
@@ -105,7 +105,7 @@ def test_callers_share_one_look_up_of_a_name():
     run_skipping(main())
 
 
-def test_a_name_that_was_found_is_reached_while_no_name_server_answers():
+def test_a_cached_address_is_used_while_dns_is_unresponsive():
     async def main():
         names, loop = FakeNames(), asyncio.get_running_loop()
         lookups = NameLookups(names.look_up)
@@ -138,7 +138,7 @@ def test_an_address_is_not_looked_up():
     run_skipping(main())
 
 
-def test_a_name_without_an_answer_keeps_nobody_from_the_others(monkeypatch):
+def test_a_hung_dns_lookup_does_not_block_other_names(monkeypatch):
     """As many dials as a member makes in some seconds: streams, messages, probes."""
     plain, ended = socket.getaddrinfo, threading.Event()
 

@@ -44,17 +44,17 @@ async def ask_while_it_stops(server_tls, client_tls):
     return answer, listener
 
 
-def test_a_first_request_on_its_way_is_answered():
+def test_a_first_request_in_flight_is_served_during_a_stop():
     answer, listener = asyncio.run(ask_while_it_stops(None, None))
     assert answer.endswith(b"served") and not listener.connections
 
 
-def test_a_handshake_on_its_way_is_finished_and_the_request_behind_it_answered(contexts):
+def test_a_handshake_in_progress_completes_and_its_request_is_served(contexts):
     answer, listener = asyncio.run(ask_while_it_stops(*contexts))
     assert answer.endswith(b"served") and not listener.connections and not listener.handshakes
 
 
-def test_a_client_that_says_nothing_is_waited_for_half_a_second():
+def test_a_stop_waits_half_a_second_for_a_silent_client():
     async def run():
         listener = Listener(Router())
         host, port = await listener.start("127.0.0.1", 0)
@@ -70,7 +70,7 @@ def test_a_client_that_says_nothing_is_waited_for_half_a_second():
 
 @pytest.mark.parametrize("secure", [False, True])
 @pytest.mark.parametrize("turns", range(4))
-def test_a_socket_that_is_accepted_just_before_the_end_goes_too(contexts, secure, turns):
+def test_a_socket_accepted_just_before_the_stop_is_closed(contexts, secure, turns):
     async def run():
         listener = Listener(Router())
         address = await listener.start("127.0.0.1", 0, contexts[0] if secure else None)

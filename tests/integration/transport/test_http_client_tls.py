@@ -56,7 +56,7 @@ def ask(server: TlsSettings | None, *clients: TlsSettings) -> list[str]:
     return asyncio.run(run())
 
 
-def test_members_with_certificates_of_one_authority_hear_each_other(peers: Peers) -> None:
+def test_members_with_certificates_from_the_same_ca_communicate(peers: Peers) -> None:
     allowed = peers.settings(peers.authority.sign("server"), allowed_cns=("client", "server"))
     assert ask(allowed, peers.client) == ["served"]
 
@@ -76,7 +76,7 @@ def test_a_server_that_is_not_to_be_trusted_gets_no_request(peers: Peers, tmp_pa
         assert text in heard
 
 
-def test_a_certificate_for_another_address_is_refused(peers: Peers) -> None:
+def test_a_certificate_for_another_address_is_rejected(peers: Peers) -> None:
     elsewhere = peers.authority.sign("elsewhere", host="db.example", address="127.0.0.9")
     (heard,) = ask(peers.settings(elsewhere), peers.client)
     assert heard == "the server's certificate: certificate is not valid for '127.0.0.1'"
@@ -86,7 +86,7 @@ def test_a_server_without_tls_is_named_as_such(peers: Peers) -> None:
     assert ask(None, peers.client) == ["the server does not speak TLS"]
 
 
-def test_a_member_hears_why_its_certificate_is_refused(peers: Peers) -> None:
+def test_a_member_learns_why_its_certificate_was_rejected(peers: Peers) -> None:
     nothing = TlsSettings(trusted_ca_file=peers.authority.ca)
     (heard,) = ask(peers.server, nothing)
     assert heard == "the server ended the handshake: certificate required"
@@ -112,7 +112,7 @@ def test_a_renewed_certificate_is_shown_at_the_next_connection(peers: Peers) -> 
     asyncio.run(run())
 
 
-def test_a_body_in_pieces_arrives_whole_though_the_socket_is_full_at_times(peers: Peers) -> None:
+def test_a_chunked_body_arrives_complete_despite_backpressure(peers: Peers) -> None:
     """Snapshots go this way."""
     body = [os.urandom(64 << 10) for _ in range(16)]
 

@@ -192,7 +192,7 @@ def shop() -> Iterator[Shop]:
 
 
 @pytest.mark.parametrize("pieces", [1, 2, 3, 4, 100])
-def test_http_2_is_told_by_its_first_bytes(shop: Shop, pieces: int) -> None:
+def test_http_2_is_detected_by_its_first_bytes(shop: Shop, pieces: int) -> None:
     protocol = shop.connect()
     data = f.PREFACE + f.settings_frame([])
     for pos in range(0, len(data), pieces):
@@ -219,7 +219,7 @@ def test_alpn_decides_before_the_first_byte(shop: Shop) -> None:
     assert isinstance(protocol.engine, Http1ServerEngine)
 
 
-def test_all_answers_of_one_turn_leave_in_one_write(shop: Shop) -> None:
+def test_all_responses_of_one_loop_iteration_share_one_write(shop: Shop) -> None:
     protocol, client = shop.client()
     for number in range(20):
         client.unary(b"/t.T/Now", b"%d" % number)
@@ -227,7 +227,7 @@ def test_all_answers_of_one_turn_leave_in_one_write(shop: Shop) -> None:
     assert len(protocol.transport.writes) == 1
 
 
-def test_answers_from_elsewhere_leave_in_one_write_per_connection(shop: Shop) -> None:
+def test_deferred_responses_share_one_write_per_connection(shop: Shop) -> None:
     pairs = [shop.client() for _ in range(3)]
     for protocol, client in pairs:
         for _ in range(5):
@@ -241,7 +241,7 @@ def test_answers_from_elsewhere_leave_in_one_write_per_connection(shop: Shop) ->
     assert [len(protocol.transport.writes) for protocol, _ in pairs] == [1, 1, 1]
 
 
-def test_flush_may_be_called_at_once_instead(shop: Shop) -> None:
+def test_an_explicit_flush_writes_immediately(shop: Shop) -> None:
     protocol, client = shop.client()
     client.unary(b"/t.T/Later", b"x")
     shop.exchange(protocol, client)
@@ -252,7 +252,7 @@ def test_flush_may_be_called_at_once_instead(shop: Shop) -> None:
     assert len(protocol.transport.writes) == 1
 
 
-def test_long_answers_stop_at_a_full_socket_and_go_on_later(shop: Shop) -> None:
+def test_a_large_response_pauses_on_a_full_socket_and_resumes(shop: Shop) -> None:
     protocol, client = shop.client()
     call = client.unary(b"/t.T/Later", b"x")
     shop.exchange(protocol, client)
@@ -325,7 +325,7 @@ def test_a_client_that_reads_slowly_is_not_taken_for_one_that_does_not() -> None
     assert protocol.engine.closed
 
 
-def test_the_answer_reaches_a_client_that_closed_its_half(shop: Shop) -> None:
+def test_the_response_reaches_a_half_closed_client(shop: Shop) -> None:
     protocol = shop.connect()
     protocol.data_received(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
     assert protocol.eof_received()
@@ -336,7 +336,7 @@ def test_the_answer_reaches_a_client_that_closed_its_half(shop: Shop) -> None:
     assert not http_2.eof_received() and not shop.connect().eof_received()
 
 
-def test_a_connection_that_says_nothing_is_dropped(shop: Shop) -> None:
+def test_a_silent_connection_is_dropped(shop: Shop) -> None:
     protocol = shop.connect()
     protocol.data_received(b"PR")
     shop.sweep(5)
@@ -361,7 +361,7 @@ def test_a_header_block_that_stops_halfway_is_dropped(shop: Shop) -> None:
     assert protocol.transport.eof and protocol.transport.writes[-1][3] == f.GOAWAY
 
 
-def test_connections_above_the_limit_are_dropped_at_once() -> None:
+def test_connections_above_the_limit_are_dropped_immediately() -> None:
     shop = Shop(TransportLimits(max_connections=2))
     first, _, third = (shop.connect() for _ in range(3))
     assert third.transport.aborted and not first.transport.aborted
@@ -370,7 +370,7 @@ def test_connections_above_the_limit_are_dropped_at_once() -> None:
     assert not shop.connect().transport.aborted
 
 
-def test_a_client_that_speaks_tls_to_a_plain_port_is_answered_at_once(shop: Shop) -> None:
+def test_a_tls_client_on_a_plaintext_port_gets_an_immediate_400(shop: Shop) -> None:
     told: list[tuple[str, str, int]] = []
     shop.listener.on_rejected = lambda *what: told.append(what)
     for _ in range(2):
@@ -384,7 +384,7 @@ def test_a_client_that_speaks_tls_to_a_plain_port_is_answered_at_once(shop: Shop
     assert [(peer, count) for _, peer, count in told] == [("10.0.0.1:5", 2)]
 
 
-def test_of_dropped_connections_it_is_told_once_a_second() -> None:
+def test_dropped_connections_are_reported_once_a_second() -> None:
     shop = Shop(TransportLimits(max_connections=1))
     told: list[int] = []
     shop.listener.on_refused = told.append
@@ -398,7 +398,7 @@ def test_of_dropped_connections_it_is_told_once_a_second() -> None:
     assert told == [2]
 
 
-def test_who_sends_requests_far_ahead_is_not_read(shop: Shop) -> None:
+def test_reading_pauses_for_a_client_that_pipelines_too_far_ahead(shop: Shop) -> None:
     protocol = shop.connect()
     protocol.data_received(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
     protocol.data_received(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n" * 10_000)
@@ -504,7 +504,7 @@ def test_the_date_is_made_once_a_second(shop: Shop) -> None:
     assert first.endswith(b" GMT") and shop.listener.date() is first
 
 
-def test_what_waits_for_a_full_socket_reaches_a_client_that_closed_its_half(shop: Shop) -> None:
+def test_buffered_output_reaches_a_half_closed_client(shop: Shop) -> None:
     protocol = shop.connect()
     socket = protocol.transport
     protocol.data_received(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
@@ -525,7 +525,7 @@ def test_no_tls_connection_stays_half_closed(shop: Shop) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="TCP_INFO")
-def test_a_trickle_counts_as_taking() -> None:
+def test_a_very_slow_reader_is_not_treated_as_stalled() -> None:
     """Also while the kernel asks for no more."""
 
     async def run() -> None:
@@ -549,7 +549,7 @@ def test_a_trickle_counts_as_taking() -> None:
     asyncio.run(run())
 
 
-def test_a_client_of_http_1_0_sees_that_its_answer_is_cut() -> None:
+def test_an_http_1_0_client_sees_a_truncated_response_as_a_reset() -> None:
     """It has no other sign: the end of the connection is that of a whole answer, too."""
 
     async def run() -> None:

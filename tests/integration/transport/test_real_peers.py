@@ -203,7 +203,7 @@ def test_grpcio_reads_codes_and_texts_of_errors(channel: grpc.Channel, text: str
         assert _fault(lambda body=body: fail(body, timeout=WAIT_S)) == (code, text)
 
 
-def test_grpcio_hears_of_unknown_methods(channel: grpc.Channel) -> None:
+def test_grpcio_gets_an_error_for_unknown_methods(channel: grpc.Channel) -> None:
     assert _fault(lambda: channel.unary_unary("/t.T/Nope")(b"", timeout=WAIT_S)) == (
         12,
         "unknown method Nope for service t.T",
@@ -214,7 +214,7 @@ def test_grpcio_hears_of_unknown_methods(channel: grpc.Channel) -> None:
     )
 
 
-def test_grpcio_hears_of_a_message_that_is_too_long(channel: grpc.Channel) -> None:
+def test_grpcio_gets_an_error_for_an_oversized_message(channel: grpc.Channel) -> None:
     size = (4 << 20) + 1
     assert _fault(lambda: channel.unary_unary("/t.T/Echo")(bytes(size), timeout=WAIT_S)) == (
         8,
@@ -265,7 +265,7 @@ def test_grpcios_cancellation_reaches_the_handler(channel: grpc.Channel, server:
     release.set()
 
 
-def test_many_grpcio_calls_at_once(channel: grpc.Channel) -> None:
+def test_many_concurrent_grpcio_calls_succeed(channel: grpc.Channel) -> None:
     echo = channel.unary_unary("/t.T/Echo")
     calls = [echo.future(b"%d" % n, timeout=WAIT_S) for n in range(500)]
     assert [call.result(WAIT_S) for call in calls] == [b"%d" % n for n in range(500)]
@@ -311,7 +311,7 @@ def test_curl_uses_a_connection_again(server: Server) -> None:
     assert out == b"GET /two 0\n1\nGET /one 0\n0\n"
 
 
-def test_a_client_that_breaks_the_rules_reads_why(server: Server) -> None:
+def test_a_client_that_violates_the_protocol_gets_the_reason(server: Server) -> None:
     with socket.create_connection(("127.0.0.1", server.port), WAIT_S) as peer:
         peer.sendall(b"GET / HTTP/1.1\r\nHost : h\r\n\r\n" + b"x" * 100_000)
         data = b""
@@ -320,7 +320,7 @@ def test_a_client_that_breaks_the_rules_reads_why(server: Server) -> None:
     assert data.startswith(b"HTTP/1.1 400 Bad Request\r\n")
 
 
-def test_a_graceful_stop_ends_what_is_idle_and_refuses_what_is_new() -> None:
+def test_a_graceful_stop_closes_idle_connections_and_accepts_no_new_ones() -> None:
     server = Server(Site(), asyncio.new_event_loop)
     with grpc.insecure_channel(server.target) as channel:
         assert channel.unary_unary("/t.T/Echo")(b"x", timeout=WAIT_S) == b"x"

@@ -35,7 +35,7 @@ LOCAL = "127.0.0.1"
         ([("DNS", "m1"), ("DNS", "*.m")], LOCAL, ("m1", "*.m")),
     ],
 )
-def test_only_hosts_leave_a_doubt(names, address, hosts) -> None:
+def test_only_host_names_need_a_dns_lookup(names, address, hosts) -> None:
     dns_names = tuple(value for kind, value in names if kind == "DNS")
     addresses = tuple(ip_address(value) for kind, value in names if kind != "DNS")
     assert hosts_to_resolve(Identity("", dns_names, addresses), address) == hosts
@@ -50,12 +50,12 @@ def test_hosts_are_found_by_their_address_and_addresses_by_their_name(monkeypatc
     assert not is_one_of("::2", ("m1", "*.elsewhere"))
 
 
-def test_the_system_knows_localhost_and_not_what_is_no_name() -> None:
+def test_localhost_resolves_and_invalid_names_do_not_match() -> None:
     assert is_one_of(LOCAL, ("localhost",))
     assert not is_one_of(LOCAL, ("a..b", "*.a..b"))
 
 
-def test_a_name_in_bytes_that_are_no_text_is_none(monkeypatch) -> None:
+def test_a_name_with_invalid_bytes_does_not_match(monkeypatch) -> None:
     """Else nobody would hear of the answer, and its address would wait for ever."""
 
     def name_of(address: str) -> tuple[str, list[str], list[str]]:
@@ -65,7 +65,7 @@ def test_a_name_in_bytes_that_are_no_text_is_none(monkeypatch) -> None:
     assert is_one_of(LOCAL, ("localhost",))
 
 
-def test_one_look_up_serves_all_who_ask_the_same(monkeypatch) -> None:
+def test_concurrent_identical_checks_share_one_lookup(monkeypatch) -> None:
     asked: list[str] = []
 
     def look_up(address: str, hosts: tuple[str, ...]) -> bool:
@@ -94,7 +94,7 @@ def test_one_look_up_serves_all_who_ask_the_same(monkeypatch) -> None:
         ("m1", "127.0.0.9", False, False),
     ],
 )
-def test_a_peer_is_heard_from_the_addresses_of_its_certificate_only(
+def test_a_peer_is_accepted_from_the_addresses_of_its_certificate_only(
     tmp_path: Path, host: str, address: str, found: bool, served: bool
 ) -> None:
     authority = Authority(tmp_path)

@@ -98,12 +98,12 @@ def ask(
     return asyncio.run(run())
 
 
-def test_a_client_that_trusts_the_authority_is_served(place: Place) -> None:
+def test_a_client_that_trusts_the_ca_is_served(place: Place) -> None:
     heard = ask(place.settings(), client_context(place.client_settings()))
     assert heard.answer.endswith("served") and heard.lines == []
 
 
-def test_a_client_with_a_certificate_gets_in_where_one_is_demanded(place: Place) -> None:
+def test_a_client_with_a_certificate_is_accepted_under_mutual_tls(place: Place) -> None:
     allowed = place.mutual(
         crl_file=place.authority.revoke(),
         allowed_cns=("client",),
@@ -113,7 +113,7 @@ def test_a_client_with_a_certificate_gets_in_where_one_is_demanded(place: Place)
     assert heard.answer.endswith("served") and heard.lines == []
 
 
-def test_clients_that_may_not_get_in_are_told_and_reported(place: Place, tmp_path: Path) -> None:
+def test_rejected_clients_get_an_alert_and_are_logged(place: Place, tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
     stranger = Authority(tmp_path / "other", "stranger").sign("client")
     sign, demand, client = place.authority.sign, place.mutual, place.client
@@ -133,7 +133,7 @@ def test_clients_that_may_not_get_in_are_told_and_reported(place: Place, tmp_pat
         assert len(heard.lines) == 1 and line in heard.lines[0], heard
 
 
-def test_a_client_of_a_revoked_authority_does_not_get_in(place: Place) -> None:
+def test_a_client_of_a_revoked_ca_is_rejected(place: Place) -> None:
     """It sends the authority's certificate along, which a trusted one has signed."""
     between = Authority(place.authority.folder, "between", place.authority)
     pair = between.sign("client")
@@ -278,7 +278,7 @@ def test_a_client_that_does_not_trust_the_server_is_reported(place: Place, tmp_p
     assert heard.lines == ["the client left during the TLS handshake"]
 
 
-def test_a_client_without_tls_is_told_so(place: Place) -> None:
+def test_a_plaintext_client_gets_an_explanatory_error(place: Place) -> None:
     heard = ask(place.settings(), None)
     assert "HTTP request to an HTTPS server" in heard.answer
     assert heard.lines == ["the client does not speak TLS, this port does (https://)"]
@@ -297,7 +297,7 @@ def test_a_renewed_certificate_is_used_for_the_next_connection(place: Place) -> 
     assert ask(settings, client, before=renew).answer.endswith("served")
 
 
-def test_a_half_renewed_pair_is_reported_and_the_last_one_goes_on(place: Place) -> None:
+def test_a_half_renewed_pair_is_reported_and_the_previous_pair_stays_in_use(place: Place) -> None:
     client = client_context(place.client_settings())
     heard = ask(
         place.settings(), client, before=lambda: os.replace(place.client.key, place.server.key)
@@ -436,7 +436,7 @@ def records(data: bytes) -> int:
     return count
 
 
-def test_the_answers_of_one_turn_are_one_record(place: Place) -> None:
+def test_the_responses_of_one_loop_iteration_share_one_record(place: Place) -> None:
     async def run() -> None:
         router = Router(Method(b"/t.T/Echo", UNARY, lambda call, body: call.reply(body)))
         # With a real stopwatch, a preempted process would spread the calls over two iterations.
@@ -507,7 +507,7 @@ def test_clients_that_never_finish_their_handshake_are_cut_off(place: Place) -> 
     asyncio.run(run())
 
 
-def test_what_comes_before_a_handshake_has_its_turn_does_not_fill_the_memory(place: Place) -> None:
+def test_input_is_bounded_while_a_handshake_is_queued(place: Place) -> None:
     class Socket:
         reads = True
 

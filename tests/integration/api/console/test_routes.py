@@ -35,7 +35,7 @@ def search(server: petcd.Server, text: bytes, **more: object) -> list[bytes]:
     return [b64decode(found["key"]) for found in json.loads(data).get("found", [])]
 
 
-def test_the_page_comes_with_a_policy_that_keeps_others_out(petcd_server: petcd.Server) -> None:
+def test_the_page_has_a_strict_content_security_policy(petcd_server: petcd.Server) -> None:
     answer, data = ask(petcd_server, "GET", "/console/")
     assert data == files()["index.html"].body
     policy = answer.headers["content-security-policy"]
@@ -45,7 +45,7 @@ def test_the_page_comes_with_a_policy_that_keeps_others_out(petcd_server: petcd.
     assert "access-control-allow-origin" not in answer.headers
 
 
-def test_a_file_that_a_browser_has_is_not_sent_again(petcd_server: petcd.Server) -> None:
+def test_a_file_in_the_browser_cache_is_not_sent_again(petcd_server: petcd.Server) -> None:
     answer, data = ask(petcd_server, "GET", "/console/main.js")
     assert answer.headers["content-type"].startswith("text/javascript") and data
     again, nothing = ask(
@@ -57,7 +57,7 @@ def test_a_file_that_a_browser_has_is_not_sent_again(petcd_server: petcd.Server)
 @pytest.mark.parametrize(
     "path", ["/console/none.js", "/console/../cli/petcd.py", "/console/%2e%2e/"]
 )
-def test_there_are_no_other_files(petcd_server: petcd.Server, path: str) -> None:
+def test_unknown_files_return_404(petcd_server: petcd.Server, path: str) -> None:
     answer, _ = ask(petcd_server, "GET", path)
     assert answer.status == 404
 
@@ -81,7 +81,7 @@ def test_vendored_libraries_are_unmodified_and_have_their_license() -> None:
         assert "Copyright" in (FOLDER / name).with_suffix(".LICENSE").read_text()
 
 
-def test_pages_from_elsewhere_get_nothing(petcd_server: petcd.Server) -> None:
+def test_cross_origin_requests_are_rejected(petcd_server: petcd.Server) -> None:
     for origin in (
         "http://evil.example",
         f"http://localhost:{petcd_server.port}",
@@ -112,7 +112,7 @@ def test_keys_and_values_are_searched(
 
 
 @pytest.mark.petcd(users={"root": "r", "ann": "a"})
-def test_a_search_needs_the_right_to_the_whole_range(petcd_server: petcd.Server) -> None:
+def test_a_search_needs_permission_for_the_whole_range(petcd_server: petcd.Server) -> None:
     with petcd_server.client() as root:
         root["a/1"] = root["b"] = "1"
         root.roles.add("reader")
@@ -134,7 +134,7 @@ def test_a_search_needs_the_right_to_the_whole_range(petcd_server: petcd.Server)
 
 
 @pytest.mark.petcd(console=False)
-def test_it_can_be_turned_off(petcd_server: petcd.Server) -> None:
+def test_the_console_can_be_disabled(petcd_server: petcd.Server) -> None:
     answer, _ = ask(petcd_server, "GET", "/console/")
     assert answer.status == 404
     assert ask(petcd_server, "GET", "/", **BROWSER)[0].status == 404

@@ -39,7 +39,7 @@ def ask(address: str, path: str, body: object = None, **headers: str) -> tuple[i
     return answer.status, json.loads(line) if line.startswith(b"{") else {}
 
 
-def test_the_cluster_is_there_for_those_who_have_the_key(
+def test_the_cluster_is_accessible_only_with_the_access_key(
     petcd_server: petcd.Server, petcd_client: petcd.Client[str], monkeypatch
 ) -> None:
     petcd_client["a/1"] = petcd_client["a/2"] = "1"
@@ -173,7 +173,7 @@ def test_a_member_that_hangs_is_left_out(petcd_server: petcd.Server, monkeypatch
     asyncio.run(use())
 
 
-def test_read_only_it_refuses_changes_whatever_the_page_does(petcd_server: petcd.Server) -> None:
+def test_read_only_mode_rejects_changes_on_the_server_side(petcd_server: petcd.Server) -> None:
     async def use() -> None:
         served = console_of("--endpoints", petcd_server.endpoint, "--listen-addr=:0", "--read-only")
         await served.start()
@@ -197,7 +197,7 @@ def test_read_only_it_refuses_changes_whatever_the_page_does(petcd_server: petcd
     asyncio.run(use())
 
 
-def test_what_cannot_be_used_is_said_in_a_line(capsys) -> None:
+def test_invalid_arguments_give_a_one_line_error(capsys) -> None:
     for words, why in (
         (["--endpoints", "x:y"], "'y' is not a valid port"),
         (["--endpoints", "unix:/tmp/x"], "needs HOST:PORT"),

@@ -39,7 +39,7 @@ RUNS = {"bash": ("-c", BASH, "-"), "zsh": ("-fc", ZSH, "-"), "fish": ("-N", "-c"
 
 
 @pytest.mark.parametrize("shell", RUNS)
-def test_what_may_follow_is_offered(shell: str, tmp_path: Path) -> None:
+def test_completion_offers_the_valid_next_words(shell: str, tmp_path: Path) -> None:
     program = shutil.which(shell)
     if program is None:
         pytest.skip(f"no {shell} here")

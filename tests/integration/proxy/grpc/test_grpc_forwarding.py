@@ -115,7 +115,7 @@ def test_metadata_passes_in_both_directions_and_with_the_status(world, tmp_path)
     world.run(main())
 
 
-def test_a_stream_goes_both_ways_message_by_message(world, tmp_path):
+def test_a_stream_is_forwarded_message_by_message_in_both_directions(world, tmp_path):
     async def main():
         def handle(call):
             call.on_message = lambda body: call.send(body.upper())
@@ -153,7 +153,7 @@ def test_a_client_that_cancels_or_leaves_ends_the_call_at_the_member(world, tmp_
     world.run(main())
 
 
-def test_a_message_that_the_proxy_refuses_ends_the_call_at_the_member(world, tmp_path):
+def test_a_message_that_the_proxy_rejects_ends_the_call_at_the_member(world, tmp_path):
     """The member would keep the watches of a client that has none any more."""
 
     async def main():
@@ -174,7 +174,7 @@ def test_a_message_that_the_proxy_refuses_ends_the_call_at_the_member(world, tmp
     world.run(main())
 
 
-def test_a_deadline_goes_along_and_ends_the_call_everywhere(world, tmp_path):
+def test_a_deadline_is_propagated_and_ends_the_call_on_both_sides(world, tmp_path):
     async def main():
         async with world.serving("a") as (member,):
             stream(member, lambda call: None)
@@ -292,7 +292,7 @@ def test_without_members_a_call_is_unavailable(world, tmp_path):
 
 
 @pytest.mark.parametrize("slow", ["client", "member"])
-def test_who_does_not_read_holds_up_the_other_side_and_not_the_memory(world, tmp_path, slow):
+def test_a_slow_reader_causes_backpressure_and_bounded_memory_use(world, tmp_path, slow):
     async def main():
         count, piece = 2000, bytes(16 << 10)
         member_sent = []
@@ -346,7 +346,7 @@ def test_who_does_not_read_holds_up_the_other_side_and_not_the_memory(world, tmp
     world.run(main())
 
 
-def test_a_readonly_proxy_refuses_calls_that_write(world, tmp_path):
+def test_a_readonly_proxy_rejects_writes(world, tmp_path):
     async def main():
         async with world.serving("a") as (member,):
             path = b"/etcdserverpb.KV/Range"
@@ -403,7 +403,7 @@ def test_messages_are_rewritten_where_asked_for(world):
     world.run(main())
 
 
-def test_a_request_that_is_no_message_ends_the_call_and_reaches_no_member(world):
+def test_a_malformed_request_ends_the_call_and_reaches_no_member(world):
     def refuse(message):
         raise DecodeError("torn")
 

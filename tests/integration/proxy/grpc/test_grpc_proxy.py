@@ -20,7 +20,7 @@ def settings(port=0, urls=("http://127.0.0.1:1",)):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the period is set on Linux")
-def test_a_client_that_vanishes_is_found_out_by_the_system(world):
+def test_client_connections_use_tcp_keepalive(world):
     async def main():
         proxy = GrpcProxy(settings(), world.Notes())
         await proxy.start()

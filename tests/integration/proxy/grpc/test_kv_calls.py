@@ -34,7 +34,7 @@ def client_of(proxy):
     return petcd.AsyncClient(f"{host}:{port}")
 
 
-def test_a_client_reads_what_it_wrote_and_others_may_read_what_was(world):
+def test_cached_reads_can_be_stale_but_include_writes_through_the_proxy(world):
     async def main():
         async with (
             petcd.Server() as server,
@@ -64,7 +64,7 @@ def test_a_client_reads_what_it_wrote_and_others_may_read_what_was(world):
     world.run(main())
 
 
-def test_what_a_watch_has_told_is_not_taken_back_by_the_cache(world):
+def test_a_cached_read_is_never_older_than_a_delivered_watch_event(world):
     async def main():
         async with (
             petcd.Server() as server,
@@ -127,7 +127,7 @@ def test_ordered_reads_leave_a_member_that_lags(world):
     world.run(main())
 
 
-def test_ordering_begins_anew_where_only_users_may_read(world):
+def test_ordering_starts_at_the_first_response_when_reads_need_authentication(world):
     async def main():
         async with world.serving("a") as members:
 

@@ -92,7 +92,7 @@ def owned_by(proxy):
     return proxy._services._kv.leasing.owned
 
 
-def test_an_owned_key_is_read_without_a_member_until_somebody_writes_it(world):
+def test_an_owned_key_is_served_from_the_cache_until_it_is_written(world):
     async def main():
         async with petcd.Server() as server:
             reached = [Reached(server.endpoint)]
@@ -148,7 +148,7 @@ def test_a_key_that_a_lock_makes_is_seen(world):
     world.run(main())
 
 
-def test_what_a_lease_takes_away_is_not_owned(world):
+def test_a_key_with_a_lease_is_not_owned(world):
     async def main():
         async with petcd.Server() as server:
             reached = [Reached(server.endpoint)]
@@ -240,7 +240,7 @@ def test_only_members_decide_who_may_read_an_owned_key(world):
     world.run(main())
 
 
-def test_a_proxy_stops_although_no_member_takes_its_keys_back(world):
+def test_a_proxy_stops_although_it_cannot_release_its_owned_keys(world):
     async def main():
         async with petcd.Server() as server:
             reached = [Reached(server.endpoint)]
@@ -253,7 +253,7 @@ def test_a_proxy_stops_although_no_member_takes_its_keys_back(world):
     world.run(main())
 
 
-def test_what_was_read_during_a_write_is_not_kept(world):
+def test_a_value_read_during_a_write_is_not_cached(world):
     async def main():
         members = Asked()
         members.own(b"k")

@@ -36,7 +36,7 @@ def ids_of(call):
     return [LeaseKeepAliveResponse.decode(message).ID for message in call.messages]
 
 
-def test_who_asks_while_a_renewal_is_under_way_shares_the_next(world):
+def test_requests_during_a_renewal_share_the_next_renewal(world):
     async def main():
         async with world.serving("a") as members:
             lessor = Lessor(members[0])

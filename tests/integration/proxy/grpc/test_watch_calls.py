@@ -235,7 +235,7 @@ def test_clients_reconnect_if_their_token_did_not_survive_a_restart(world, data,
     world.run(main())
 
 
-def test_what_every_member_refuses_ends_the_clients_stream(world):
+def test_a_stream_that_every_member_rejects_fails_for_the_client(world):
     async def main():
         async with (
             world.serving("a") as members,

@@ -58,7 +58,7 @@ def audited(start, tmp_path) -> Audited:
     return Audited(start, tmp_path)
 
 
-def test_keys_as_paths_are_noted_as_the_calls_that_they_make(audited) -> None:
+def test_plain_key_routes_are_audited_as_their_underlying_rpcs(audited) -> None:
     length = f"Content-Length: {len(SECRET)}"
     head = f"PUT /v3/keys/a HTTP/1.1\r\nHost: localhost\r\n{length}\r\nIf-None-Match: *"
     assert [audited.member.http(head, SECRET.encode())[0] for _ in range(2)] == [200, 412]
@@ -87,7 +87,7 @@ def test_each_write_has_a_line_with_its_key_and_both_revisions(audited) -> None:
     assert deleted["keys"] == [{"op": "delete", "key": "x", "range_end": "y"}]
 
 
-def test_a_transaction_names_all_keys_and_tells_which_were_not_touched(audited) -> None:
+def test_a_transaction_lists_all_keys_and_marks_the_untouched_ones(audited) -> None:
     def put(key: bytes) -> kv.RequestOp:
         return kv.RequestOp(request_put=kv.PutRequest(key=key, value=SECRET.encode()))
 
@@ -113,7 +113,7 @@ def test_a_transaction_names_all_keys_and_tells_which_were_not_touched(audited) 
     assert short(line) == ("Txn", "OK", after - 1, after) and line["succeeded"] is False
 
 
-def test_writes_with_long_answers_have_both_revisions_too(audited) -> None:
+def test_writes_with_large_responses_have_both_revisions_too(audited) -> None:
     call, value = audited.member.call, SECRET.encode() * 60_000
     for key in (b"l1", b"l2", b"l3"):
         call(m.PUT, kv.PutRequest(key=key, value=value), kv.PutResponse)
@@ -133,7 +133,7 @@ def test_writes_with_long_answers_have_both_revisions_too(audited) -> None:
     assert short(deletion) == ("DeleteRange", "OK", after, after + 1)
 
 
-def test_an_outline_is_the_answer_without_pairs_wherever_it_is_cut() -> None:
+def test_an_outline_omits_key_values_for_any_chunking_of_the_response() -> None:
     pair, header = kv.KeyValue(key=b"k", value=b"v" * 300), ResponseHeader(revision=7)
 
     def answer(pairs: list[kv.KeyValue], prev: kv.KeyValue | None) -> kv.TxnResponse:
@@ -154,7 +154,7 @@ def test_an_outline_is_the_answer_without_pairs_wherever_it_is_cut() -> None:
         assert outline("Txn", parts) == expected
 
 
-def test_a_revoked_lease_names_the_keys_that_go_with_it(audited) -> None:
+def test_a_lease_revocation_lists_the_deleted_keys(audited) -> None:
     call = audited.member.call
     lease_id = call(m.LEASE_GRANT, LeaseGrantRequest(TTL=60), LeaseGrantResponse).ID
     call(m.PUT, kv.PutRequest(key=b"k", lease=lease_id), kv.PutResponse)
@@ -198,7 +198,7 @@ def test_logins_and_denials_are_audited_without_passwords_or_tokens(start, tmp_p
     assert all(line["keys"] == [{"op": "put", "key": "k"}] for line in lines[-2:])
 
 
-def test_requests_of_api_2_have_lines_too(audited) -> None:
+def test_v2_requests_are_audited(audited) -> None:
     def ask(method: str, target: str, body: str = "") -> None:
         head = f"{method} {target} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n"
         form = "Content-Type: application/x-www-form-urlencoded\r\n"
@@ -227,7 +227,7 @@ def test_requests_of_api_2_have_lines_too(audited) -> None:
     assert (members["call"], members["outcome"]) == ("GET /v2/members", "200")
 
 
-def test_the_file_is_for_its_owner_and_goes_on_under_its_name_when_it_was_moved(audited) -> None:
+def test_the_file_is_owner_only_and_is_reopened_after_it_was_moved(audited) -> None:
     audited.put(b"a")
     audited.member.on_loop(_flushed(audited.member.server))
     moved = audited.path.with_suffix(".1")
@@ -245,7 +245,7 @@ async def _flushed(server) -> None:
     server._audit._submit_batch()
 
 
-def test_watches_renewals_and_snapshots_are_noted_once_each(audited) -> None:
+def test_watches_renewals_and_snapshots_are_audited_once_each(audited) -> None:
     call, connection = audited.member.call, audited.member.connection
     lease_id = call(m.LEASE_GRANT, LeaseGrantRequest(TTL=60), LeaseGrantResponse).ID
     watch = connection.stream(m.WATCH)
@@ -273,7 +273,7 @@ def test_watches_renewals_and_snapshots_are_noted_once_each(audited) -> None:
     assert lines[0]["keys"] == [{"op": "watch", "key": "a", "range_end": "b"}]
 
 
-def test_the_short_way_for_plain_calls_gives_the_same_lines_as_the_long_one() -> None:
+def test_the_fast_path_writes_the_same_lines_as_the_general_path() -> None:
     start = header_prefix(0xCDF818194E3A8C32, 0x8E9E05C52164694D)
     for revision in (2, 300, 1 << 40):
         put = kv.PutRequest(key='k"\né'.encode(), value=b"v").encode()
@@ -301,7 +301,7 @@ class Line:
         return "{}\n"
 
 
-def test_what_the_disk_does_not_take_is_counted() -> None:
+def test_lines_lost_to_a_full_disk_are_counted() -> None:
     file = AuditFile("/dev/full")
     assert file.write([Line(), Line()], lost=0)[0] == 2
     missing, why = file.write([Line()], lost=2)
@@ -334,7 +334,7 @@ class Clockwork:
         return self.missing, ""
 
 
-def test_what_finds_no_room_is_counted_and_told_with_the_next_lines(monkeypatch) -> None:
+def test_lines_dropped_by_a_full_buffer_are_reported_with_the_next_write(monkeypatch) -> None:
     monkeypatch.setattr(log_module, "ENTRIES_MAX", 3)
     world = Clockwork()
     log = AuditLog(world, world, world, world)

@@ -203,7 +203,7 @@ def test_requests_time_out_and_the_leader_is_replaced_when_a_fast_disk_hangs(in_
 
 
 @pytest.mark.parametrize("by", ["gRPC", "HTTP"])
-def test_a_lone_answer_does_not_wait_for_the_end_of_its_turn(start, by):
+def test_a_single_response_is_sent_before_its_cycle_ends(start, by):
     member = start(enable_v2=True)
     engine, answered, seen = member.server.engine, threading.Event(), queue.SimpleQueue()
     last = engine.member.store.revision

@@ -21,9 +21,7 @@ OLD, NEW = "password-of-ann", "password-that-ann-chose"
 WRONG, WRONG_TOKEN = "password-that-is-wrong", "token-that-nobody-has.7"
 
 
-def test_what_is_written_and_told_holds_no_password_and_no_token(
-    start, tmp_path, monkeypatch
-) -> None:
+def test_logs_and_errors_contain_no_password_or_token(start, tmp_path, monkeypatch) -> None:
     """The thresholds make every request a slow one, which is logged with what it holds."""
     monkeypatch.setattr(slow_requests, "LINE_INTERVAL_S", 0.0)
     cheap = AuthConfig(bcrypt_cost=4, token_ttl_s=300.0, jwt=None)

@@ -21,7 +21,9 @@ from petcd.cli.ctl.console import Console
         ("validate 3.4 3.5", "too many arguments"),
     ],
 )
-def test_no_version_is_taken(start: Callable[..., Any], command: str, text: str) -> None:
+def test_no_downgrade_target_is_accepted_by_default(
+    start: Callable[..., Any], command: str, text: str
+) -> None:
     host, port = start().address
     errors = io.BytesIO()
     words = ["--endpoints", f"{host}:{port}", "downgrade", *command.split()]

@@ -53,7 +53,7 @@ def test_operations_bytes_and_checks_are_counted(start):
     assert found[f"etcd_server_healthchecks_total{{{check}}}"] == 1
 
 
-def test_times_of_calls_are_kept_with_extensive_metrics_only(start):
+def test_call_durations_are_recorded_only_with_extensive_metrics(start):
     assert "grpc_server_handling_seconds" not in str(samples(start("basic")))
     member = start("extensive", metrics="extensive")
     put(member, b"k")
@@ -65,7 +65,7 @@ def test_times_of_calls_are_kept_with_extensive_metrics_only(start):
 
 
 @pytest.mark.parametrize("slow_s", [0.0, 60.0])
-def test_a_request_over_its_threshold_is_told_of_in_etcds_words(start, slow_s):
+def test_a_slow_request_is_logged_in_the_format_of_etcd(start, slow_s):
     member = start(warning_apply_s=slow_s, warning_unary_request_s=slow_s)
     put(member, b"slow", b"secret")
     applied = warnings(member, "apply request took too long")
@@ -82,7 +82,7 @@ def test_a_request_over_its_threshold_is_told_of_in_etcds_words(start, slow_s):
         assert applied[0]["expected-duration"] == "0s" and parse_duration(applied[0]["took"]) > 0
 
 
-def test_long_work_has_its_times(start):
+def test_long_operations_have_duration_metrics(start):
     member = start(snapshot_count=5)
     for _ in range(20):
         put(member, b"k")

@@ -55,14 +55,14 @@ def clock(monkeypatch):
     monkeypatch.setattr("petcd.server.observability.log_rotation.time.time", tick)
 
 
-def test_a_full_file_makes_room_and_no_line_is_lost(written, clock):
+def test_a_full_file_is_rotated_and_no_line_is_lost(written, clock):
     files = written(30, rotation())
     assert len(files) > 3 and list(files)[-1] == "etcd.log"
     assert all(len(data) <= 1000 for data in files.values())
     assert [number for data in files.values() for number in numbers(data)] == list(range(30))
 
 
-def test_old_files_are_compressed_and_the_oldest_go(written, clock):
+def test_old_files_are_compressed_and_the_oldest_are_deleted(written, clock):
     files = written(60, rotation(backups_max=2, compress=True))
     *old, last = files.items()
     assert len(old) == 2 and all(name.endswith(".log.gz") for name, _ in old)
@@ -70,7 +70,7 @@ def test_old_files_are_compressed_and_the_oldest_go(written, clock):
     assert kept + numbers(last[1]) == list(range(kept[0], 60))
 
 
-def test_the_end_does_not_wait_for_old_files(tmp_path, monkeypatch):
+def test_shutdown_does_not_wait_for_the_processing_of_old_files(tmp_path, monkeypatch):
     """A hundred megabytes take seconds, and there may be many such files."""
     (tmp_path / "etcd-2001-01-01T00-00-00.000.log").write_text("old\n")
     may_go_on = threading.Event()
@@ -85,27 +85,27 @@ def test_the_end_does_not_wait_for_old_files(tmp_path, monkeypatch):
     thread.join()
 
 
-def test_new_files_are_read_by_those_who_may_read_the_old_one(written, tmp_path, clock):
+def test_new_files_keep_the_mode_of_the_old_file(written, tmp_path, clock):
     (tmp_path / "etcd.log").touch()
     (tmp_path / "etcd.log").chmod(0o640)
     assert len(written(30, rotation(compress=True))) > 3
     assert {each.stat().st_mode & 0o777 for each in tmp_path.iterdir()} == {0o640}
 
 
-def test_a_folder_that_is_missing_is_made(tmp_path):
+def test_a_missing_directory_is_created(tmp_path):
     outputs = (str(tmp_path / "new" / "logs" / "etcd.log"),)
     Logger(level="info", style="json", outputs=outputs, rotation=rotation()).close()
     assert os.path.exists(*outputs)
 
 
-def test_files_go_at_their_age_and_others_are_left_alone(written, tmp_path):
+def test_expired_files_are_deleted_and_unrelated_files_are_kept(written, tmp_path):
     for name in ("etcd-2001-01-01T00-00-00.000.log", "etcd-notes.log"):
         (tmp_path / name).write_text("old\n")
         os.utime(tmp_path / name, (0, 0))
     assert list(written(1, rotation(days_max=1))) == ["etcd-notes.log", "etcd.log"]
 
 
-def test_a_file_that_cannot_be_renamed_is_written_on(written, monkeypatch):
+def test_logging_continues_if_the_file_cannot_be_renamed(written, monkeypatch):
     def refuse(*_):
         raise PermissionError
 
@@ -113,7 +113,7 @@ def test_a_file_that_cannot_be_renamed_is_written_on(written, monkeypatch):
     assert numbers(written(30, rotation())["etcd.log"]) == list(range(30))
 
 
-def test_what_is_no_file_is_neither_renamed_nor_looked_through(tmp_path):
+def test_a_fifo_is_not_rotated(tmp_path):
     os.mkfifo(tmp_path / "pipe")
     reader = os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK)
     log = Logger(
@@ -148,6 +148,6 @@ def test_settings_are_read_as_etcd_writes_them():
         ),
     ],
 )
-def test_settings_that_cannot_be_used_are_refused(flags, text):
+def test_invalid_settings_are_rejected(flags, text):
     with pytest.raises(ConfigError, match=text):
         load_config(["--enable-log-rotation", *flags], {})

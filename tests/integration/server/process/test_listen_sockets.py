@@ -64,7 +64,7 @@ def test_a_wildcard_is_served_without_ipv6(sockets, monkeypatch):
     assert bound.family == socket.AF_INET
 
 
-def test_a_socket_file_goes_with_the_server(sockets, tmp_path):
+def test_a_socket_file_is_deleted_on_close(sockets, tmp_path):
     path = tmp_path / "etcd.sock"
     (bound,) = sockets.bind([f"unix://{path}"])
     assert address_of(bound) == (str(path), 0) and path.is_socket()
@@ -72,13 +72,13 @@ def test_a_socket_file_goes_with_the_server(sockets, tmp_path):
     assert not path.exists()
 
 
-def test_a_socket_file_without_a_slash_lies_where_the_process_is(sockets, tmp_path, monkeypatch):
+def test_a_relative_socket_file_is_created_in_the_working_directory(sockets, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     sockets.bind(["unix://localhost:2379"])
     assert os.listdir() == ["localhost:2379"]
 
 
-def test_a_file_left_behind_is_taken_over_but_not_one_in_use(sockets, tmp_path):
+def test_a_stale_socket_file_is_replaced_but_not_one_in_use(sockets, tmp_path):
     path = tmp_path / "etcd.sock"
     with socket.socket(socket.AF_UNIX) as killed:
         killed.bind(str(path))
@@ -97,7 +97,7 @@ def test_a_file_that_is_no_socket_is_left_alone(sockets, tmp_path):
     assert path.read_text() == "mine"
 
 
-def test_a_port_in_use_is_told_with_its_address(sockets):
+def test_a_port_in_use_is_reported_with_its_address(sockets):
     (bound,) = sockets.bind(["http://127.0.0.1:0"])
     bound.listen()
     port = address_of(bound)[1]
@@ -106,7 +106,7 @@ def test_a_port_in_use_is_told_with_its_address(sockets):
         Sockets(reuse_port=False).bind([f"http://127.0.0.1:{port}"])
 
 
-def test_one_port_for_two_purposes_is_told_with_its_address(start):
+def test_a_port_that_is_configured_twice_is_reported_with_its_address(start):
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     text = f"listen tcp 127.0.0.1:{port}: address already in use"
@@ -128,7 +128,7 @@ def test_a_member_serves_on_a_socket_file(start, tmp_path):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the system's periods are taken")
-def test_a_caller_that_went_away_without_a_word_is_noticed(sockets):
+def test_a_client_that_vanishes_silently_is_detected(sockets):
     (bound,) = sockets.bind(["http://127.0.0.1:0"])
     bound.listen()
     with socket.create_connection(address_of(bound)):

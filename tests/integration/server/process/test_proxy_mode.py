@@ -34,7 +34,7 @@ def test_the_directory_decides_before_the_flag(tmp_path, there, mode, is_one):
     assert is_proxy(config_of(tmp_path, "--proxy", mode)) == is_one
 
 
-def test_a_directory_of_both_kinds_is_refused(tmp_path):
+def test_a_directory_with_both_member_and_proxy_data_is_rejected(tmp_path):
     (tmp_path / "member").mkdir()
     (tmp_path / "proxy").mkdir()
     with pytest.raises(ConfigError) as error:
@@ -56,7 +56,7 @@ def test_times_are_milliseconds_as_etcds(tmp_path):
 
 
 @pytest.mark.parametrize("mode", ["", "maybe", "ON"])
-def test_another_mode_is_refused(tmp_path, mode):
+def test_an_unknown_proxy_mode_is_rejected(tmp_path, mode):
     with pytest.raises(ConfigError, match="-proxy: must be 'off' or 'readonly' or 'on'"):
         config_of(tmp_path, f"--proxy={mode}")
 
@@ -76,13 +76,13 @@ def test_a_proxy_need_not_advertise_what_it_listens_on(tmp_path):
         ("--discovery-srv", "d", "--discovery-token", "t", "--discovery-endpoints", "h:1"),
     ],
 )
-def test_two_ways_to_find_the_members_are_refused(tmp_path, flags):
+def test_multiple_discovery_or_bootstrap_flags_are_rejected(tmp_path, flags):
     with pytest.raises(ConfigError, match="multiple discovery or bootstrap flags are set"):
         config_of(tmp_path, *flags)
 
 
 @pytest.mark.parametrize("flag", [("--discovery-token", "t"), ("--discovery-endpoints", "h:1")])
-def test_a_token_without_endpoints_is_refused_and_the_other_way_round(tmp_path, flag):
+def test_the_discovery_token_and_endpoints_require_each_other(tmp_path, flag):
     with pytest.raises(ConfigError, match="need to be set"):
         config_of(tmp_path, *flag)
 
@@ -113,7 +113,7 @@ def test_a_taken_port_is_named_and_leaves_no_directory(tmp_path):
     assert not (tmp_path / "d").exists()
 
 
-def test_a_cluster_file_that_is_none_is_refused(tmp_path):
+def test_an_invalid_cluster_file_is_rejected(tmp_path):
     file = ClusterFile(str(tmp_path))
     file.make_directory()
     with open(file.path, "w") as out:
@@ -123,7 +123,7 @@ def test_a_cluster_file_that_is_none_is_refused(tmp_path):
         started(config_of(tmp_path, "--proxy", "on", *listening), tmp_path)
 
 
-def test_it_serves_although_no_member_answers_yet(tmp_path):
+def test_the_proxy_listens_before_any_member_responds(tmp_path):
     listening = ("--listen-client-urls", "http://127.0.0.1:0")
     nobody = ("--initial-cluster", "a=http://127.0.0.1:1")
     config = config_of(tmp_path, "--proxy", "on", *listening, *nobody)

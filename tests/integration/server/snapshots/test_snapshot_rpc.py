@@ -49,7 +49,9 @@ def pieces_of(stream: Any) -> list[SnapshotResponse]:
     return found
 
 
-def test_the_pieces_make_a_database_and_the_last_is_its_digest(start: Any, tmp_path: Path) -> None:
+def test_the_chunks_form_a_database_and_the_last_chunk_is_its_digest(
+    start: Any, tmp_path: Path
+) -> None:
     member = start()
     for number in range(40):
         put(member, b"key%d" % number, b"v" * 9000)
@@ -80,7 +82,7 @@ def test_a_snapshot_holds_everything_acknowledged_before_it(start: Any, tmp_path
         assert read_status(str(path)).revision == number + 2
 
 
-def test_so_many_snapshots_at_a_time_and_no_more(start: Any) -> None:
+def test_concurrent_snapshots_are_limited(start: Any) -> None:
     """Clients that do not read keep files on the disk; the next one is told to come later."""
     member = start()
     operations = member.server._engine.maintenance
@@ -124,7 +126,7 @@ def until_none_is_open(member: Any) -> None:
 
 
 @lists_open_files
-def test_the_file_goes_with_the_call(start: Any) -> None:
+def test_the_temporary_file_is_released_when_the_call_ends(start: Any) -> None:
     member = start()
     directory = member.server.config.data_dir
     for number in range(300):
@@ -147,7 +149,7 @@ def little_room(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @lists_open_files
-def test_a_member_without_room_for_the_file_is_backed_up(
+def test_a_snapshot_succeeds_without_disk_space_for_a_temporary_file(
     start: Any, tmp_path: Path, little_room: None
 ) -> None:
     """Which is when somebody wants a backup."""
@@ -169,7 +171,7 @@ def test_a_member_without_room_for_the_file_is_backed_up(
     assert read_status(str(path)).revision == 301
 
 
-def test_a_defragmentation_does_not_wait_for_who_is_sent_a_snapshot(
+def test_a_defragmentation_does_not_wait_for_a_snapshot_download(
     start: Any, tmp_path: Path, little_room: None
 ) -> None:
     """Commits would wait, too."""
@@ -189,7 +191,7 @@ def test_a_defragmentation_does_not_wait_for_who_is_sent_a_snapshot(
     assert read_status(str(path)).revision == 301
 
 
-def test_a_client_that_stops_reading_is_not_waited_for_when_there_is_no_room(
+def test_a_stalled_download_is_aborted_when_disk_space_is_short(
     start: Any, little_room: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The database would grow with every write."""

@@ -94,7 +94,7 @@ def replay_of(places: BackupPaths) -> Replay:
     return read_wal(places.backup_wal_dir or f"{places.backup_dir}/member/wal", (APPLIED, 2))
 
 
-def test_what_is_about_members_is_told_and_left_out(source: MakeSource) -> None:
+def test_membership_entries_are_reported_and_blanked(source: MakeSource) -> None:
     places = source()
     attributes = f"ignoring member attribute update on /0/members/{OLD:x}/attributes"
     change = "ignoring EntryConfChange raft entry"
@@ -103,7 +103,7 @@ def test_what_is_about_members_is_told_and_left_out(source: MakeSource) -> None:
     assert {entry.type for entry in replay_of(places).entries} == {EntryType.NORMAL}
 
 
-def test_entries_that_are_not_applied_yet_come_along_under_their_numbers(
+def test_unapplied_entries_are_copied_with_their_indexes_and_terms(
     source: MakeSource,
 ) -> None:
     places = source()
@@ -114,13 +114,13 @@ def test_entries_that_are_not_applied_yet_come_along_under_their_numbers(
     assert replay_of(places).entries[3:] == [put(7), put(8)]
 
 
-def test_a_member_alone_loses_nothing_that_is_in_its_log(source: MakeSource) -> None:
+def test_a_backup_of_a_sole_member_keeps_its_whole_log(source: MakeSource) -> None:
     places = source()
     made_backup(places)
     assert replay_of(places).hard_state == HardState(2, 0, 8)
 
 
-def test_what_others_had_not_agreed_to_stays_open(source: MakeSource) -> None:
+def test_uncommitted_entries_of_a_cluster_stay_uncommitted(source: MakeSource) -> None:
     places = source((OLD, 5, 6))
     made_backup(places)
     assert replay_of(places).hard_state == HardState(2, 0, 7)
@@ -165,7 +165,7 @@ def test_a_member_that_runs_can_be_copied(source: MakeSource) -> None:
         assert copy.get(b"key", b"2" * 17) is None
 
 
-def test_logs_may_lie_elsewhere(source: MakeSource, tmp_path: Path) -> None:
+def test_separate_wal_directories_are_supported(source: MakeSource, tmp_path: Path) -> None:
     places = source()
     elsewhere = tmp_path / "log"
     Path(places.data_dir, "member", "wal").rename(elsewhere)
@@ -185,7 +185,9 @@ def test_a_backup_that_fails_leaves_nothing_that_starts(source: MakeSource, tmp_
     made_backup(places._replace(backup_wal_dir=""))
 
 
-def test_a_place_that_is_taken_or_empty_is_refused(source: MakeSource, tmp_path: Path) -> None:
+def test_an_occupied_destination_or_an_empty_source_is_rejected(
+    source: MakeSource, tmp_path: Path
+) -> None:
     places = source()
     made_backup(places)
     with pytest.raises(BackupFailed, match="already contains a member"):
@@ -194,7 +196,7 @@ def test_a_place_that_is_taken_or_empty_is_refused(source: MakeSource, tmp_path:
         made_backup(places._replace(data_dir=str(tmp_path), backup_dir=str(tmp_path / "other")))
 
 
-def test_a_directory_of_an_etcd_server_is_called_so_and_left_alone(
+def test_an_etcd_data_directory_is_rejected_and_not_modified(
     source: MakeSource, tmp_path: Path
 ) -> None:
     places = source()
@@ -207,7 +209,7 @@ def test_a_directory_of_an_etcd_server_is_called_so_and_left_alone(
     assert [path.name for path in snap.iterdir()] == ["db"]
 
 
-def test_a_member_with_the_same_process_number_is_no_obstacle(source: MakeSource) -> None:
+def test_a_backup_works_if_the_member_has_the_same_pid(source: MakeSource) -> None:
     """As in two containers, where both are number 1: LMDB tells readers apart by it."""
     places = source()
     wait = (

@@ -46,7 +46,7 @@ def test_the_own_record_gets_the_name_and_the_others_numbers():
     assert cluster["1"] == "http://localhost:2382"  # the last by priority
 
 
-def test_both_services_are_joined_and_the_name_of_the_service_counts():
+def test_records_of_both_schemes_are_combined_for_the_given_service_name():
     zone = {
         "_etcd-server-ssl-blue._tcp.example.com": ["0 0 2380 127.0.0.1."],
         "_etcd-server-blue._tcp.example.com": ["0 0 2381 127.0.0.1."],
@@ -55,7 +55,7 @@ def test_both_services_are_joined_and_the_name_of_the_service_counts():
     assert cluster == {"0": "https://127.0.0.1:2380", "b": "http://127.0.0.1:2381"}
 
 
-def test_a_member_without_its_record_is_refused_and_a_proxy_is_not():
+def test_a_member_without_its_record_is_rejected_and_a_proxy_is_not():
     advertised = ("--initial-advertise-peer-urls", "http://127.0.0.1:9999")
     with pytest.raises(DiscoveryFailed) as error:
         found(ZONE, *advertised, name="x")
@@ -77,7 +77,7 @@ def test_a_domain_without_records_names_both_services():
     )
 
 
-def test_records_that_lead_nowhere_are_left_out(monkeypatch):
+def test_unresolvable_records_are_skipped(monkeypatch):
     monkeypatch.setattr(host_lookup, "RESOLVE_TIMEOUT_S", 0.2)
     zone = {"_etcd-server._tcp.example.com": ["0 0 2381 127.0.0.1.", "0 0 2381 nowhere.invalid."]}
     assert parts(found(zone, *LOCAL)) == {"b": "http://127.0.0.1:2381"}

@@ -70,7 +70,7 @@ def test_entries_are_read_without_the_configuration():
     assert index == 12
 
 
-def test_an_entry_is_made_only_when_there_is_none():
+def test_an_entry_is_created_only_if_it_does_not_exist():
     made = {"action": "create", "node": {"key": "/token/ab", "createdIndex": 3}}
     answers = {"PUT /token/ab?prevExist=false": (201, {}, made)}
     done, asked = run(
@@ -97,12 +97,12 @@ DENIED = {"errorCode": 110, "message": "The request requires user authentication
         ((503, {}, b""), ServiceUnavailable, "returned HTTP 503"),
     ],
 )
-def test_answers_that_are_no_size(answer, error, text):
+def test_an_invalid_size_response_raises(answer, error, text):
     with pytest.raises(error, match=text):
         run({"GET /token/_config/size": answer}, lambda registry: registry.size())
 
 
-def test_a_redirect_is_followed_and_not_for_ever():
+def test_redirects_are_followed_up_to_a_limit():
     there = {"node": {"key": "/x", "value": "3"}}
     answers = {
         "GET /token/_config/size": (307, {"location": "/elsewhere?x=1"}, b""),
@@ -114,7 +114,7 @@ def test_a_redirect_is_followed_and_not_for_ever():
         run(circle, lambda registry: registry.size())
 
 
-def test_a_watch_waits_for_the_next_index_and_forgives_a_cleared_one():
+def test_a_watch_waits_for_the_next_index_and_tolerates_a_cleared_one():
     target = "GET /token?wait=true&recursive=true&waitIndex=13"
     cleared = {"errorCode": 401, "message": "cleared", "cause": "x", "index": 3000}
     for answer in ((200, {}, {"action": "create", "node": {"key": "/x"}}), (400, {}, cleared)):
@@ -129,7 +129,7 @@ def test_a_proxy_is_asked_for_a_host_that_only_it_can_reach():
     assert run(answers, lambda registry: registry.size(), http_proxy=True)[0] == "3"
 
 
-def test_a_service_that_is_not_there_is_unanswered():
+def test_an_unreachable_service_raises_service_unavailable():
     async def main():
         registry = V2Registry(url="http://127.0.0.1:1/token")
         try:
@@ -141,7 +141,7 @@ def test_a_service_that_is_not_there_is_unanswered():
     asyncio.run(main())
 
 
-def test_over_https_the_authorities_of_the_system_are_trusted(tmp_path, monkeypatch):
+def test_https_uses_the_system_cas(tmp_path, monkeypatch):
     authority = Authority(tmp_path)
     pair = authority.sign("server")
     settings = TlsSettings(cert_file=pair.cert, key_file=pair.key)
@@ -164,7 +164,7 @@ def test_over_https_the_authorities_of_the_system_are_trusted(tmp_path, monkeypa
 
 
 @pytest.mark.parametrize("url", ["", "token", "ftp://h/token", "http:///token"])
-def test_what_is_no_url_is_refused(url):
+def test_an_invalid_url_is_rejected(url):
     async def main():
         with pytest.raises(DiscoveryFailed, match="discovery: invalid URL"):
             V2Registry(url=url)

@@ -74,9 +74,7 @@ def test_a_stopped_members_files_are_verified(member: Any, tmp_path: Path) -> No
     assert etcdutl("verify", "--data-dir", tmp_path / "none")[0] == 1
 
 
-def test_formats_that_petcd_does_not_have_are_refused_with_a_way(
-    member: Any, tmp_path: Path
-) -> None:
+def test_migrating_to_an_unsupported_format_fails_with_advice(member: Any, tmp_path: Path) -> None:
     directory = member.server.config.data_dir
     member.stop()
 
@@ -97,7 +95,7 @@ def test_formats_that_petcd_does_not_have_are_refused_with_a_way(
     assert "take-over" in migrate(tmp_path / "theirs", "3.6")[1]
 
 
-def test_keys_that_etcd_36_would_not_take_are_found(member: Any, tmp_path: Path) -> None:
+def test_keys_that_etcd_3_6_would_reject_are_found(member: Any, tmp_path: Path) -> None:
     assert etcdutl("check", "v2store", "--data-dir", member.server.config.data_dir)[1] == NO_V2
     unpack("etcd-3.4.13-v2", tmp_path / "with")
     code, out, errors = etcdutl("check", "v2store", "--data-dir", tmp_path / "with")

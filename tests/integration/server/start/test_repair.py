@@ -138,7 +138,7 @@ def test_a_state_that_the_disk_does_not_take_changes_nothing(
     assert read_wal(data_dir.wal_path).hard_state == VOTED
 
 
-def test_of_many_damaged_databases_the_first_is_kept(data_dir: DataDir, tmp_path: Path) -> None:
+def test_only_the_first_corrupt_database_is_preserved(data_dir: DataDir, tmp_path: Path) -> None:
     state = state_at(tmp_path, 3, 2)
     for _ in range(2):
         stage_copy(data_dir, state)
@@ -147,7 +147,7 @@ def test_of_many_damaged_databases_the_first_is_kept(data_dir: DataDir, tmp_path
     assert list(Path(data_dir.snap_path).glob("db.damaged-*")) == [Path(first)]
 
 
-def test_a_lock_file_that_a_backup_holds_goes_with_the_damaged_database(
+def test_the_lock_file_of_a_corrupt_database_is_removed_during_a_backup(
     data_dir: DataDir, tmp_path: Path
 ) -> None:
     """LMDB would go on with the transaction number in it, and show the copy as of another one."""
@@ -382,7 +382,7 @@ def test_a_torn_log_stays_torn_while_the_database_cannot_be_read(data_dir: DataD
             read_intact_wal(data_dir.wal_path)
 
 
-def test_a_log_that_lost_what_the_database_had_applied_is_not_gone_on_with(
+def test_a_wal_that_lacks_applied_entries_prevents_a_repair(
     data_dir: DataDir,
 ) -> None:
     """Though the leader's state has it all: what else was acknowledged is lost as well."""
@@ -392,7 +392,7 @@ def test_a_log_that_lost_what_the_database_had_applied_is_not_gone_on_with(
         Repair(default_config(""), data_dir, cast(Any, None), blame)
 
 
-def test_flags_and_log_tell_whom_to_ask(data_dir: DataDir) -> None:
+def test_peer_urls_come_from_the_flags_and_the_wal(data_dir: DataDir) -> None:
     wal, _ = Wal.open(data_dir.wal_path, background=False)
     added = MemberInfo(3, ("http://m3:2380",)).to_json()
     kind, body = encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, 3, added, 1))

@@ -195,7 +195,7 @@ def test_a_majority_of_another_timeline_is_neither_a_donor_nor_a_survivor(
     assert site.database("a").read_bytes() == corrupt
 
 
-def test_recover_does_not_give_up_a_member_that_waits_for_the_survivor(make, capsys):
+def test_recover_does_not_drop_a_member_that_waits_for_the_survivor(make, capsys):
     site = make("ab")
     site.start(*"ab")
     site.fill()

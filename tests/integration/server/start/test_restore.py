@@ -147,7 +147,7 @@ def test_old_members_are_forgotten(saved: tuple[Path, int], tmp_path: Path) -> N
     backend.close()
 
 
-def test_what_cannot_be_restored_is_refused_and_leaves_nothing(
+def test_an_invalid_restore_is_rejected_and_leaves_no_files(
     saved: tuple[Path, int], tmp_path: Path
 ) -> None:
     path, _ = saved
@@ -193,7 +193,7 @@ def test_what_cannot_be_restored_is_refused_and_leaves_nothing(
     assert refusal(plain, "--skip-hash-check")[0] == 0
 
 
-def test_a_snapshot_in_the_format_of_a_later_etcd_is_refused(tmp_path: Path) -> None:
+def test_a_snapshot_in_the_format_of_a_later_etcd_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "later.db"
     with open(path, "wb") as file:
         write_bolt(file, [(b"key", []), (b"meta", [[(b"storageVersion", b"3.8.0")]])])
@@ -213,7 +213,9 @@ def test_a_restore_that_was_killed_is_repeated(saved: tuple[Path, int], tmp_path
     assert os.listdir(target) == ["member"]
 
 
-def test_damage_found_on_the_way_leaves_no_member(saved: tuple[Path, int], tmp_path: Path) -> None:
+def test_corruption_found_during_a_restore_leaves_no_member_directory(
+    saved: tuple[Path, int], tmp_path: Path
+) -> None:
     path, _ = saved
     data = bytearray(path.read_bytes())
     data[3 * 4096 + 8] ^= 2  # a leaf that is none
@@ -281,7 +283,7 @@ def test_a_copy_of_the_database_file_is_restored(
     assert b'"ttl"' in member.http("GET /v2/keys/dir/file HTTP/1.1\r\nHost: a")[1]
 
 
-def test_mistakes_in_the_command_line_are_told() -> None:
+def test_command_line_errors_are_reported() -> None:
     for words, text in (
         (("status",), "snapshot status requires exactly one argument"),
         (("restore", "a", "b"), "snapshot restore requires exactly one argument"),
@@ -327,7 +329,7 @@ def test_a_stopped_members_database_is_defragmented(
     )
 
 
-def test_etcdutl_saves_nothing_and_does_not_look_as_if(tmp_path: Path) -> None:
+def test_etcdutl_snapshot_save_fails_and_points_to_etcdctl(tmp_path: Path) -> None:
     code, out, complaint = run(petcd.cli.etcdutl, "snapshot", "save", tmp_path / "s.db")
     assert (code, out) == (128, "")
     assert "`etcdctl snapshot save ...`" in complaint
@@ -343,7 +345,7 @@ class Stream:
         return self.messages.pop(0) if self.messages else None
 
 
-def test_a_stream_that_is_cut_or_changed_saves_nothing(tmp_path) -> None:
+def test_a_stream_that_is_truncated_or_corrupt_saves_nothing(tmp_path) -> None:
     console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     for blobs, why in (
         ((bytes(1024),), "checksum not found"),

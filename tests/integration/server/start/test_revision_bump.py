@@ -42,7 +42,7 @@ def history_hash(member: Any) -> int:
 
 
 @pytest.mark.parametrize("program", [petcd.cli.etcdctl, petcd.cli.etcdutl])
-def test_revisions_go_on_above_all_that_clients_have_seen(
+def test_a_bumped_restore_continues_above_all_revisions_that_clients_saw(
     start: Callable[..., Any], tmp_path: Path, program: Any
 ) -> None:
     old = start("old")
@@ -83,9 +83,7 @@ def test_the_two_flags_need_each_other(tmp_path: Path) -> None:
         assert code == 128 and "--mark-compacted required if --bump-revision > 0" in errors
 
 
-def test_a_bump_beyond_all_numbers_leaves_nothing(
-    start: Callable[..., Any], tmp_path: Path
-) -> None:
+def test_a_bump_that_overflows_leaves_no_files(start: Callable[..., Any], tmp_path: Path) -> None:
     member, file, target = start("m"), tmp_path / "saved.db", tmp_path / "target"
     assert etcdctl(member, "snapshot", "save", file)[0] == 0
     bump = ("--bump-revision", (1 << 64) - 1, "--mark-compacted")

@@ -197,7 +197,7 @@ def test_self_signed_members_with_grpc_only_ports_bootstrap_and_join(machines):
     assert protocol() == "h2"
 
 
-def test_a_cluster_needs_all_members_and_never_forms_beside_a_survivor(machines):
+def test_a_cluster_needs_all_members_and_never_forms_while_a_survivor_runs(machines):
     a, b, c = members = machines("abc")
     a.start(*expecting(members)), b.start(*expecting(members))
     a.waits(f"{c.url} does not respond")
@@ -394,7 +394,7 @@ def test_a_copy_and_another_history_exit_once_the_evidence_arrives(machines):
     assert "another history" in stray.run.result(TIMEOUT_S).why
 
 
-def test_force_new_cluster_is_rejected_beside_a_working_cluster(machines):
+def test_force_new_cluster_is_rejected_while_the_cluster_is_running(machines):
     a, b, c, elsewhere = machines("abcd")
     flags = form([a, b, c])
     elsewhere.start().ready().stop()

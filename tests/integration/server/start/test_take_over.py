@@ -70,7 +70,7 @@ def etcds(tmp_path: Path) -> tuple[Path, dict[str, Any]]:
 
 
 @pytest.mark.parametrize("name", ETCDS)
-def test_everything_is_there_with_the_same_ids_and_hashes(
+def test_a_take_over_preserves_data_ids_and_hashes(
     start: Callable[..., Any], tmp_path: Path, name: str
 ) -> None:
     told = unpack(name, tmp_path / "m")
@@ -83,20 +83,24 @@ def test_everything_is_there_with_the_same_ids_and_hashes(
 
 
 @pytest.mark.parametrize("name", ETCDS)
-def test_a_directory_on_which_etcd_ran_is_not_converted_unasked(tmp_path: Path, name: str) -> None:
+def test_a_directory_on_which_etcd_ran_is_not_converted_without_the_flag(
+    tmp_path: Path, name: str
+) -> None:
     unpack(name, tmp_path / "m")
     assert not is_freshly_restored(str(tmp_path / "m"), "")
     assert not is_freshly_restored(str(tmp_path / "m"), str(tmp_path / "no WAL"))
 
 
-def test_without_the_flag_the_refusal_names_it(etcds: tuple[Path, dict[str, Any]]) -> None:
+def test_the_error_for_an_etcd_directory_names_the_take_over_flag(
+    etcds: tuple[Path, dict[str, Any]],
+) -> None:
     before = digests(etcds[0])
     with pytest.raises(DataDirForeign, match="`etcd --take-over` to convert it"):
         DataDir(path=str(etcds[0]))
     assert digests(etcds[0]) == before
 
 
-def test_a_dry_run_tells_and_changes_nothing(etcds: tuple[Path, dict[str, Any]]) -> None:
+def test_a_dry_run_prints_a_report_and_changes_nothing(etcds: tuple[Path, dict[str, Any]]) -> None:
     directory, told = etcds
     before = digests(directory)
     code, out, errors = etcdutl("take-over", "--dry-run", directory)
@@ -111,7 +115,7 @@ def test_a_dry_run_tells_and_changes_nothing(etcds: tuple[Path, dict[str, Any]])
 
 @pytest.mark.parametrize("in_one_step", [True, False])
 @pytest.mark.parametrize("step", range(2, 8))
-def test_one_that_was_killed_is_repeated(
+def test_an_interrupted_take_over_can_be_repeated(
     etcds: tuple[Path, dict[str, Any]],
     monkeypatch: pytest.MonkeyPatch,
     in_one_step: bool,
@@ -155,7 +159,7 @@ def test_one_that_was_killed_is_repeated(
         assert load_applied(database) == (wanted.index, wanted.term)
 
 
-def test_v2_keys_come_in_through_the_log(
+def test_v2_keys_are_imported_through_the_log(
     start: Callable[..., Any], etcds: tuple[Path, dict[str, Any]]
 ) -> None:
     directory = etcds[0]
@@ -205,7 +209,9 @@ def test_v2_keys_of_older_versions_are_imported_and_found_again(
     member.stop()
 
 
-def test_a_log_that_23_began_is_taken_over(start: Callable[..., Any], tmp_path: Path) -> None:
+def test_a_wal_that_etcd_2_3_created_is_taken_over(
+    start: Callable[..., Any], tmp_path: Path
+) -> None:
     """Its first records have no padding, and petcd writes behind them."""
     unpack("etcd-2.3.8-to-3.5.1-v2", tmp_path / "m")
     for status in (201, 200):
@@ -214,7 +220,7 @@ def test_a_log_that_23_began_is_taken_over(start: Callable[..., Any], tmp_path: 
         member.stop()
 
 
-def test_a_log_elsewhere_stays_there_and_its_copy_beside(
+def test_a_separate_wal_directory_stays_in_use_and_its_original_is_preserved(
     start: Callable[..., Any], etcds: tuple[Path, dict[str, Any]], tmp_path: Path
 ) -> None:
     directory, told = etcds
@@ -242,7 +248,7 @@ def test_petcd_data_that_a_rollback_swapped_with_the_original_is_not_removed(
 
 
 @pytest.mark.parametrize("name", [ETCD_ORIGINAL, module.ETCD_ORIGINAL_WAL])
-def test_what_an_earlier_one_kept_is_not_removed(
+def test_files_preserved_by_an_earlier_take_over_are_not_removed(
     etcds: tuple[Path, dict[str, Any]], name: str
 ) -> None:
     directory = etcds[0]
@@ -253,7 +259,7 @@ def test_what_an_earlier_one_kept_is_not_removed(
     assert (directory / name / "0.wal").exists()
 
 
-def test_a_member_that_runs_is_left_alone(etcds: tuple[Path, dict[str, Any]]) -> None:
+def test_a_running_member_is_not_taken_over(etcds: tuple[Path, dict[str, Any]]) -> None:
     with open(etcds[0] / "member" / "snap" / "db", "rb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)  # as etcd does
         with pytest.raises(DataDirError, match="in use by another process"):
@@ -309,7 +315,7 @@ def test_from_3_6_on_the_members_come_from_the_database_and_no_snap_file_is_need
         ((b"meta", b"consistent_index", (9).to_bytes(8, "big")), "older than the snapshot"),
     ],
 )
-def test_what_petcd_cannot_go_on_with_is_refused(
+def test_unsupported_data_is_rejected_and_not_modified(
     etcds: tuple[Path, dict[str, Any]], row: tuple[bytes, bytes, bytes], why: str
 ) -> None:
     directory = etcds[0]

@@ -114,7 +114,9 @@ def is_held(path: str) -> bool:
 
 @lists_open_files
 @pytest.mark.parametrize("by", ["defragmentation", "snapshot"])
-def test_a_replaced_file_goes_with_its_last_view(backend: LmdbBackend, path: str, by: str) -> None:
+def test_a_replaced_file_is_released_when_its_last_view_closes(
+    backend: LmdbBackend, path: str, by: str
+) -> None:
     fill(backend, 1, 1000)
     views = [backend.snapshot_view(), backend.snapshot_view()]
     if by == "defragmentation":
@@ -135,7 +137,7 @@ def test_a_replaced_file_goes_with_its_last_view(backend: LmdbBackend, path: str
 
 
 @lists_open_files
-def test_a_backend_that_is_closed_closes_what_it_replaced(backend: LmdbBackend, path: str) -> None:
+def test_closing_a_backend_closes_its_replaced_files(backend: LmdbBackend, path: str) -> None:
     fill(backend, 1, 10)
     view = backend.snapshot_view()
     backend.defragment()
@@ -193,7 +195,7 @@ def test_release_memory_maps_the_file_again(backend: LmdbBackend) -> None:
     view.close()
 
 
-def test_a_commit_in_a_thread_reads_right_at_every_moment(backend: LmdbBackend) -> None:
+def test_reads_are_correct_throughout_a_background_commit(backend: LmdbBackend) -> None:
     fill(backend, 1, 3000)
     for main in range(3000, 6000):
         backend.put(b"key", revision(main), b"new")
@@ -214,7 +216,7 @@ def test_a_commit_in_a_thread_reads_right_at_every_moment(backend: LmdbBackend) 
 
 
 @pytest.mark.parametrize("content", [b"", b"not a database", bytes(8192), b"\xff" * 100_000])
-def test_a_file_that_is_no_database_is_refused(path: str, content: bytes) -> None:
+def test_a_file_that_is_not_a_database_is_rejected(path: str, content: bytes) -> None:
     Path(path).write_bytes(content)
     with pytest.raises(BackendCorrupt) as error:
         LmdbBackend(path)
@@ -251,7 +253,7 @@ def test_pages_that_were_lost_are_an_error(path: str) -> None:
         LmdbBackend(path)
 
 
-def test_what_is_not_the_files_fault_is_not_told_as_damage(tmp_path: Path) -> None:
+def test_environment_errors_are_not_reported_as_corruption(tmp_path: Path) -> None:
     """Whoever is told of damage replaces the member."""
     (tmp_path / "a file").write_bytes(b"")
     for path in (tmp_path / "a file" / "db", tmp_path / "nowhere" / "db"):
@@ -433,7 +435,7 @@ def test_the_lock_file_has_its_blocks_before_it_is_mapped(path: str) -> None:
     env.close()
 
 
-def test_the_data_format_is_not_the_environments_to_choose(path: str) -> None:
+def test_environment_variables_cannot_change_the_data_format(path: str) -> None:
     program = "import sys; from petcd.storage.lmdb.backend import LmdbBackend as B; B(sys.argv[1])"
     env = dict(os.environ, LMDB_DEFAULT_LIB_VERSION="1")
     subprocess.run([sys.executable, "-c", program, path], env=env, check=True, timeout=30)

@@ -75,7 +75,7 @@ def read(path: str) -> Iterator[Callable[[], Reader]]:
 
 
 @pytest.mark.parametrize("rows", [10, 11])
-def test_a_defragmentation_beside_a_backup_loses_nothing(
+def test_a_defragmentation_during_a_backup_loses_nothing(
     path: str, read: Callable[[], Reader], rows: int
 ) -> None:
     """LMDB took the number of the last transaction from the lock file that the backup held. The
@@ -94,7 +94,7 @@ def test_a_defragmentation_beside_a_backup_loses_nothing(
     backend.close()
 
 
-def test_commits_beside_a_backup_do_not_show_in_it(path: str, read: Callable[[], Reader]) -> None:
+def test_commits_during_a_backup_do_not_show_in_it(path: str, read: Callable[[], Reader]) -> None:
     backend = LmdbBackend(path)
     fill(backend, 0, 10)
     reader = read()
@@ -106,7 +106,7 @@ def test_commits_beside_a_backup_do_not_show_in_it(path: str, read: Callable[[],
     backend.close()
 
 
-def test_a_backup_that_began_before_a_restart_is_told(
+def test_a_backup_that_spans_a_restart_fails_with_advice(
     path: str, read: Callable[[], Reader]
 ) -> None:
     """The member that starts knows nothing of it, and uses its pages again."""

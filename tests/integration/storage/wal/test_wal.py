@@ -88,7 +88,7 @@ def test_a_log_is_not_made_over_another_nor_over_anything_else(directory: str) -
         Wal.create(other, b"m", background=False)
 
 
-def test_what_was_saved_is_read_back(directory: str) -> None:
+def test_saved_entries_and_hard_state_are_read_back(directory: str) -> None:
     wal = Wal.create(directory, b"m", background=False)
     entries = [entry(1), Entry(1, 1, 2, b""), Entry(2, 3, 3, bytes(1 << 20))]
     wal.save(HardState(1, 2, 0), entries[:1])
@@ -103,7 +103,7 @@ def test_what_was_saved_is_read_back(directory: str) -> None:
     wal.close()
 
 
-def test_appending_goes_on_after_each_opening(directory: str) -> None:
+def test_appending_continues_after_each_reopen(directory: str) -> None:
     Wal.create(directory, b"m", **SMALL).close()
     for round_ in range(12):
         wal, replay = Wal.open(directory, **SMALL)
@@ -152,7 +152,7 @@ def test_a_tail_that_was_replaced_before_the_snapshot_does_not_follow_it(directo
     assert [(e.index, e.term) for e in replay.entries] == [(4, 2)]
 
 
-def test_the_hard_state_stands_at_the_head_of_every_later_segment(directory: str) -> None:
+def test_every_later_segment_starts_with_the_hard_state(directory: str) -> None:
     wal = Wal.create(directory, b"m", **SMALL)
     wal.save(HardState(4, 7, 0), [entry(1)])
     for index in range(2, 200):
@@ -195,7 +195,7 @@ def test_snapshots_beyond_the_commit_index_are_not_valid(directory: str) -> None
 
 
 @pytest.mark.parametrize("there", [1, 2])
-def test_a_snapshot_in_the_place_of_other_entries_ends_them(directory: str, there: int) -> None:
+def test_a_snapshot_discards_conflicting_entries(directory: str, there: int) -> None:
     """An entry of another term at its index: a leader's snapshot replaced all that was written."""
     wal = Wal.create(directory, b"m", **SMALL)
     wal.save(HardState(2, 1, 3), [entry(index, there) for index in range(1, 11)])
@@ -311,7 +311,7 @@ def test_reading_changes_nothing(directory: str) -> None:
     wal.close()
 
 
-def test_a_closed_log_takes_nothing(directory: str) -> None:
+def test_a_closed_wal_rejects_writes(directory: str) -> None:
     wal = Wal.create(directory, b"m", background=False)
     wal.close()
     with pytest.raises(StorageFailed, match="closed"):

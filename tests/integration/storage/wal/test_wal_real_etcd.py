@@ -82,7 +82,7 @@ def puts(directory: str) -> dict[bytes, bytes]:
     return found
 
 
-def test_we_read_what_etcd_wrote(tmp_path: Path) -> None:
+def test_petcd_reads_a_wal_that_etcd_wrote(tmp_path: Path) -> None:
     directory = tmp_path / "theirs"
     with real_etcd(directory, "--snapshot-count", "5") as (ctl, process):
         for number in range(12):
@@ -107,7 +107,7 @@ def test_we_read_what_etcd_wrote(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("segment_bytes", [64_000_000, 1000])
-def test_etcd_starts_on_a_log_that_we_wrote(tmp_path: Path, segment_bytes: int) -> None:
+def test_etcd_starts_on_a_wal_that_petcd_wrote(tmp_path: Path, segment_bytes: int) -> None:
     theirs, ours = tmp_path / "theirs", tmp_path / "ours"
     with real_etcd(theirs) as (ctl, _):
         for number in range(20):

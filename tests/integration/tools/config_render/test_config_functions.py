@@ -84,7 +84,7 @@ def test_functions_do_what_confd_documents(text: str, wanted: str) -> None:
         ('{{map "a"}}', "map takes alternating keys and values"),
     ],
 )
-def test_a_function_says_what_is_wrong_with_its_arguments(text: str, complaint: str) -> None:
+def test_a_function_reports_invalid_arguments(text: str, complaint: str) -> None:
     with pytest.raises(TemplateError) as error:
         rendered(text)
     assert str(error.value).startswith("t:1:3: ") and complaint in str(error.value)

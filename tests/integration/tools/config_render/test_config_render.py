@@ -41,7 +41,7 @@ def test_a_file_is_written_once_and_then_left_alone(site: Site) -> None:
     assert (site.folder / "reloads").read_text() == "x\n"
 
 
-def test_a_reload_is_over_when_its_command_is_although_a_service_goes_on(site: Site) -> None:
+def test_a_reload_does_not_wait_for_background_processes_of_its_command(site: Site) -> None:
     site.resource(reload_cmd=f'"(sleep 2; touch {site.folder}/ended) &"')
     assert site.render("--onetime")[0] == 0
     assert not (site.folder / "ended").exists()
@@ -67,7 +67,7 @@ def test_noop_shows_the_difference_and_writes_nothing(site: Site) -> None:
     assert site.dest.read_text() == "worker_processes 1;\n"
 
 
-def test_noop_tells_of_rights_that_would_change(site: Site) -> None:
+def test_noop_reports_a_pending_mode_change(site: Site) -> None:
     assert site.render("--onetime")[0] == 0
     site.resource(mode='"0640"')
     assert site.render("--noop") == (0, f"{site.dest}: mode or owner would change\n", "")
@@ -101,7 +101,7 @@ def test_a_reload_that_cannot_start_is_reported(
     assert code == 1 and "reload_cmd failed: true: no space left on device" in err
 
 
-def test_a_failed_check_keeps_the_old_file_and_shows_what_it_said(site: Site) -> None:
+def test_a_failed_check_keeps_the_old_file_and_shows_its_output(site: Site) -> None:
     site.dest.write_text("old")
     site.resource(check_cmd='"cat {{.src}}; exit 3"')
     code, _, err = site.render("--onetime")
@@ -138,7 +138,7 @@ def test_one_bad_template_does_not_hinder_the_others(site: Site) -> None:
         ({"uid": "0 0"}, "is not valid TOML: "),
     ],
 )
-def test_a_bad_resource_is_refused_by_name(
+def test_an_invalid_resource_is_rejected_with_its_file_name(
     site: Site, fields: dict[str, str], complaint: str
 ) -> None:
     site.resource(**fields)
@@ -243,7 +243,7 @@ def test_keys_are_read_again_when_their_revision_is_compacted_meanwhile(
     assert len(revisions) == 2
 
 
-def test_an_election_is_waited_out_with_api_2() -> None:
+def test_the_v2_reader_retries_during_an_election() -> None:
     class Electing:
         def get(self, *_: object, **__: object) -> None:
             raise ClusterUnavailable([EndpointFailure("client: etcd member a has no leader")])
@@ -272,7 +272,7 @@ def test_keys_are_read_again_after_an_outage(
 
 
 @pytest.mark.parametrize("api", ["2", "3"])
-def test_it_ends_when_no_member_has_answered_for_too_long(
+def test_rendering_exits_after_a_long_outage(
     site: Site, api: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(renderer_module, "RETRY_S", 0.001)

@@ -39,13 +39,13 @@ def asked(replies: Replies, query: dns.message.Message, *, is_udp: bool = True):
     return dns.message.from_wire(reply)
 
 
-def test_a_question_that_is_longer_than_any_is_not_read(replies: Replies) -> None:
+def test_an_oversized_query_is_not_parsed(replies: Replies) -> None:
     query = dns.message.make_query(NAME, "A").to_wire()
     reply = replies.reply(query + bytes(UDP_BYTES_MAX), is_udp=False)
     assert reply is not None and dns.message.from_wire(reply).rcode() == dns.rcode.FORMERR
 
 
-def test_addresses_come_first_in_turn_also_when_others_ask_between(replies: Replies) -> None:
+def test_addresses_rotate_round_robin_despite_interleaved_queries(replies: Replies) -> None:
     first = []
     for _ in range(ORDERS):
         reply = asked(replies, dns.message.make_query(NAME, "A"))
@@ -55,7 +55,7 @@ def test_addresses_come_first_in_turn_also_when_others_ask_between(replies: Repl
     assert {each: first.count(each) for each in first} == {f"10.0.0.{n}": 4 for n in range(3)}
 
 
-def test_replies_have_the_id_and_the_letters_of_their_question(replies: Replies) -> None:
+def test_replies_keep_the_id_and_the_letter_case_of_the_query(replies: Replies) -> None:
     for name in (NAME, NAME.upper(), NAME):
         query = dns.message.make_query(name, "A")
         reply = asked(replies, query)
@@ -65,7 +65,7 @@ def test_replies_have_the_id_and_the_letters_of_their_question(replies: Replies)
 
 @pytest.mark.parametrize("kind", ["A", "SRV"])
 @pytest.mark.parametrize(("payload", "size"), [(0, 512), (100, 512), (4096, UDP_BYTES_MAX)])
-def test_what_does_not_fit_is_asked_for_again_over_tcp(
+def test_an_oversized_reply_is_truncated_over_udp_and_complete_over_tcp(
     replies: Replies, kind: str, payload: int, size: int
 ) -> None:
     query = dns.message.make_query("many.services.petcd.local", kind, payload=payload or None)
@@ -77,7 +77,7 @@ def test_what_does_not_fit_is_asked_for_again_over_tcp(
     assert (reply.flags & dns.flags.TC, len(reply.answer[0])) == (0, 100)
 
 
-def test_questions_that_cannot_be_answered_get_their_code(replies: Replies) -> None:
+def test_unsupported_queries_get_the_matching_rcode(replies: Replies) -> None:
     newer = dns.message.make_query(NAME, "A", use_edns=1)
     notify = dns.message.make_query(NAME, "A")
     notify.set_opcode(dns.opcode.STATUS)
@@ -89,7 +89,7 @@ def test_questions_that_cannot_be_answered_get_their_code(replies: Replies) -> N
     assert codes == wanted
 
 
-def test_whatever_comes_is_answered_or_left(replies: Replies) -> None:
+def test_any_packet_gets_a_valid_reply_or_is_ignored(replies: Replies) -> None:
     seed = random.randrange(2**32)
     chance = random.Random(seed)
     query = dns.message.make_query("_few._tcp.services.petcd.local", "SRV", payload=1232).to_wire()
@@ -105,7 +105,7 @@ def test_whatever_comes_is_answered_or_left(replies: Replies) -> None:
             assert dns.message.from_wire(reply).flags & dns.flags.QR
 
 
-def test_without_a_cluster_the_last_answers_are_good_for_some_time() -> None:
+def test_cached_records_are_served_for_a_limited_time_during_an_outage() -> None:
     now, told = [0.0], []
     outages = OutageTracker(60, told.append, lambda: now[0])
     replies = Replies(answers_of(FEW), outages.is_stale, told.append)
@@ -158,7 +158,7 @@ class OlderStore:
         return page
 
 
-def test_keys_are_read_again_when_a_backup_has_taken_their_place() -> None:
+def test_keys_are_read_again_after_a_restore() -> None:
     taken, told = [], []
     store = OlderStore()
     mirror = Mirror(
@@ -195,6 +195,6 @@ def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
         ("web", "dns takes no arguments, only flags"),
     ],
 )
-def test_mistakes_are_told_in_a_line(flag: str, complaint: str) -> None:
+def test_invalid_arguments_give_a_one_line_error(flag: str, complaint: str) -> None:
     ran = run(program, "dns", flag, "--endpoints=unix:/no/such/socket")
     assert (ran.code, ran.err) == (128, f"Error: {complaint}\n")

@@ -66,7 +66,7 @@ def test_the_stored_outcomes_are_made_by_go() -> None:
     CASES.write_text(made_anew(CASES.read_text()))
 
 
-def test_templates_do_what_go_makes_of_them() -> None:
+def test_templates_render_as_in_go() -> None:
     stored = json.loads(CASES.read_text(), parse_int=float)
     assert len(stored["cases"]) > 100
     wrong = [
@@ -95,7 +95,7 @@ def test_templates_do_what_go_makes_of_them() -> None:
         ),
     ],
 )
-def test_an_error_names_the_place_and_the_way_out(text: str, complaint: str) -> None:
+def test_an_error_has_the_position_and_advice(text: str, complaint: str) -> None:
     with pytest.raises(TemplateError) as error:
         rendered(text)
     assert str(error.value) == complaint

@@ -79,7 +79,7 @@ def resp(index: int) -> Message:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_messages_through_cut_connections_are_whole_and_come_once(
+def test_broken_connections_never_corrupt_or_duplicate_a_message(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Some is lost, and requests overtake streams; but nothing comes twice or changed."""

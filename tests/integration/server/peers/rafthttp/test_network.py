@@ -85,7 +85,7 @@ def test_without_streams_messages_go_as_single_requests(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_peer_is_active_while_it_answers(tmp_path: Path) -> None:
+def test_a_peer_is_active_while_it_responds(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         assert a.network.active_since_s(B) is None
         await connect(a, b)
@@ -107,7 +107,7 @@ def test_a_peer_is_active_while_it_answers(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_peer_that_comes_back_is_found_again(tmp_path: Path) -> None:
+def test_a_restarted_peer_is_reconnected(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         await connect(a, b)
         port = b.port
@@ -125,7 +125,7 @@ def test_a_peer_that_comes_back_is_found_again(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_removed_peer_hears_nothing_more_and_is_told(tmp_path: Path) -> None:
+def test_a_removed_peer_gets_no_messages_and_is_notified_of_its_removal(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         await connect(a, b)
         a.news.removed.add(B)
@@ -153,7 +153,7 @@ def test_a_peer_without_urls_is_not_reached_until_it_has_some(tmp_path: Path) ->
     run(tmp_path, scenario)
 
 
-def test_messages_of_a_removed_member_are_refused(tmp_path: Path) -> None:
+def test_messages_of_a_removed_member_are_rejected(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         b.news.removed.add(A)
         a.knows(b)
@@ -164,7 +164,7 @@ def test_messages_of_a_removed_member_are_refused(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_stranger_of_the_cluster_is_answered_by_single_requests(tmp_path: Path) -> None:
+def test_an_unknown_member_of_the_cluster_gets_responses_as_single_requests(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         a.knows(b)
         a.network.send([resp(1)])
@@ -175,7 +175,7 @@ def test_a_stranger_of_the_cluster_is_answered_by_single_requests(tmp_path: Path
     run(tmp_path, scenario)
 
 
-def test_a_member_of_another_cluster_is_refused(tmp_path: Path) -> None:
+def test_a_member_of_another_cluster_is_rejected(tmp_path: Path) -> None:
     async def main() -> None:
         a = await Endpoint(A, tmp_path).start()
         b = await Endpoint(B, tmp_path, cluster_id=77).start()
@@ -191,7 +191,7 @@ def test_a_member_of_another_cluster_is_refused(tmp_path: Path) -> None:
     uvloop.run(main())
 
 
-def test_a_member_of_an_old_version_is_refused(tmp_path: Path) -> None:
+def test_a_member_of_an_old_version_is_rejected(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         b.knows(a)
         b.network.send([Message(MessageType.HEARTBEAT_RESP, A, B, 1)])
@@ -201,7 +201,7 @@ def test_a_member_of_an_old_version_is_refused(tmp_path: Path) -> None:
     run(tmp_path, scenario, version=lambda: "2.3.8")
 
 
-def test_a_message_for_another_member_is_not_taken(tmp_path: Path) -> None:
+def test_a_message_for_another_member_is_dropped(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         a.network.add(0xC3, [b.url])
         a.network.send([resp(1, to=0xC3)])
@@ -234,7 +234,7 @@ def test_new_urls_of_a_peer_are_used(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_what_a_stuck_peer_does_not_take_is_dropped_and_reported(tmp_path: Path) -> None:
+def test_messages_for_a_stuck_peer_are_dropped_and_reported(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         await connect(a, b)
         # Nothing leaves while the loop gets no turn: this is what a stuck peer looks like.
@@ -312,7 +312,7 @@ def test_a_snapshot_need_not_be_on_a_disk(tmp_path: Path, reads: int) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_snapshot_that_is_cut_short_is_not_taken(tmp_path: Path) -> None:
+def test_a_truncated_snapshot_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "db"
     path.write_bytes(b"x" * 1000)
 
@@ -326,7 +326,7 @@ def test_a_snapshot_that_is_cut_short_is_not_taken(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_who_has_no_room_for_a_snapshot_says_so_at_once_and_stays_connected(
+def test_a_receiver_with_a_full_disk_rejects_a_snapshot_early_and_stays_connected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Most of the body never leaves."""
@@ -349,7 +349,7 @@ def test_who_has_no_room_for_a_snapshot_says_so_at_once_and_stays_connected(
     run(tmp_path, scenario)
 
 
-def test_of_a_snapshot_that_cannot_be_read_it_is_told(tmp_path: Path) -> None:
+def test_an_unreadable_snapshot_is_reported_as_failed(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         await connect(a, b)
         a.network.send_snapshot(snapshot_message(), Path("a\0b"), 1000)
@@ -359,7 +359,7 @@ def test_of_a_snapshot_that_cannot_be_read_it_is_told(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_snapshot_of_a_removed_member_is_refused(tmp_path: Path) -> None:
+def test_a_snapshot_of_a_removed_member_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "db"
     path.write_bytes(b"x" * 1000)
 
@@ -373,7 +373,7 @@ def test_a_snapshot_of_a_removed_member_is_refused(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_snapshot_to_a_stranger_fails(tmp_path: Path) -> None:
+def test_a_snapshot_to_an_unknown_member_fails(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         a.network.send_snapshot(snapshot_message(), tmp_path / "db", 1)
         await a.news.until(lambda: bool(a.news.snapshots_sent))

@@ -71,14 +71,18 @@ def test_other_failures_are_not_reported(make_rig: MakeRig, error: Exception) ->
     assert not rig.is_reported
 
 
-def test_a_refusal_is_not_reported_while_an_incoming_stream_is_open(make_rig: MakeRig) -> None:
+def test_connection_refused_is_not_reported_while_an_incoming_stream_is_open(
+    make_rig: MakeRig,
+) -> None:
     rig = make_rig()
     rig.fail(ConnectionResetError(), count=1)
     rig.fail(ConnectionRefusedError(), count=1)
     assert not rig.is_reported
 
 
-def test_a_refusal_is_reported_only_once_the_outgoing_streams_are_closed(make_rig: MakeRig) -> None:
+def test_connection_refused_is_reported_only_once_the_outgoing_streams_are_closed(
+    make_rig: MakeRig,
+) -> None:
     rig = make_rig()
     response: Any = FakeResponder()
     rig.peer.attach(MESSAGE, response)
@@ -90,7 +94,7 @@ def test_a_refusal_is_reported_only_once_the_outgoing_streams_are_closed(make_ri
     assert rig.is_reported
 
 
-def test_every_url_must_refuse(make_rig: MakeRig) -> None:
+def test_connection_refused_is_reported_only_if_it_occurs_on_every_url(make_rig: MakeRig) -> None:
     rig = make_rig("http://one:2380", "http://two:2380")
     rig.fail(ConnectionResetError())
     for error in (ConnectionRefusedError(), Unreachable("i/o timeout"), ConnectionRefusedError()):
