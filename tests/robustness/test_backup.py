@@ -64,7 +64,9 @@ def server() -> Iterator[Server]:
 
 
 @pytest.mark.parametrize("how", ["running", "killed"])
-def test_what_was_acknowledged_is_in_the_backup(server: Server, tmp_path: Path, how: str) -> None:
+def test_the_backup_contains_every_acknowledged_write(
+    server: Server, tmp_path: Path, how: str
+) -> None:
     copy = tmp_path / "backup"
     with Load(server.port) as load:
         if how == "killed":

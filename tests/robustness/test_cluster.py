@@ -54,7 +54,7 @@ def test_the_client_history_is_linearizable_under_injected_faults() -> None:
 
 
 @pytest.mark.timeout(120)
-def test_followers_give_up_on_a_leader_only_if_its_port_refuses() -> None:
+def test_followers_start_a_fast_failover_only_on_connection_refused() -> None:
     """The first test also runs these faults, and checks that one broken link deposes no leader."""
 
     async def failovers(member: Server) -> int:
@@ -90,7 +90,7 @@ def test_a_mixed_cluster_survives_faults(series: str) -> None:
     assert main([*arguments, *(f"--only={fault}" for fault in faults)]) == 0
 
 
-def test_the_check_notices_a_cluster_that_forgot() -> None:
+def test_the_checker_detects_a_cluster_that_lost_data() -> None:
     """All data directories are put back to an earlier state: that must not pass."""
 
     async def forget(run: Run) -> Outcome:
@@ -134,7 +134,9 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "-l", str(place)], check=True)
 
 
-def test_a_full_disk_of_one_member_stops_nobody_else_and_loses_nothing(small_disk: Path) -> None:
+def test_a_full_disk_of_one_member_stops_no_other_member_and_loses_nothing(
+    small_disk: Path,
+) -> None:
     """The member may end; when there is space again it comes back and has the same data."""
 
     async def fill_up() -> Outcome:

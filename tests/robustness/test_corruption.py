@@ -50,7 +50,7 @@ async def alarms(server: Server) -> list[AlarmMember]:
 
 
 @pytest.mark.timeout(120)
-def test_the_leader_finds_a_damaged_member_and_raises_the_alarm() -> None:
+def test_the_leader_finds_a_corrupt_member_and_raises_the_alarm() -> None:
     async def scenario() -> None:
         async with damaged("--corrupt-check-time", "1s") as (cluster, victim):
             assert await alarms(await cluster.leader()) == []
@@ -66,7 +66,7 @@ def test_the_leader_finds_a_damaged_member_and_raises_the_alarm() -> None:
 
 
 @pytest.mark.timeout(120)
-def test_a_damaged_member_does_not_start_when_it_is_to_look_first() -> None:
+def test_the_initial_corruption_check_stops_a_corrupt_member_from_starting() -> None:
     async def scenario() -> None:
         async with damaged("--initial-corrupt-check") as (_, victim):
             process = victim.spawn()

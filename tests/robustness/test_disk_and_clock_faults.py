@@ -80,7 +80,7 @@ def test_a_member_exits_on_a_failed_fsync_and_loses_no_acknowledged_write() -> N
     asyncio.run(scenario())
 
 
-def test_a_failed_commit_of_the_backend_ends_the_process_too() -> None:
+def test_a_member_exits_on_a_failed_backend_commit() -> None:
     async def scenario() -> None:
         async with running("--unsafe-no-fsync") as member:  # no sync of the log's
             acknowledged = await puts_until_it_ends(member)
@@ -95,7 +95,7 @@ def test_a_failed_commit_of_the_backend_ends_the_process_too() -> None:
     asyncio.run(scenario())
 
 
-def test_while_a_sync_hangs_nothing_is_acknowledged_and_then_all_is() -> None:
+def test_writes_are_acknowledged_only_after_a_hung_sync_completes() -> None:
     async def scenario() -> None:
         async with running() as member:
             connection = await member.connect()

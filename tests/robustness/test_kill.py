@@ -113,7 +113,7 @@ def test_no_acknowledged_write_is_lost_across_repeated_sigkills(kills: Kills) ->
 
 
 @pytest.mark.timeout(120)
-def test_a_kill_while_compacting_leaves_a_store_that_goes_on(kills: Kills) -> None:
+def test_a_kill_while_compacting_leaves_a_usable_store(kills: Kills) -> None:
     async def rounds() -> None:
         await kills.server.start()
         for _ in range(6):
@@ -139,7 +139,7 @@ def test_a_kill_while_defragmenting_leaves_the_old_file_or_the_new(kills: Kills)
     asyncio.run(rounds())
 
 
-def test_the_check_notices_a_store_that_forgot(kills: Kills) -> None:
+def test_the_checker_detects_a_store_that_lost_data(kills: Kills) -> None:
     """The data directory is put back to an earlier state: that must not pass."""
 
     async def rounds() -> None:

@@ -74,7 +74,7 @@ def limited(server: Server, which: int, most: int) -> None:
     )
 
 
-def test_a_crowd_of_clients_leaves_the_member_what_it_needs(
+def test_a_connection_flood_leaves_the_member_enough_descriptors(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     command = Server.command

@@ -91,7 +91,9 @@ def test_members_start_take_commands_and_stop_with_ctrl_c(terminal: Terminal) ->
     assert "Traceback" not in screen
 
 
-def test_nobody_to_talk_to_and_a_taken_directory_are_told_in_one_line(terminal: Terminal) -> None:
+def test_a_missing_cluster_and_a_mismatched_directory_give_one_line_errors(
+    terminal: Terminal,
+) -> None:
     answer = terminal.send("kill m1")
     assert answer.returncode == 1 and answer.stderr.count("\n") == 1
     (terminal.folder / "c.etcd" / "m1" / "data").mkdir(parents=True)

@@ -73,7 +73,7 @@ def with_pair(script: Callable[[Pair], Awaitable[None]]) -> None:
     asyncio.run(play())
 
 
-def test_what_passes_comes_back_whole_and_in_order() -> None:
+def test_forwarded_data_is_complete_and_in_order() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         data = bytes(random.Random(1).choices(b"abcdefgh", k=300_000))
@@ -98,7 +98,7 @@ def test_a_held_direction_keeps_all_until_it_is_released() -> None:
     with_pair(script)
 
 
-def test_the_other_direction_is_held_apart() -> None:
+def test_the_reverse_direction_is_held_independently() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         pair.network.link("b", "a").held = True
@@ -111,7 +111,7 @@ def test_the_other_direction_is_held_apart() -> None:
     with_pair(script)
 
 
-def test_a_cut_ends_connections_and_new_ones_as_soon_as_they_say_who_they_are() -> None:
+def test_a_partition_closes_connections_as_soon_as_their_source_is_known() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         pair.network.link("b", "a").cut = True
@@ -124,7 +124,7 @@ def test_a_cut_ends_connections_and_new_ones_as_soon_as_they_say_who_they_are() 
     with_pair(script)
 
 
-def test_a_lost_connection_says_nothing_any_more_and_a_new_one_passes() -> None:
+def test_a_blackholed_connection_stays_silent_and_a_new_one_works() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         pair.network.lose("b")
@@ -141,7 +141,7 @@ def test_a_lost_connection_says_nothing_any_more_and_a_new_one_passes() -> None:
     with_pair(script)
 
 
-def test_slow_bytes_come_late_and_in_order() -> None:
+def test_delayed_data_arrives_late_and_in_order() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         link = pair.network.link("a", "b")
@@ -156,7 +156,7 @@ def test_slow_bytes_come_late_and_in_order() -> None:
     with_pair(script)
 
 
-def test_pieces_are_small_and_none_is_missing() -> None:
+def test_fragmented_data_arrives_complete_in_small_chunks() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         pair.network.link("a", "b").piece_bytes_max = 3
@@ -168,7 +168,7 @@ def test_pieces_are_small_and_none_is_missing() -> None:
     with_pair(script)
 
 
-def test_who_sends_more_than_fits_has_to_wait() -> None:
+def test_a_full_buffer_applies_backpressure_to_the_sender() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         pair.network.link("a", "b").held = True
@@ -182,7 +182,7 @@ def test_who_sends_more_than_fits_has_to_wait() -> None:
     with_pair(script)
 
 
-def test_a_target_that_dies_while_held_harms_nobody() -> None:
+def test_the_proxy_tolerates_a_target_that_dies_while_data_is_held() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
         pair.network.link("a", "b").held = True

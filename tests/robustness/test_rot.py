@@ -110,7 +110,7 @@ def complaint(server: Server) -> dict[str, str]:
         (in_the_head_of_the_database, ("/snap/db: page ", " is corrupt: ")),
     ],
 )
-def test_damage_is_told_in_one_line_and_nothing_is_touched(
+def test_corruption_is_reported_in_one_line_and_no_file_is_modified(
     rot: Callable[[Path], None], words: tuple[str, ...]
 ) -> None:
     server = Server("petcd")
@@ -148,7 +148,7 @@ def repaired(server: Server) -> list[str]:
 
 
 @pytest.mark.timeout(300)
-def test_members_repair_a_damaged_database_and_never_a_damaged_log() -> None:
+def test_members_repair_a_corrupt_database_but_not_a_corrupt_wal() -> None:
     async def scenario() -> None:
         comparing = "--compact-hash-check-enabled", "--compact-hash-check-time=300ms"
         async with running_cluster(["petcd"] * 3, *comparing, "--log-level=warn") as cluster:

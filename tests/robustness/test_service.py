@@ -57,7 +57,7 @@ def start(tmp_path):
         unit.end()
 
 
-def test_a_member_is_ready_when_it_serves_and_says_when_it_stops(start, tmp_path):
+def test_a_member_notifies_systemd_of_readiness_and_of_stopping(start, tmp_path):
     client, peer = free_ports(2)
     place = MemberAddress("solo", "127.0.0.1", client, peer)
     unit = start(environment_file(place, [place], str(tmp_path / "data"), "t"))
@@ -69,7 +69,7 @@ def test_a_member_is_ready_when_it_serves_and_says_when_it_stops(start, tmp_path
     assert unit.end() == 0
 
 
-def test_a_watchdog_gets_its_signs_of_life(start, tmp_path):
+def test_a_member_notifies_the_systemd_watchdog(start, tmp_path):
     client, peer = free_ports(2)
     place = MemberAddress("solo", "127.0.0.1", client, peer)
     text = environment_file(place, [place], str(tmp_path / "data"), "t")
@@ -115,7 +115,7 @@ def test_three_environment_files_start_three_members_the_first_ready_with_the_se
     assert {member["name"] for member in members} == {each.name for each in places}
 
 
-def test_the_audit_log_goes_on_in_a_new_file_after_sighup(start, tmp_path):
+def test_the_audit_log_continues_in_a_new_file_after_sighup(start, tmp_path):
     client, peer = free_ports(2)
     place = MemberAddress("solo", "127.0.0.1", client, peer)
     log = tmp_path / "audit.log"

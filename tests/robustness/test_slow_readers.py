@@ -82,7 +82,7 @@ def test_watchers_that_do_not_read_cost_little_and_get_everything_later() -> Non
     asyncio.run(scenario())
 
 
-def test_answers_that_nobody_reads_cost_little() -> None:
+def test_unread_responses_use_bounded_memory() -> None:
     answers = []
 
     def done(status: int, message: bytes) -> None:

@@ -86,7 +86,7 @@ def failed_start(*arguments, **environment):
     return done.returncode, done.stderr
 
 
-def test_sigterm_stops_within_two_seconds_and_the_next_start_goes_on(tmp_path):
+def test_sigterm_stops_within_two_seconds_and_the_next_start_resumes(tmp_path):
     first = Started(tmp_path / "d")
     body = b'{"health":"true","reason":""}'
     assert first.health == json.loads(body)
@@ -110,7 +110,7 @@ def test_open_streams_do_not_hold_up_the_stop(tmp_path):
     assert code == 0 and took_s < 2.0
 
 
-def test_the_second_process_on_a_directory_is_told_who_has_it(tmp_path):
+def test_a_second_process_on_a_directory_reports_the_pid_of_the_first(tmp_path):
     first = Started(tmp_path / "d")
     code, errors = failed_start(*flags(tmp_path / "d", free_port()))
     assert code == 1
@@ -131,7 +131,7 @@ def test_a_taken_port_is_named(tmp_path):
     assert not (tmp_path / "d").exists()
 
 
-def test_one_port_for_clients_and_peers_is_refused(tmp_path):
+def test_one_port_for_clients_and_peers_is_rejected(tmp_path):
     port = free_port()
     words = flags(tmp_path / "d", port)
     words[words.index("--listen-peer-urls") + 1] = f"http://127.0.0.1:{port}"
@@ -146,20 +146,20 @@ def test_a_foreign_directory_is_left_alone(tmp_path):
     assert os.listdir(tmp_path / "d") == ["thesis"]
 
 
-def test_a_file_in_place_of_the_directory_is_told(tmp_path):
+def test_a_file_in_place_of_the_directory_is_reported(tmp_path):
     (tmp_path / "d").write_text("a file")
     code, errors = failed_start(*flags(tmp_path / "d", free_port()))
     assert code == 1 and str(tmp_path / "d") in errors
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root writes into read-only directories")
-def test_a_read_only_directory_is_told(tmp_path):
+def test_a_read_only_directory_is_reported(tmp_path):
     (tmp_path / "ro").mkdir(mode=0o500)
     code, errors = failed_start(*flags(tmp_path / "ro" / "d", free_port()))
     assert code == 1 and "ermission denied" in errors
 
 
-def test_a_directory_that_cannot_be_made_is_told():
+def test_a_directory_that_cannot_be_created_is_reported():
     code, errors = failed_start(*flags("/proc/nowhere/d", free_port()))
     assert code == 1 and "/proc/nowhere" in errors
 
@@ -210,7 +210,7 @@ def test_help_and_version_exit_with_zero():
     ],
     ids=["a person's", "a container's"],
 )
-def test_a_terminal_gets_a_banner_that_tells_what_to_try(tmp_path, environment, expected):
+def test_a_terminal_gets_a_banner_with_example_commands(tmp_path, environment, expected):
     port = free_port()
     leader, follower = pty.openpty()
     process = subprocess.Popen(
