@@ -83,7 +83,7 @@ def test_an_obstacle_gives_plain_python_with_the_reason_unless_compiling_is_requ
         backend.build_wheel(str(tmp_path))
 
 
-def test_an_unknown_choice_gives_plain_python_and_says_so(tmp_path: Path, monkeypatch) -> None:
+def test_an_unknown_choice_gives_plain_python_with_the_reason(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv("PETCD_COMPILE", "yes")
     assert "PETCD_COMPILE was set to 'yes'" in built(tmp_path)[fallback.PATH_IN_WHEEL]
 

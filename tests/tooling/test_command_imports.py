@@ -45,7 +45,7 @@ def test_a_command_imports_only_what_it_uses(words: list[str]) -> None:
 
 
 @pytest.mark.parametrize("words", [["ls"], ["set", "a", "b"], ["cluster-health"]], ids=" ".join)
-def test_a_command_of_api_2_imports_json_and_nothing_else_that_is_heavy(words: list[str]) -> None:
+def test_a_v2_command_imports_json_and_nothing_else_that_is_heavy(words: list[str]) -> None:
     loaded = imported_by(["--endpoints=http://127.0.0.1:1", *words])
     assert not loaded & {*HEAVY, "socket"}
 

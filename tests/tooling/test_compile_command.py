@@ -18,7 +18,7 @@ from petcd.tools.compiling.wheel import pack
 ROOT = Path(__file__).parents[2]
 
 
-def test_without_a_compiler_it_says_what_to_install(
+def test_a_missing_compiler_is_reported_with_what_to_install(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -34,7 +34,7 @@ def test_a_checkout_is_sent_to_its_own_command(capsys: pytest.CaptureFixture[str
     assert "./dev compile" in capsys.readouterr().err
 
 
-def test_an_interrupted_one_leaves_nothing_that_could_be_loaded(tmp_path: Path) -> None:
+def test_an_interrupted_build_leaves_nothing_that_could_be_loaded(tmp_path: Path) -> None:
     made = tmp_path / "made"
     command = [sys.executable, "-m", "petcd.cli.petcd", "compile", "--into", str(made)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
@@ -47,7 +47,7 @@ def test_an_interrupted_one_leaves_nothing_that_could_be_loaded(tmp_path: Path) 
     assert not list(tmp_path.iterdir())
 
 
-def test_it_replaces_no_directory_but_a_compiled_copy(
+def test_only_a_previous_build_directory_is_replaced(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "thesis.txt").write_text("years of work")
@@ -68,7 +68,7 @@ def test_the_bar_follows_the_units() -> None:
     )
 
 
-def test_a_failure_is_told_by_its_first_error() -> None:
+def test_a_failure_is_reported_with_its_first_error() -> None:
     log = "gcc -c x.c\nx.c:1: fatal error: Python.h: No such file\nerror: command failed\n"
     assert error_message(log) == "cannot compile: x.c:1: fatal error: Python.h: No such file"
 

@@ -81,7 +81,9 @@ def dpkg(tmp_path: Path) -> Callable[..., str]:
     return run
 
 
-def test_the_commands_run_with_what_the_package_brings(contents: Contents, tmp_path: Path) -> None:
+def test_the_commands_run_from_the_contents_of_the_package(
+    contents: Contents, tmp_path: Path
+) -> None:
     home = tmp_path / "petcd"
     shutil.copytree(contents.root / HOME / "bin", home / "bin", symlinks=True)
     (home / "lib").symlink_to(contents.root / HOME / "lib")
@@ -98,7 +100,7 @@ def test_the_commands_run_with_what_the_package_brings(contents: Contents, tmp_p
     assert (contents.root / "usr/bin/etcd").resolve() == contents.root / HOME / "bin/etcd"
 
 
-def test_bytecode_lies_in_the_package_wherever_else_python_keeps_it(
+def test_bytecode_is_written_into_the_package_despite_a_cache_prefix(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     module = tmp_path / "tree" / PACKAGES / "module.py"
@@ -109,7 +111,7 @@ def test_bytecode_lies_in_the_package_wherever_else_python_keeps_it(
     assert list(module.parent.glob("__pycache__/module.*.pyc"))
 
 
-def test_dpkg_knows_what_it_needs_and_what_it_replaces(package: Path) -> None:
+def test_the_deb_declares_its_dependencies_and_conflicts(package: Path) -> None:
     shown = subprocess.run(
         ["dpkg-deb", "--field", package], capture_output=True, text=True, check=True
     )
@@ -168,7 +170,7 @@ def test_an_upgrade_does_not_restrict_a_service_that_ran_without_hardening(
 @pytest.mark.parametrize(
     ("settings", "data"), [("", "/var/lib/etcd/default"), ('ETCD_DATA_DIR="/data"\n', "/data")]
 )
-def test_petcd_finds_the_data_of_debians_etcd_and_founds_nothing_beside_them(
+def test_the_package_adopts_the_data_of_debians_etcd_instead_of_bootstrapping(
     package: Path, dpkg: Callable[..., str], tmp_path: Path, settings: str, data: str
 ) -> None:
     (tmp_path / "etc/default").mkdir()

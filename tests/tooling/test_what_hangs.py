@@ -55,7 +55,7 @@ def ended_with(test: str, folder: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.CompletedProcess(command, process.returncode, out, err)
 
 
-def test_ctrl_c_reaches_what_tests_start(tmp_path: Path) -> None:
+def test_ctrl_c_reaches_child_processes_of_tests(tmp_path: Path) -> None:
     ended = ended_with(INTERRUPTING, tmp_path)
     assert ended.returncode == 0, ended.stdout
 

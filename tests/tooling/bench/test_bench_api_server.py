@@ -62,7 +62,7 @@ def test_only_a_transaction_that_succeeded_gives_its_revision() -> None:
     assert SUCCEEDED.match(b"") is None
 
 
-def test_a_page_is_read_without_its_objects_wherever_the_rest_stands() -> None:
+def test_a_page_is_read_without_its_objects_in_any_field_order() -> None:
     rest = RangeResponse(header=HEADER, more=True, count=5_000)
     kvs = [KeyValue(key=pod_key(n), mod_revision=2**40, value=OBJECT) for n in range(3)]
     objects = RangeResponse(kvs=kvs).encode()

@@ -45,13 +45,13 @@ pytestmark = pytest.mark.slow
         ("put-10x20", 36_000, None, Verdict.UNKNOWN),
     ],
 )
-def test_a_figure_is_judged_by_what_its_row_demands(
+def test_a_figure_is_compared_with_the_thresholds_of_its_row(
     name: str, petcd: float | None, etcd: float | None, expected: Verdict
 ) -> None:
     assert verdict(BY_NAME[name], petcd, etcd) is expected
 
 
-def test_an_aim_is_never_easier_than_the_must() -> None:
+def test_a_target_is_never_easier_than_the_minimum() -> None:
     for measure in MEASURES:
         if measure.must is not None and measure.aim is not None:
             easier, harder = measure.must, measure.aim
@@ -211,7 +211,7 @@ def pages(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_page_keeps_what_stands_around_the_table(pages: Path) -> None:
+def test_updating_a_page_keeps_the_text_around_the_table(pages: Path) -> None:
     write_pages(pages, REPORT)
     write_pages(pages, REPORT)
     content = (pages / "docs" / "reference/performance.md").read_text()

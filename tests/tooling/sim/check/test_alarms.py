@@ -64,7 +64,7 @@ def test_nothing_is_put_while_the_alarm_is_raised() -> None:
     assert found.law == "a write in spite of the alarm"
 
 
-def test_alarms_of_other_members_may_have_a_moment_without_between_them() -> None:
+def test_a_gap_between_the_alarms_of_different_members_is_allowed() -> None:
     record = AlarmRecord(QUOTA)
     for applied, revision, raised in ((2, 2, (7,)), (3, 3, (7, 8)), (5, 4, (8,)), (9, 7, (7,))):
         record.look(1, applied, revision, raised, 0)
@@ -95,7 +95,7 @@ def test_a_write_of_unknown_outcome_was_not_done_while_the_alarm_was_raised() ->
     assert laws == ["a write in spite of the alarm"]
 
 
-def test_what_frees_space_is_never_refused_for_want_of_it() -> None:
+def test_a_quota_error_for_a_request_that_frees_space_is_a_violation() -> None:
     record = AlarmRecord(QUOTA)
     txn = h.Txn((), (h.Delete(b"k"),), (PUT,))
     assert (
@@ -107,12 +107,12 @@ def test_what_frees_space_is_never_refused_for_want_of_it() -> None:
         assert found.law == "refused for want of space what takes none"
 
 
-def test_nobody_is_refused_for_want_of_space_without_a_quota() -> None:
+def test_a_quota_error_without_a_quota_is_a_violation() -> None:
     (found,) = alarms.check([refused(1, 2)], {}, None)
     assert found.law == "refused for want of space without a quota"
 
 
-def test_a_refused_write_is_open_only_when_a_revision_of_its_time_has_no_author() -> None:
+def test_a_rejected_write_is_indeterminate_only_near_an_unexplained_revision() -> None:
     before, after = put_at(0, 1, 2), put_at(5, 6, 3)
     doubtful = refused(2, 3)
     assert alarms.settled([before, doubtful, after], ()) == [before, after]
@@ -123,14 +123,14 @@ def test_a_refused_write_is_open_only_when_a_revision_of_its_time_has_no_author(
     assert len(alarms.settled([earlier, put_at(2, 3, 2), put_at(4, 5, 3)], ())) == 2
 
 
-def test_a_stale_read_says_nothing_of_when_a_write_was_done() -> None:
+def test_a_stale_read_does_not_bound_the_time_of_a_write() -> None:
     before, doubtful, late = put_at(0, 1, 3), refused(2, 3), put_at(5, 6, 5)
     for stale in (h.Range(b"k", serializable=True), V2Get(b"/k")):
         read = op(4, 4.5, stale, h.RangeResponse((), 0), 2)
         assert len(alarms.settled([before, doubtful, read, late], ())) == 4
 
 
-def test_a_refused_write_that_watchers_saw_is_open() -> None:
+def test_a_rejected_write_that_watchers_saw_is_indeterminate() -> None:
     before, doubtful = put_at(0, 1, 2), refused(2, 3)
     assert alarms.settled([before, doubtful], ()) == [before]
     assert len(alarms.settled([before, doubtful], (3,))) == 2

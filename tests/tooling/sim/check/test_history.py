@@ -50,7 +50,7 @@ def full_history() -> History:
     return history
 
 
-def test_what_is_written_is_read_back() -> None:
+def test_a_history_round_trips_through_its_text_form() -> None:
     lines = list(full_history().lines())
     again = History.from_lines(lines)
     assert list(again.lines()) == lines
@@ -63,6 +63,6 @@ def test_what_is_written_is_read_back() -> None:
 
 
 @pytest.mark.parametrize("line", ['{"a": 1}', '["else", 1]', '["sample", ["Else", 1]]', "[]"])
-def test_a_foreign_line_is_refused(line: str) -> None:
+def test_a_line_that_is_not_a_record_is_rejected(line: str) -> None:
     with pytest.raises(ValueError, match="not a record"):
         History.from_lines([line])

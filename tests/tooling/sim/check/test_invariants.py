@@ -35,7 +35,7 @@ RAFT_EXHIBITS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("name", RAFT_EXHIBITS)
-def test_a_defect_of_raft_breaks_its_law(name: str) -> None:
+def test_a_seeded_raft_bug_violates_its_invariant(name: str) -> None:
     found = []
     with switched(name):
         for seed in range(100):
@@ -50,7 +50,7 @@ def test_a_defect_of_raft_breaks_its_law(name: str) -> None:
     raise AssertionError(f"not found in 100 worlds, but {found[:5]}")
 
 
-def test_a_look_reads_only_what_is_new(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_check_reads_only_new_entries(monkeypatch: pytest.MonkeyPatch) -> None:
     """The laws are looked at after every step, so what did not change must not be read."""
     read: list[int] = []
 
@@ -94,7 +94,7 @@ def synced(hard: HardState, *entries: Entry) -> Invariants:
     return invariants
 
 
-def test_a_run_must_remember_what_was_synced() -> None:
+def test_losing_synced_state_in_a_restart_is_a_violation() -> None:
     invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2), Entry(0, 5, 3))
     entries = (Entry(0, 4, 2), Entry(0, 5, 3))
     invariants.look(1, node(5, 2, entries).raft)
@@ -104,13 +104,13 @@ def test_a_run_must_remember_what_was_synced() -> None:
     invariants.look(1, node(6, 3, entries).raft)
 
 
-def test_what_was_not_synced_may_be_forgotten() -> None:
+def test_unsynced_state_may_be_lost_in_a_restart() -> None:
     invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2))
     invariants.durable(1).saved(HardState(6, 3, 1), [Entry(0, 5, 3)])
     invariants.look(1, node(5, 2, (Entry(0, 4, 2),)).raft)
 
 
-def test_term_vote_and_commit_index_do_not_go_back_within_a_run() -> None:
+def test_term_vote_and_commit_index_do_not_regress_within_a_run() -> None:
     for field, law in (("term", "a term went back"), ("vote", "a vote was changed")):
         invariants, raw = Invariants(), node(5, 2)
         invariants.look(1, raw.raft)
@@ -133,7 +133,7 @@ def test_an_entry_is_the_same_on_every_member() -> None:
             invariants.look(3, node(3, 0, other).raft)
 
 
-def test_promises_are_looked_at_before_they_leave() -> None:
+def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
     invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2))
     vote = Message(MessageType.VOTE_RESP, 2, 1, 5)
     invariants.sent(1, vote)

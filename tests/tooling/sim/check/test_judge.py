@@ -46,7 +46,7 @@ def laws(history: History) -> list[str]:
     return [each.law for each in judge(history, alive={1}, final_revision=final).violations]
 
 
-def test_a_perfect_history_is_judged_so() -> None:
+def test_a_correct_history_has_no_violations() -> None:
     history = watched(1)
     judgement = judge(history)
     assert not judgement.violations
@@ -56,7 +56,7 @@ def test_a_perfect_history_is_judged_so() -> None:
     assert judge(again) == judgement
 
 
-def test_each_checker_has_its_say() -> None:
+def test_each_checker_contributes_its_violations() -> None:
     history = watched(2)
     last = history.watchers[0].messages.pop()
     history.watchers[0].messages.append(last._replace(kind="progress", events=()))
@@ -93,7 +93,7 @@ def test_a_watcher_that_saw_nothing_rules_out_a_guess() -> None:
     assert [each.law for each in judge(history).violations] == ["a watch left out an event"]
 
 
-def test_a_watcher_that_hears_nothing_more_rules_out_a_guess() -> None:
+def test_a_live_watcher_without_further_events_rules_out_a_guess() -> None:
     """Two puts were never answered and the last revision is open: it is not of the watched key."""
     for keys in (b"ab", b"ba"):
         history = History()
@@ -111,7 +111,7 @@ def test_a_watcher_that_hears_nothing_more_rules_out_a_guess() -> None:
     assert [each.law for each in found] == ["a watcher was left in silence"]
 
 
-def test_what_a_watcher_was_told_of_the_pair_before_rules_out_a_guess() -> None:
+def test_the_previous_value_in_a_watch_event_rules_out_a_guess() -> None:
     """Of two puts that were never answered one was done, and the deleted pair is the first one."""
     first = KeyValue(b"a", b"1", 2, 2, 1, 0)
     deleted = Event("delete", KeyValue(b"a", b"", 0, 4, 0, 0), first)
@@ -130,7 +130,7 @@ def test_what_a_watcher_was_told_of_the_pair_before_rules_out_a_guess() -> None:
     assert [each.law for each in judge(history).violations] == ["a wrong previous key-value"]
 
 
-def test_what_a_v2_watch_was_told_of_the_node_before_tells_who_wrote_it() -> None:
+def test_the_previous_node_in_a_v2_event_identifies_its_writer() -> None:
     """A refresh was never answered, and one revision is open: it may be the end of a node, too."""
     a, b = b"/a", b"/b"
     old, new = V2Node(a, b"1", 4, 2), V2Node(a, b"2", 6, 6)
@@ -150,7 +150,7 @@ def test_what_a_v2_watch_was_told_of_the_node_before_tells_who_wrote_it() -> Non
     assert not judge(history).violations
 
 
-def test_a_witness_tells_what_no_client_saw() -> None:
+def test_a_witness_reveals_changes_that_no_client_saw() -> None:
     """Revision 4 has no answer: the delete that was not answered must have made it, or nobody."""
     history = History()
     for number, key in enumerate((b"a", b"b")):

@@ -62,18 +62,18 @@ def renewed(call: float, ttl: int = TTL) -> Operation:
     return op(call, call + 0.1, KeepAlive(7), LeaseResponse(7, ttl), 2)
 
 
-def test_a_lease_that_ends_in_time_is_right() -> None:
+def test_a_lease_that_expires_on_time_is_no_violation() -> None:
     assert laws(life(gone(6.1))) == []
     assert laws(life(renewed(5), gone(10.1))) == []
 
 
-def test_a_lease_that_ends_early_is_found() -> None:
+def test_an_early_expiry_is_a_violation() -> None:
     assert laws(life(gone(5))) == ["a lease ended early"]
     assert laws(life(renewed(5), gone(9))) == ["a lease ended early"]
     assert laws(life(gone(5.8)), drift=0.1) == []
 
 
-def test_a_refusal_too_shows_that_a_lease_ended() -> None:
+def test_lease_not_found_reveals_an_early_expiry() -> None:
     late = op(4, 4.1, Put(b"l", b"v", 7), Refused(LEASE_NOT_FOUND))
     assert laws(life(late)) == ["a lease ended early"]
     assert laws(life(renewed(4, ttl=0))) == ["a lease ended early"]
@@ -81,7 +81,7 @@ def test_a_refusal_too_shows_that_a_lease_ended() -> None:
     assert laws([before, *life()]) == []
 
 
-def test_the_log_tells_who_made_a_revision() -> None:
+def test_the_log_identifies_which_lease_expiry_caused_a_revision() -> None:
     """A key of each of two leases is gone, and nobody was shown which went first."""
     history = [
         *life(),
@@ -97,7 +97,7 @@ def test_the_log_tells_who_made_a_revision() -> None:
         assert [each.law for each in leases.check(history, lease_ends=ends)] == found
 
 
-def test_an_early_end_is_found_though_no_client_noticed() -> None:
+def test_an_early_expiry_is_found_though_no_client_noticed() -> None:
     def check(operations: list[Operation], begun_s: float, done_s: float) -> list[str]:
         found = leases.check(operations, lease_ends={7: Step(begun_s, done_s)})
         return [each.law for each in found]
@@ -107,7 +107,7 @@ def test_an_early_end_is_found_though_no_client_noticed() -> None:
     assert check(life(op(3, None, Revoke(7))), 3.1, 3.1) == []
 
 
-def test_only_a_committed_end_counts_and_from_when_it_was_wanted() -> None:
+def test_only_a_committed_expiry_counts_and_it_is_dated_at_its_proposal() -> None:
     steps = [Step(3.0, 3.1), Step(2.0, 2.5), Step(1.0, 1.0)]
     ends = LeaseEnds(steps.pop)
     revoke = InternalRaftRequest(lease_revoke=LeaseRevokeRequest(ID=7)).encode()
@@ -120,7 +120,7 @@ def test_only_a_committed_end_counts_and_from_when_it_was_wanted() -> None:
     assert ends.wanted == {7: Step(2.0, 2.5)}
 
 
-def test_a_renewal_after_the_end_is_found() -> None:
+def test_a_renewal_after_the_expiry_is_found() -> None:
     assert laws(life(gone(7), renewed(8))) == ["a lease was renewed after its end"]
 
 
@@ -130,7 +130,7 @@ def test_a_revoke_ends_a_lease_at_any_time() -> None:
     assert laws(life(op(3, None, Revoke(7)), gone(4.2))) == []
 
 
-def test_what_is_attached_after_a_revoke_is_found() -> None:
+def test_using_a_revoked_lease_is_a_violation() -> None:
     revoke = op(3, 3.1, Revoke(7), Done(), 3)
     late = op(4, 4.1, Put(b"l", b"v", 7), PutResponse(), 4)
     assert laws(life(revoke, late)) == ["a revoked lease was used"]
@@ -138,7 +138,7 @@ def test_what_is_attached_after_a_revoke_is_found() -> None:
     assert laws(life(revoke, again, late)) == []
 
 
-def test_a_lease_that_outlives_its_time_is_found_in_calm_times() -> None:
+def test_a_lease_that_outlives_its_ttl_without_faults_is_a_violation() -> None:
     seen = op(30, 30.1, Range(b"k"), RangeResponse((KV,), 1), 2)
     assert laws(life(seen)) == []
     assert laws(life(seen), calm_since_s=26.0) == []
@@ -154,7 +154,7 @@ def test_members_with_different_data_are_found() -> None:
     assert [violation.law for violation in found] == ["members hold different data"]
 
 
-def test_a_member_that_goes_back_is_found() -> None:
+def test_a_member_whose_state_regresses_is_a_violation() -> None:
     one = MemberSample(1, 1, 1.0, term=3, applied_index=100, revision=50, compact_revision=20)
     later = one._replace(time_s=2.0, applied_index=101)
     assert not hashes.check_monotone([one, later])

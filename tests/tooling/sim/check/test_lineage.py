@@ -44,7 +44,7 @@ def shown(*kvs: KeyValue) -> list[Operation]:
 
 
 @pytest.mark.parametrize("by_watcher", [False, True])
-def test_between_two_versions_there_is_room_for_those_that_are_missing(by_watcher: bool) -> None:
+def test_missing_versions_must_fit_between_two_observed_versions(by_watcher: bool) -> None:
     last = pair(4, 12, 5)
     lineage = Lineage([], {12: [Event("put", last)]}) if by_watcher else Lineage(shown(last), {})
     assert not lineage.denies(7, [put(2, 7, 5)])
@@ -56,7 +56,7 @@ def test_between_two_versions_there_is_room_for_those_that_are_missing(by_watche
     assert not lineage.denies(13, [delete(13)])
 
 
-def test_a_key_begins_where_its_pair_says() -> None:
+def test_a_key_is_created_at_its_observed_create_revision() -> None:
     lineage = Lineage(shown(pair(4, 12, 5)), {})
     assert lineage.denies(5, [put(1, 5, 5, b"other")])
     assert lineage.denies(5, [put(2, 5, 3)])
@@ -78,14 +78,14 @@ def answered(revision: int, request: Any, response: Any) -> Operation:
     return Operation(1, 1, 1, 0.0, request, 1.0, response, revision)
 
 
-def test_what_is_certain_is_no_work_for_gaps() -> None:
+def test_known_writes_do_not_have_to_fill_gaps() -> None:
     known = [*shown(pair(4, 12, 5)), *shown(pair(2, 7, 5))]
     lineage = Lineage([*known, answered(10, Put(b"k", b""), PutResponse())], {})
     assert lineage.denies(8, [put(3, 8, 5)])
     assert lineage.due(8, {b"k": pair(2, 7, 5)}) == set()
 
 
-def test_a_read_tells_what_was_left_alone_before_it() -> None:
+def test_a_read_rules_out_writes_since_the_mod_revision() -> None:
     read = answered(9, Range(b"k"), RangeResponse((pair(2, 7, 5),), 1))
     last = answered(12, Put(b"k", b""), PutResponse())
     lineage = Lineage([read, last], {})
@@ -93,7 +93,7 @@ def test_a_read_tells_what_was_left_alone_before_it() -> None:
     assert not lineage.denies(10, [put(3, 10, 5)])
 
 
-def test_the_last_gaps_are_due_to_what_is_missing() -> None:
+def test_the_last_gaps_must_hold_the_missing_versions() -> None:
     lineage = Lineage([*shown(pair(4, 9, 5)), answered(8, Put(b"a", b""), PutResponse())], {})
     assert lineage.due(6, {b"k": pair(1, 5, 5)}) == {b"k"}
     assert lineage.due(7, {b"k": pair(2, 6, 5)}) == {b"k"}
@@ -113,7 +113,7 @@ def test_the_last_gaps_are_due_to_what_is_missing() -> None:
         answered(9, Txn((), (Range(b"k"),)), TxnResponse(True, (RangeResponse((), 0),))),
     ],
 )
-def test_who_is_missing_must_have_been_deleted(missing: Operation) -> None:
+def test_a_missing_key_must_have_been_deleted(missing: Operation) -> None:
     writes = [answered(revision, Put(b"a", b""), PutResponse()) for revision in (6, 7, 8)]
     lineage = Lineage([answered(5, Put(b"k", b""), PutResponse()), *writes, missing], {})
     assert lineage.due(9, {b"k": pair(1, 5, 5)}) == {b"k"}
@@ -149,7 +149,9 @@ class Pairwise(PerfectStore):
 
 @pytest.mark.parametrize("kind", [PerfectStore, Pairwise])
 @pytest.mark.parametrize("seed", range(60))
-def test_what_happened_is_never_ruled_out(kind: type[PerfectStore], seed: int) -> None:
+def test_a_change_that_really_happened_is_never_ruled_out(
+    kind: type[PerfectStore], seed: int
+) -> None:
     store = kind(seed, 150, 2 + seed % 8, seed % 5 * 0.15, unique_values=seed % 3 > 0)
     seen = {r: events for r, events in store.changes.items() if seed % 2 and r % 4 == 0}
     lineage = Lineage(store.history.operations, seen)
@@ -161,7 +163,9 @@ def test_what_happened_is_never_ruled_out(kind: type[PerfectStore], seed: int) -
         assert due <= {event.kv.key for event in changes}
 
 
-def test_the_judge_does_not_try_what_has_no_room(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_checker_prunes_candidates_that_the_lineage_rules_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Without, he comes back from revision 5 to try the others."""
     monkeypatch.setattr(linear, "TRIES_MAX", 0)
     history = History()

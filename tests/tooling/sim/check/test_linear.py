@@ -233,7 +233,7 @@ def test_a_good_history_passes(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_a_bad_history_is_told_by_its_law(name: str) -> None:
+def test_an_invalid_history_violates_the_expected_invariant(name: str) -> None:
     law, operations = BAD[name]
     violations = linear.check(operations).violations
     assert violations
@@ -318,13 +318,13 @@ def apply_twice(store: PerfectStore, chance: random.Random) -> bool:
     "damage", [read_the_past, drop_a_write, change_a_value, swap_two_writes, apply_twice]
 )
 @pytest.mark.parametrize("seed", range(12))
-def test_a_damaged_history_is_found(damage: Any, seed: int) -> None:
+def test_a_corrupted_history_is_a_violation(damage: Any, seed: int) -> None:
     store = PerfectStore(seed, 150, lost=0.02 * (seed % 3))
     assert damage(store, random.Random(seed))
     assert linear.check(store.history.operations).violations
 
 
-def test_what_watchers_saw_settles_open_outcomes() -> None:
+def test_watch_events_resolve_unknown_outcomes() -> None:
     operations = [put(1, None, b"a"), put(1, None, b"b"), put(2, 3, b"c", 3)]
     made = Event("put", kv(b"b", 2))
     verdict = linear.check(operations, {2: [made]})
@@ -351,7 +351,7 @@ def test_ten_thousand_operations_are_one_pass(monkeypatch: pytest.MonkeyPatch) -
     assert not verdict.undecided
 
 
-def test_a_value_that_was_seen_has_its_place() -> None:
+def test_an_observed_value_fixes_the_revision_of_its_write() -> None:
     """Three open puts and three gaps: what was seen of one decides where it is."""
     operations = [
         *[put(1, None, value, key=key) for key, value in ((b"k", b"x"), (b"l", b"y"))],
@@ -364,7 +364,7 @@ def test_a_value_that_was_seen_has_its_place() -> None:
     assert [event.kv.key for event in verdict.changes[4]] == [b"k"]
 
 
-def test_a_search_that_takes_too_long_is_given_up() -> None:
+def test_a_search_that_takes_too_long_is_undecided() -> None:
     operations = PerfectStore(1, 300, clients=8, lost=0.5).history.operations
     hasty = linear.check(operations, patience=0)
     assert hasty.undecided and not hasty.violations

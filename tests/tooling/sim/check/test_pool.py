@@ -24,7 +24,7 @@ def requests_at(case: Case, pool: Pool, revision: int, model: Model) -> list[Any
     return [case.open[index].request for index in pool.unused(revision, model)]
 
 
-def test_only_leases_that_have_keys_are_looked_at() -> None:
+def test_only_leases_that_have_keys_are_candidates() -> None:
     leased = [unknown(lease, Put(b"k%d" % lease, b"v", lease)) for lease in range(1, 1001)]
     case = Case([*leased, unknown(2000, Revoke(700))], {}, V2Evidence())
     pool, model = Pool(case), Model()
@@ -38,7 +38,7 @@ def test_only_leases_that_have_keys_are_looked_at() -> None:
     assert ends == [Revoke(800)]
 
 
-def test_only_nodes_with_a_time_to_live_end() -> None:
+def test_only_nodes_with_a_time_to_live_expire() -> None:
     sets = [unknown(1, V2Set(b"/a", b"x", ttl_s=5)), unknown(2, V2Set(b"/b", b"y"))]
     case = Case(sets, {}, V2Evidence())
     assert [op.client for op in case.open].count(NOBODY) == 1
@@ -48,7 +48,7 @@ def test_only_nodes_with_a_time_to_live_end() -> None:
     assert V2Expire(b"/a") in requests_at(case, pool, 3, model)
 
 
-def test_what_was_seen_has_its_one_place() -> None:
+def test_an_observed_write_is_a_candidate_for_one_revision_only() -> None:
     seen = Event("put", KeyValue(b"k", b"only", 3, 3, 1))
     case = Case([unknown(1, Put(b"k", b"only"))], {3: [seen]}, V2Evidence())
     pool = Pool(case)
@@ -56,7 +56,7 @@ def test_what_was_seen_has_its_one_place() -> None:
     assert places == [3]
 
 
-def test_one_that_fills_a_gap_is_not_offered_again_until_it_is_given_back() -> None:
+def test_a_used_candidate_is_not_offered_again_until_it_is_released() -> None:
     case = Case([unknown(1, Put(b"a", b"")), unknown(2, Put(b"b", b""))], {}, V2Evidence())
     pool = Pool(case)
     before = pool.fingerprint

@@ -47,7 +47,7 @@ def laws(operations=(), watchers=(), changes=None, record=None) -> list[str]:
     return [each.law for each in found if each.law != "users changed otherwise than asked"]
 
 
-def test_rights_may_be_pieced_together_but_have_no_gaps() -> None:
+def test_adjacent_permissions_combine_but_gaps_are_denied() -> None:
     ranges = {(b"a", b"c"): READ, (b"c", b""): READWRITE, (b"c\0", b"\0"): READ}
     users = Users(True, {"ann": frozenset({"r"}), "root": frozenset({"root"})}, {"r": ranges})
     assert users.allow("ann", [Need(READ, b"b", b"\0")])
@@ -58,7 +58,7 @@ def test_rights_may_be_pieced_together_but_have_no_gaps() -> None:
     assert users._replace(is_on=False).allow("", [Need(WRITE, b"x")])
 
 
-def test_nested_requests_previous_pairs_and_leases_have_needs() -> None:
+def test_nested_requests_previous_pairs_and_leases_require_permissions() -> None:
     inner = h.Txn((h.Compare(b"c", "version", "equal", 0),), (), (h.Delete(b"d", b"e", True),))
     request = h.Txn((), (h.Put(b"a", b"", 7, prev_kv=True), inner))
     assert set(needs_of(request, lambda lease: [b"of %d" % lease])) == {
@@ -71,13 +71,13 @@ def test_nested_requests_previous_pairs_and_leases_have_needs() -> None:
     }
 
 
-def test_a_write_counts_by_its_revision_whoever_heard_of_it() -> None:
+def test_a_write_is_checked_against_the_permissions_at_its_revision() -> None:
     put = done(ANN, 4.9, h.Put(b"a", b"1-1"), h.PutResponse(), 10)
     assert laws([put], changes={10: [put_event(10)]}) == []
     assert "somebody wrote what he may not" in laws(changes={11: [put_event(11)]})
 
 
-def test_who_ends_a_lease_needs_a_right_to_its_keys() -> None:
+def test_revoking_a_lease_requires_permission_for_its_keys() -> None:
     hung = h.Event("put", h.KeyValue(b"x", b"3-1", 2, 2, 1, 7))
     gone = h.Event("delete", h.KeyValue(b"x", b"", 0, 3, 0))
     revoke = done(ANN, 1.0, h.Revoke(7), h.Done(), 3)
@@ -91,7 +91,7 @@ def test_who_ends_a_lease_needs_a_right_to_its_keys() -> None:
         assert laws([other, revoke], changes={2: [hung], 3: [gone]}, record=record) == []
 
 
-def test_a_read_may_belong_to_rights_of_its_time_only() -> None:
+def test_a_read_is_checked_against_the_permissions_of_its_time() -> None:
     answer = h.RangeResponse((), 0)
     assert laws([done(ANN, 4.9, h.Range(b"a"), answer, 10)]) == []
     stale = h.Range(b"a", serializable=True)
@@ -100,13 +100,13 @@ def test_a_read_may_belong_to_rights_of_its_time_only() -> None:
     assert laws([done(ANN, 6.0, stale, answer, 11)]) == ["somebody read what he may not"]
 
 
-def test_strangers_and_those_who_are_not_root_may_not_manage() -> None:
+def test_unauthorized_lease_and_alarm_requests_are_violations() -> None:
     grant = done(STRANGER, 1.0, h.Grant(0, 5), h.LeaseResponse(1, 5), 2)
     disarm = done(ANN, 1.0, h.Disarm(1), h.AlarmsResponse(()), 2)
     assert laws([grant, disarm]) == ["somebody did what he may not"] * 2
 
 
-def test_nobody_is_refused_what_he_may() -> None:
+def test_denying_a_permitted_request_is_a_violation() -> None:
     refused = h.Refused(h.DENIED)
     assert laws([done(ANN, 1.0, h.Range(b"a"), refused, 0)]) == ["somebody was refused what he may"]
     assert laws([done(ANN, 4.95, h.Range(b"a"), refused, 0)]) == []
@@ -115,7 +115,9 @@ def test_nobody_is_refused_what_he_may() -> None:
 @pytest.mark.parametrize(
     ("sent_s", "found"), [(5.9, []), (6.1, ["a watch went on without its right"])]
 )
-def test_a_watch_may_go_on_for_a_second(sent_s: float, found: list[str]) -> None:
+def test_a_watch_may_continue_for_a_second_after_losing_permission(
+    sent_s: float, found: list[str]
+) -> None:
     watcher = h.Watcher(1, ANN, 1, 1, h.Watch(b"a"))
     watcher.messages = [h.Message("events", 9.0, 11, (put_event(11),), sent_s=sent_s)]
     assert laws(watchers=[watcher]) == found
@@ -137,14 +139,14 @@ def test_users_change_as_they_were_asked_to() -> None:
     ]
 
 
-def test_what_was_taken_away_is_gone() -> None:
+def test_a_revoked_permission_is_removed_from_the_model() -> None:
     granted = HOLDS_NOTHING.after(GRANT)
     assert granted == HOLDS_A
     assert granted.after(REVOKE) == HOLDS_NOTHING
     assert HOLDS_NOTHING.after(REVOKE) is None
 
 
-def test_a_change_begins_at_the_member_that_has_it_first_whoever_tells_first() -> None:
+def test_a_change_is_dated_by_the_first_member_to_apply_it_in_any_report_order() -> None:
     class Store:
         revision, enabled = 2, True
         user_names = role_names = lambda self: []

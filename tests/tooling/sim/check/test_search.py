@@ -133,7 +133,7 @@ def test_the_replay_agrees_with_the_search(block: int) -> None:
     assert bad > 10
 
 
-def test_registers_are_judged_key_by_key() -> None:
+def test_registers_are_checked_key_by_key() -> None:
     operations = []
     for seed in range(3):
         store = PerfectStore(seed, 60, clients=4, lost=0.1, leases=False)
@@ -159,7 +159,7 @@ def test_a_lost_update_is_found_without_revisions() -> None:
     assert check_registers([first, second])
 
 
-def test_only_requests_for_one_key_are_judged_as_registers() -> None:
+def test_only_requests_for_one_key_are_checked_as_registers() -> None:
     with pytest.raises(ValueError, match="several keys"):
         check_registers([Operation(1, 1, 1, 1.0, Range(b"a", b"c"))])
     with pytest.raises(ValueError, match="one key"):

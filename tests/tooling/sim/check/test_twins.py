@@ -56,7 +56,7 @@ def kinds_of(*requests: Any) -> list[Any]:
         (Delete(b"k"), Delete(b"k")),
     ],
 )
-def test_what_nobody_can_tell_apart_is_of_one_kind(one: Any, other: Any) -> None:
+def test_indistinguishable_operations_are_equivalent(one: Any, other: Any) -> None:
     kinds = kinds_of(one, other)
     assert kinds[0] == kinds[1]
 
@@ -77,18 +77,18 @@ def test_what_nobody_can_tell_apart_is_of_one_kind(one: Any, other: Any) -> None
         (V2Set(b"/k", b"1"), V2Expire(b"/k")),
     ],
 )
-def test_what_somebody_may_tell_apart_is_not(one: Any, other: Any) -> None:
+def test_distinguishable_operations_are_not_equivalent(one: Any, other: Any) -> None:
     kinds = kinds_of(one, other)
     assert kinds[0] != kinds[1]
 
 
-def test_revokes_that_were_answered_have_places_of_their_own() -> None:
+def test_acknowledged_revokes_are_never_equivalent() -> None:
     revokes = [Operation(1, 1, 1, 1.0, Revoke(7), end, Done(), 3) for end in (2.0, 5.0)]
     kinds = Case(revokes, {}, V2Evidence()).kinds
     assert len(set(kinds)) == len(kinds)
 
 
-def test_a_store_and_a_pool_do_not_tell_twins_apart() -> None:
+def test_equivalent_operations_give_the_same_fingerprints() -> None:
     case = case_of(Put(b"k", b"1"), Put(b"k", b"2"), Put(b"k", b"y"))
     prints = []
     for index in range(3):
@@ -107,7 +107,7 @@ def test_a_store_and_a_pool_do_not_tell_twins_apart() -> None:
     assert pool.fingerprint == empty
 
 
-def test_many_twins_are_one_candidate(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_many_equivalent_operations_are_one_candidate(monkeypatch: pytest.MonkeyPatch) -> None:
     """A gap more than there are writes for: all orders of twenty puts would have to be tried."""
     monkeypatch.setattr(linear, "TRIES_MAX", 1_000)
     lost = [unknown(Put(b"k", b"%d" % number)) for number in range(20)]
@@ -117,7 +117,7 @@ def test_many_twins_are_one_candidate(monkeypatch: pytest.MonkeyPatch) -> None:
     assert [violation.law for violation in verdict.violations] == ["nobody wrote a revision"]
 
 
-def test_a_change_that_no_open_write_can_have_made_is_found_at_once(
+def test_a_change_that_no_open_write_can_have_made_is_found_without_a_search(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(linear, "TRIES_MAX", 0)

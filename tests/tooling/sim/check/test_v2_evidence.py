@@ -50,7 +50,7 @@ def expired(at: int, modified: int) -> V2Response:
 
 
 @pytest.mark.parametrize("modified", [2, 3, 4])
-def test_the_node_before_an_event_tells_which_revision_was_a_refresh(modified: int) -> None:
+def test_the_node_before_an_event_reveals_which_revision_was_a_refresh(modified: int) -> None:
     puts = [h.Put(b"a", b"x"), h.Put(b"b", b"y")]
     for lost in ([REFRESH, *puts], [*puts, REFRESH]):
         found = judged(lost, [expired(5, modified)], wait_index=5)
@@ -59,7 +59,7 @@ def test_the_node_before_an_event_tells_which_revision_was_a_refresh(modified: i
     assert [each.law for each in found.violations] == ["a v2 watch was told otherwise"]
 
 
-def test_the_node_that_an_answer_shows_was_written_by_then_and_not_since() -> None:
+def test_a_node_in_a_response_fixes_the_revision_of_its_last_write() -> None:
     read = done(V2Get(KEY, True), V2Response("get", V2Node(KEY, b"1", 4, 2)), 5)
     evidence = V2Evidence(operations=[read])
     refreshed = V2Response("update", V2Node(KEY, b"1", 4, 2), V2Node(KEY, b"1", 2, 2))
@@ -72,7 +72,7 @@ def test_the_node_that_an_answer_shows_was_written_by_then_and_not_since() -> No
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_who_waited_was_told_of_all_but_refreshes(order: int) -> None:
+def test_a_waiting_watch_receives_every_change_except_refreshes(order: int) -> None:
     update = V2Set(KEY, b"2", prev_exist="true")
     told = V2Response("update", V2Node(KEY, b"2", 4, 2), V2Node(KEY, b"1", 3, 2))
     deleted = done(
@@ -85,7 +85,7 @@ def test_who_waited_was_told_of_all_but_refreshes(order: int) -> None:
     assert not judged(lost, events, deleted, wait_index=3).violations
 
 
-def test_nothing_was_there_before_an_event_without_a_node_before_it() -> None:
+def test_an_event_without_a_previous_node_means_that_the_node_was_absent() -> None:
     put = done(h.Put(KEY, b"2"), h.PutResponse(), 5)
     event = V2Response("set", V2Node(KEY, b"2", 5, 5))
     forever = done(V2Set(KEY, b"1"), SET, 2)
@@ -97,7 +97,7 @@ def test_nothing_was_there_before_an_event_without_a_node_before_it() -> None:
     assert [each.law for each in found.violations] == ["a v2 watch was told otherwise"]
 
 
-def test_a_watch_at_rest_was_told_of_everything() -> None:
+def test_a_caught_up_watch_rules_out_changes_that_it_did_not_receive() -> None:
     watch = V2Watch(1, KEY, 0, False, 3)
     deletion = V2Response("delete", V2Node(KEY, b"", 7, 2), V2Node(KEY, b"1", 2, 2))
     assert not V2Evidence([watch]).denies(7, V2Delete(KEY), [deletion])

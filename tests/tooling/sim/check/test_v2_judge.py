@@ -41,7 +41,7 @@ def node(value: bytes, modified: int, created: int) -> V2Node:
 # ---- the specification --------------------------------------------------------------------------
 
 
-def test_who_keeps_the_created_index_and_who_does_not() -> None:
+def test_the_kind_of_write_decides_whether_the_created_index_is_kept() -> None:
     model = Model()
     for request, created in (
         (V2Set(KEY, b"1"), 2),
@@ -69,7 +69,7 @@ def test_who_keeps_the_created_index_and_who_does_not() -> None:
         (V2Get(b"/none"), NOT_FOUND),
     ],
 )
-def test_what_does_not_hold_changes_nothing(request_: object, number: int) -> None:
+def test_a_failed_precondition_changes_nothing(request_: object, number: int) -> None:
     model = Model()
     model.apply(V2Set(KEY, b"1"))
     assert model.apply(request_) == (V2Error(number), [])
@@ -91,7 +91,7 @@ def test_a_time_to_live_is_a_lease_that_the_next_write_takes_away() -> None:
     assert model.kvs[KEY].lease == LEASE_BASE | 4
 
 
-def test_going_back_forgets_created_indexes() -> None:
+def test_backtracking_forgets_created_indexes() -> None:
     model = Model()
     model.apply(V2Set(KEY, b"1"))
     mark = model.mark()
@@ -130,7 +130,7 @@ def test_requests_of_both_apis_are_one_history() -> None:
         (4, V2Error(NOT_FOUND)),
     ],
 )
-def test_a_wrong_answer_is_found(place: int, response: object) -> None:
+def test_a_wrong_response_is_a_violation(place: int, response: object) -> None:
     history = both()
     history[place].response = response
     (found,) = linear.check(history).violations
@@ -141,7 +141,7 @@ def heard(*events: V2Response) -> V2Evidence:
     return V2Evidence([V2Watch(1, EVERYTHING, 9, True, 1, events)])
 
 
-def test_a_gap_may_be_the_end_of_a_node_unless_a_watcher_heard_otherwise() -> None:
+def test_a_gap_may_be_a_node_expiry_unless_a_watch_event_contradicts_it() -> None:
     history = [
         done(V2Set(KEY, b"1", 5), V2Response("set", node(b"1", 2, 2)), 2),
         done(V2Get(KEY, quorum=True), V2Error(NOT_FOUND), 3, 9),
@@ -154,7 +154,7 @@ def test_a_gap_may_be_the_end_of_a_node_unless_a_watcher_heard_otherwise() -> No
     assert found.law == "nobody wrote a revision"
 
 
-def test_what_a_watcher_heard_tells_apart_two_nodes_that_ended() -> None:
+def test_watch_events_distinguish_two_expired_nodes() -> None:
     other = b"/o"
     history = [
         done(V2Set(KEY, b"1", 5), V2Response("set", node(b"1", 2, 2)), 2, 0),
@@ -167,7 +167,7 @@ def test_what_a_watcher_heard_tells_apart_two_nodes_that_ended() -> None:
         assert [verdict.v2[revision][0].key for revision in (4, 5)] == [first, second]
 
 
-def test_what_a_watcher_heard_tells_apart_two_values() -> None:
+def test_watch_events_distinguish_two_values() -> None:
     history = [done(V2Set(KEY, b"1"), V2Response("set", node(b"1", 2, 2)), 2, 0)]
     for value in (b"x", b"y"):
         history.append(h.Operation(1, 1, 1, 1.0, V2Set(KEY, value, prev_exist="true")))
@@ -195,7 +195,7 @@ def laws(watch: V2Watch, compacted: int = 0) -> list[str]:
     return [violation.law for violation in found]
 
 
-def test_what_a_watch_is_told() -> None:
+def test_a_watch_must_receive_exactly_the_matching_events() -> None:
     assert laws(stream(*EVENTS)) == []
     assert laws(stream(EVENTS[0], wait_index=0)) == ["a v2 watch was left in silence"]
     assert laws(stream(EVENTS[1], poll=True, wait_index=3)) == []
@@ -221,7 +221,7 @@ def test_history_is_cleared_only_by_a_compaction() -> None:
     assert laws(watch, compacted=3) == []
 
 
-def test_watches_hear_of_api_3_and_not_of_refreshes() -> None:
+def test_watches_receive_v3_writes_but_not_refreshes() -> None:
     operations = both()
     verdict = linear.check(operations)
     verdict.v2[4] = (V2Set(KEY, b"", 5, refresh=True), verdict.v2[4][1])  # type: ignore[index]
@@ -254,7 +254,7 @@ def of_times(
     return [violation.law for violation in found]
 
 
-def test_a_node_ends_not_before_its_time_by_any_clock() -> None:
+def test_a_node_does_not_expire_early_by_any_clock() -> None:
     assert of_times(15.2) == []
     assert of_times(14.0) == ["a node ended early"]
     assert of_times(14.0, is_seen=False) == []  # that it was this node is a guess
@@ -265,12 +265,12 @@ def test_a_node_ends_not_before_its_time_by_any_clock() -> None:
     assert of_times(14.0, behind) == ["a node ended early"]
 
 
-def test_a_node_does_not_outlive_its_time_once_all_is_well() -> None:
+def test_a_node_that_outlives_its_ttl_without_faults_is_a_violation() -> None:
     assert of_times(99.0, last_get_s=27.0) == []
     assert of_times(99.0, last_get_s=29.0) == ["a node outlived its time"]
 
 
-def test_everybody_is_told_the_same_time() -> None:
+def test_conflicting_expiry_times_are_a_violation() -> None:
     history = h.History()
     history.expirations = [V2Expiration(KEY, 2, 15.0), V2Expiration(KEY, 2, 15.0)]
     assert v2_judge.check_times(history, {}, {}, {}, {}) == []

@@ -168,7 +168,7 @@ def test_a_previous_value_may_only_be_missing_below_the_compaction(
     assert not law_of(watcher, changes, compacted=bare.kv.mod_revision)
 
 
-def test_silence_is_found(changes: dict[int, list[Event]]) -> None:
+def test_a_silent_watch_is_a_violation(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     del watcher.messages[events_at(watcher, -1) :]
     assert law_of(watcher, changes) == "a watcher was left in silence"
@@ -176,7 +176,9 @@ def test_silence_is_found(changes: dict[int, list[Event]]) -> None:
     assert not law_of(watcher, changes)
 
 
-def test_an_end_by_compaction_is_right_only_below_it(changes: dict[int, list[Event]]) -> None:
+def test_a_watch_may_be_canceled_only_below_the_compact_revision(
+    changes: dict[int, list[Event]],
+) -> None:
     watcher = Watcher(1, 1, 1, 1, Watch(b"a", b"\0", 5))
     watcher.messages += [Message("created", 0, 20), Message("compacted", 0, 20, (), COMPACTED)]
     assert not law_of(watcher, changes)
@@ -187,7 +189,7 @@ def test_an_end_by_compaction_is_right_only_below_it(changes: dict[int, list[Eve
     assert law_of(watcher, changes) == "a watcher that has ended was told more"
 
 
-def test_what_was_seen_helps_the_replay() -> None:
+def test_watch_events_guide_the_replay() -> None:
     store = PerfectStore(5, 300, lost=0.3)
     watcher = told(store.changes, Watch(b"a", b"\0", 2), 1)
     seen = watching.seen_events([watcher])
@@ -197,7 +199,7 @@ def test_what_was_seen_helps_the_replay() -> None:
     assert max(seen) == max(verdict.changes)
 
 
-def test_a_previous_value_tells_which_unanswered_write_was_done() -> None:
+def test_a_previous_value_reveals_which_unacknowledged_write_was_applied() -> None:
     prev = KeyValue(b"k", b"mine", 5, 7, 2)
     watcher = Watcher(1, 1, 1, 1, Watch(b"k", no_put=True, prev_kv=True))
     event = Event("delete", KeyValue(b"k", b"", 0, 8, 0), prev)
@@ -217,7 +219,7 @@ def part(key: bytes, revision: int, more: bool) -> Message:
     return Message("events", 1.0, revision, (event,), fragment=more)
 
 
-def test_a_revision_comes_in_fragments_only_when_they_say_so() -> None:
+def test_a_split_revision_requires_the_fragment_flag() -> None:
     good = in_fragments(part(b"a", 5, True), part(b"b", 5, False))
     assert watching.check([good], None) == []
     (found,) = watching.check([in_fragments(part(b"a", 5, False), part(b"b", 5, False))], None)
