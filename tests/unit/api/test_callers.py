@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from petcd.api.v3.callers import Callers, allow_all
 
 
-def test_a_member_that_has_not_heard_that_users_are_off_refuses_nobody() -> None:
+def test_a_member_that_has_not_applied_auth_disable_yet_still_serves_requests() -> None:
     users = SimpleNamespace(enabled=True, revision=1)
 
     def read(serve, context) -> None:

@@ -38,7 +38,7 @@ def ask():
     return ask
 
 
-def test_a_learner_is_not_ready_and_says_so_in_etcds_words(ask):
+def test_a_learner_is_not_ready_with_the_message_of_etcd(ask):
     failed = b"[-]non_learner failed: not supported for learner\n\n"
     assert ask("/readyz/non_learner", learner=True) == (503, failed)
     status, body = ask("/readyz", learner=True)

@@ -53,7 +53,7 @@ def test_a_histogram_is_cumulative_and_ends_with_its_sum_and_count() -> None:
     ]
 
 
-def test_what_is_in_a_label_comes_back_whole() -> None:
+def test_label_values_round_trip_through_escaping() -> None:
     nasty = 'a "quoted" \\ back\nslash'
     text = text_of([Family("g", "H\\elp\nme", "gauge", ("l",), [((nasty,), 1.5)])]).decode()
     (found,) = text_string_to_metric_families(text)

@@ -36,7 +36,7 @@ def transaction(data: bytes) -> tuple[list, list, list]:
 
 
 @every_way
-def test_a_configuration_file(save, tmp_path: Path) -> None:
+def test_a_configuration_file_is_read_in_any_saved_form(save, tmp_path: Path) -> None:
     path = tmp_path / "etcd.yml"
     path.write_bytes(save(CONFIG))
     config = load_config(["--config-file", str(path)], {})
@@ -46,7 +46,7 @@ def test_a_configuration_file(save, tmp_path: Path) -> None:
 
 
 @every_way
-def test_a_file_of_variables_that_a_shell_or_container_took_line_by_line(save) -> None:
+def test_an_environment_file_is_read_in_any_saved_form(save) -> None:
     text = save(VARIABLES)
     if text[:2] in (b"\xff\xfe", b"\xfe\xff"):
         pytest.skip("no program takes variables from UTF-16: they hold zero bytes")
@@ -56,7 +56,7 @@ def test_a_file_of_variables_that_a_shell_or_container_took_line_by_line(save) -
 
 
 @every_way
-def test_the_input_of_a_transaction(save) -> None:
+def test_transaction_input_is_read_in_any_saved_form(save) -> None:
     wanted = transaction(TXN.encode())
     assert [len(block) for block in wanted] == [2, 1, 2]
     assert [[item.encode() for item in block] for block in transaction(save(TXN))] == [
@@ -65,11 +65,11 @@ def test_the_input_of_a_transaction(save) -> None:
 
 
 @every_way
-def test_json(save) -> None:
+def test_json_is_read_in_any_saved_form(save) -> None:
     assert decode(save('{"a": "ü"}\n')).strip() == '{"a": "ü"}'
 
 
-def test_a_legacy_code_page_is_refused_with_its_line(tmp_path: Path) -> None:
+def test_a_legacy_code_page_is_rejected_with_its_line(tmp_path: Path) -> None:
     path = tmp_path / "etcd.yml"
     path.write_bytes(CONFIG.replace("# Knoten für Zürich", "#").encode("cp1252"))
     with pytest.raises(ConfigError) as caught:

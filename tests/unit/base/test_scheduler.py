@@ -209,7 +209,7 @@ def test_a_series_of_new_connections_does_not_starve_an_old_connection(bench: Be
     assert bench.ran[-2000:].count("old") >= 2000 // 50 // 4
 
 
-def test_a_connection_advances_a_bounded_number_of_tasks_at_once(bench: Bench) -> None:
+def test_a_connection_advances_a_bounded_number_of_tasks_concurrently(bench: Bench) -> None:
     connection = bench.connection()
     for number in range(100):
         bench.run(str(number), 5, caller=connection)

@@ -136,7 +136,7 @@ def test_an_empty_restart_makes_every_command_list_the_candidates(
     assert f"--timeline t  ({len(HISTORY[60].keys)} keys at " in ran.err
 
 
-def test_prune_counts_back_from_the_end_and_spares_a_damaged_copy(files: list[Path]) -> None:
+def test_prune_counts_back_from_the_end_and_spares_a_corrupt_copy(files: list[Path]) -> None:
     writer = Backup(Path("backups"), random_history(5, 90))
     writer.snapshot(60)
     last = writer.segments(60, 90)[-1]

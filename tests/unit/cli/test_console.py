@@ -6,7 +6,7 @@ from petcd.cli.ctl.console import Console, encoded
 from petcd.cli.ctl.password import ask_password
 
 
-def test_bytes_that_are_no_text_go_out_as_they_came() -> None:
+def test_non_utf_8_bytes_are_written_unchanged() -> None:
     assert encoded("\udcff") == b"\xff"
     assert encoded(b"\xff") == b"\xff"
     assert encoded(7) == b"7"

@@ -28,7 +28,7 @@ def complaint(*words: object) -> str:
         ((ROW, b"\x0a"), "index out of range"),
     ],
 )
-def test_a_damaged_row_of_a_snapshot_is_reported(tmp_path: Path, row, why: str) -> None:
+def test_a_corrupt_row_of_a_snapshot_is_reported(tmp_path: Path, row, why: str) -> None:
     path = tmp_path / "saved.db"
     with open(path, "wb") as file:
         write_bolt(file, [(b"key", [[row]])])
@@ -39,7 +39,7 @@ def test_a_damaged_row_of_a_snapshot_is_reported(tmp_path: Path, row, why: str) 
     ("bucket", "key", "value"),
     [(b"key", ROW, b"\x0a\x7f"), (b"lease", bytes(8), b"\x0a\x7f")],
 )
-def test_a_damaged_row_of_a_member_is_reported(tmp_path: Path, bucket, key, value) -> None:
+def test_a_corrupt_row_of_a_member_is_reported(tmp_path: Path, bucket, key, value) -> None:
     directory = tmp_path / "m"
     unpack("format-1", directory)
     backend = LmdbBackend(str(directory / "member" / "snap" / "db"))

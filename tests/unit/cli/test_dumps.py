@@ -55,7 +55,7 @@ def test_a_line_is_read_as_it_was_written(api: int, line: Line) -> None:
         (b"[" * 100_000, "not valid JSON"),
     ],
 )
-def test_a_damaged_line_says_why(text: bytes, why: str) -> None:
+def test_an_invalid_line_is_rejected_with_the_reason(text: bytes, why: str) -> None:
     with pytest.raises(InvalidLine, match=why):
         read(text, 3)
 
@@ -73,7 +73,7 @@ def test_files_are_read_as_editors_and_shells_write_them() -> None:
     assert keys_in(b"\xfe\xff" + text.encode("utf-16-be")) == found
 
 
-def test_damaged_lines_are_named_by_their_numbers() -> None:
+def test_invalid_lines_are_reported_by_number() -> None:
     with pytest.raises(InvalidDump) as told:
         keys_in(HEAD + b'{"key":1}\n\n' + written(Pair(b"a", b"", 5)) + b"x\n" + END)
     assert [line.partition(":")[0] for line in str(told.value).split("\n")[1:]] == [
@@ -92,7 +92,7 @@ def test_damaged_lines_are_named_by_their_numbers() -> None:
         (HEAD + HEAD + END, "line 2: duplicate header"),
     ],
 )
-def test_a_dump_that_is_none_or_not_whole_is_refused(data: bytes, why: str) -> None:
+def test_an_invalid_or_truncated_dump_is_rejected(data: bytes, why: str) -> None:
     with pytest.raises(InvalidDump, match=why):
         keys_in(data)
 
@@ -105,7 +105,7 @@ def test_a_pipe_is_read_twice_as_well() -> None:
         assert [entry for _, entry in dump.entries()] == [Pair(b"a", b"1")]
 
 
-def test_a_file_appears_when_it_is_whole_and_replaces_none_unasked(tmp_path: Path) -> None:
+def test_a_file_appears_atomically_and_overwrites_only_on_request(tmp_path: Path) -> None:
     path = tmp_path / "a"
     with NewFile(str(path), False) as new:
         new.file.write(b"1")
@@ -174,7 +174,7 @@ def test_two_sides_are_walked_in_step() -> None:
     ]
 
 
-def test_a_tree_adds_up_what_is_deeper_or_more_than_it_shows() -> None:
+def test_a_tree_sums_the_keys_beyond_its_depth_and_width_limits() -> None:
     root = Branch(b"", 0, True)
     pairs = [Pair(key, b"11") for key in (b"/a/b/1", b"/a/b/2", b"/a/c", b"/b", b"/c", b"/c/d")]
     grow(root, pairs, separator=b"/", depth_max=2, limit=3)

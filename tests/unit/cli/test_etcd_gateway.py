@@ -31,7 +31,7 @@ def test_help_of_start_names_all_flags(capsys):
         ),
     ],
 )
-def test_a_wrong_flag_is_told_before_and_behind_the_usage(words, complaint, capsys):
+def test_an_invalid_flag_is_reported_before_and_after_the_usage(words, complaint, capsys):
     assert run(["gateway", "start", *words]) == 1
     printed = capsys.readouterr()
     assert printed.err.startswith(f"Error: {complaint}\nUsage:\n")
@@ -55,7 +55,7 @@ def test_a_wrong_flag_is_told_before_and_behind_the_usage(words, complaint, caps
         (["--endpoints", ""], "no endpoints found"),
     ],
 )
-def test_what_cannot_work_is_refused_before_anything_listens(words, complaint, capsys):
+def test_invalid_settings_are_rejected_before_listening(words, complaint, capsys):
     assert run(["gateway", "start", *words]) == 1
     assert capsys.readouterr().out == complaint + "\n"
     assert run(["gateway", *words, "start"]) == 1

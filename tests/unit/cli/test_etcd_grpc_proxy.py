@@ -68,7 +68,7 @@ def test_help_of_start_names_all_flags(capsys):
         ),
     ],
 )
-def test_what_would_be_done_wrong_is_refused(words, complaint, capsys):
+def test_invalid_settings_are_rejected(words, complaint, capsys):
     assert run(["grpc-proxy", "start", *words]) == 1
     assert capsys.readouterr().err == complaint + "\n"
 
@@ -113,7 +113,7 @@ def test_an_unsupported_cipher_suite_is_ignored_with_a_warning(tmp_path):
     assert ["TLS_RSA_WITH_RC4_128_SHA is ignored" in each for each in messages] == [True]
 
 
-def test_a_name_that_members_of_etcd_would_believe_is_warned_of(tmp_path):
+def test_a_common_name_that_etcd_members_would_authenticate_causes_a_warning(tmp_path):
     class Log(Logger):
         def _write(self, level, message, fields):
             names.append(fields["common_name"])

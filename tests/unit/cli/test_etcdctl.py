@@ -43,7 +43,7 @@ def test_an_unknown_topic_is_named(etcdctl) -> None:
     assert (ran.code, ran.err) == (0, "Unknown help topic [`nope`]\n")
 
 
-def test_an_unknown_command_ends_with_1(etcdctl) -> None:
+def test_an_unknown_command_exits_with_1(etcdctl) -> None:
     ran = etcdctl("endpont")
     assert (ran.code, ran.out) == (1, "")
     assert ran.err == (
@@ -53,7 +53,7 @@ def test_an_unknown_command_ends_with_1(etcdctl) -> None:
     )
 
 
-def test_a_bad_flag_shows_the_help_and_ends_with_1(etcdctl) -> None:
+def test_a_bad_flag_shows_the_help_and_exits_with_1(etcdctl) -> None:
     ran = etcdctl("get", "--nope")
     assert (ran.code, ran.err) == (
         1,
@@ -63,7 +63,7 @@ def test_a_bad_flag_shows_the_help_and_ends_with_1(etcdctl) -> None:
 
 
 @pytest.mark.parametrize("api", ["1", "4"])
-def test_a_command_set_that_is_not_there_is_refused(etcdctl, api: str) -> None:
+def test_an_unsupported_api_version_is_rejected(etcdctl, api: str) -> None:
     ran = etcdctl("get", "a", API=api)
     assert (ran.code, ran.err) == (1, f"unsupported API version: {api}\n")
 
@@ -94,7 +94,7 @@ def test_a_mistake_is_one_line_and_an_exit_code(etcdctl, words, code: int, compl
     assert ran.err.startswith("Error: ") and complaint in ran.err
 
 
-def test_a_flag_and_its_variable_together_are_refused(etcdctl) -> None:
+def test_a_flag_and_its_variable_together_are_rejected(etcdctl) -> None:
     ran = etcdctl("get", "a", "-w", "json", WRITE_OUT="json")
     line = json.loads(ran.err)
     assert ran.code == 1
@@ -126,7 +126,7 @@ def test_passwords_are_not_shown_with_debug(etcdctl) -> None:
         ("DIAL_TIMEOUT", "x", "environment variable cannot be read, using the default"),
     ],
 )
-def test_a_variable_that_says_nothing_is_warned_about(etcdctl, name, value, message) -> None:
+def test_a_variable_without_effect_causes_a_warning(etcdctl, name, value, message) -> None:
     first, last = etcdctl("get", "a", "-w", "nope", **{name: value}).err.splitlines()
     assert json.loads(first)["msg"] == message
     assert last == "Error: unsupported output format"
@@ -142,7 +142,7 @@ def test_a_variable_that_says_nothing_is_warned_about(etcdctl, name, value, mess
         (["--endpoints=a:1", "--insecure-skip-tls-verify"], ""),
     ],
 )
-def test_endpoints_use_tls_by_their_own_word_or_by_that_of_the_flags(words, tls: str) -> None:
+def test_the_scheme_or_the_flags_select_tls_for_an_endpoint(words, tls: str) -> None:
     flags = FlagSet(ROOT.flags)
     flags.parse(words)
     session = Session(flags, ROOT.flags, {}, Console(io.BytesIO(), io.BytesIO(), io.BytesIO()))

@@ -62,7 +62,7 @@ def test_data_of_a_running_member_is_not_moved(tmp_path: Path) -> None:
     assert Path(target).name.startswith(".member.replaced-")
 
 
-def test_a_log_that_is_not_there_or_another_members_changes_nothing(tmp_path: Path) -> None:
+def test_a_missing_or_foreign_wal_changes_nothing(tmp_path: Path) -> None:
     data_dir, wal_dir = str(tmp_path / "data"), str(tmp_path / "wal")
     DataDir(path=data_dir, wal_dir=wal_dir).close()
     with pytest.raises(ToolError, match="there is no WAL in "):

@@ -39,7 +39,7 @@ def test_a_line_is_split_into_words(line: str, words: list[str]) -> None:
     assert split_words(line) == words
 
 
-def test_a_malformed_word_is_refused() -> None:
+def test_a_malformed_word_is_rejected() -> None:
     with pytest.raises(CommandError, match="invalid syntax") as caught:
         split_words('put "\\q"')
     assert caught.value.code == 3

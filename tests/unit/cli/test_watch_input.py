@@ -56,7 +56,7 @@ def test_keys_may_come_from_the_environment() -> None:
         (("a", "--", "x"), ["k"], "bad number of arguments (found conflicting environment key)"),
     ],
 )
-def test_a_wrong_number_of_words_is_refused(words, env, complaint: str) -> None:
+def test_a_wrong_argument_count_is_rejected(words, env, complaint: str) -> None:
     with pytest.raises(CommandError) as caught:
         line(*words, env=env)
     assert (str(caught.value), caught.value.code) == (complaint, 128)

@@ -15,7 +15,7 @@ def test_every_code_has_its_class() -> None:
         assert type(error).__name__ == CODE_NAMES[code].replace("Canceled", "Cancelled")
 
 
-def test_texts_of_etcd_stand_alone_and_others_with_their_code() -> None:
+def test_etcd_errors_are_shown_bare_and_other_errors_with_their_code() -> None:
     assert str(e.error_of(5, "etcdserver: key not found")) == "etcdserver: key not found"
     assert str(e.error_of(14, "gone")) == "rpc error: code = Unavailable desc = gone"
     assert str(e.error_of(99, "odd")) == "rpc error: code = Code(99) desc = odd"
@@ -30,11 +30,11 @@ def test_a_log_always_has_the_code() -> None:
     ("local", "shown"),
     [(True, "context deadline exceeded"), (False, "rpc error: code = DeadlineExceeded desc = x")],
 )
-def test_our_own_deadline_is_told_from_the_servers(local: bool, shown: str) -> None:
+def test_a_client_deadline_is_distinct_from_a_server_deadline(local: bool, shown: str) -> None:
     assert str(e.DeadlineExceeded("x", local=local)) == shown
 
 
-def test_a_program_reads_what_was_tried_and_where() -> None:
+def test_an_error_names_the_operation_and_the_endpoint() -> None:
     denied = e.error_of(7, "etcdserver: permission denied").during("put 'a'", "127.0.0.1:2379")
     assert str(denied) == "put 'a' at 127.0.0.1:2379: etcdserver: permission denied"
     assert str(e.error_of(14, "gone").during("get 'a'")) == "get 'a': gone"
@@ -51,16 +51,16 @@ def test_a_program_reads_what_was_tried_and_where() -> None:
         ),
     ],
 )
-def test_a_program_reads_what_came_in_the_way_of_an_answer(message: str, shown: str) -> None:
+def test_a_timeout_error_names_its_cause(message: str, shown: str) -> None:
     assert str(e.out_of_time(message, unprocessed=True).during("get 'a'")) == shown
 
 
-def test_the_endpoint_that_answered_is_not_replaced() -> None:
+def test_an_error_keeps_its_first_endpoint() -> None:
     error = e.error_of(14, "gone").during("get 'a'", "first:2379").during("get 'a'", "second:2379")
     assert error.endpoint == "first:2379"
 
 
-def test_a_write_of_unknown_outcome_is_no_error_that_invites_to_repeat() -> None:
+def test_an_unknown_outcome_is_not_a_retryable_error() -> None:
     error = e.OutcomeUnknown("gone").during("put 'a'")
     assert not isinstance(error, e.Unavailable | e.DeadlineExceeded)
     assert "read before you retry" in str(error)
@@ -83,6 +83,6 @@ def test_a_compacted_revision_has_its_class() -> None:
     ],
     ids=lambda error: type(error).__name__,
 )
-def test_errors_travel_between_processes(error: e.ClientError) -> None:
+def test_errors_can_be_pickled(error: e.ClientError) -> None:
     again = pickle.loads(pickle.dumps(error))
     assert type(again) is type(error) and str(again) == str(error) and again.code == error.code

@@ -122,7 +122,7 @@ def test_all_leases_are_renewed_over_one_stream_after_a_third_of_their_time() ->
     assert [time for time, lease_id in channel.renewals if lease_id == 3] == list(range(11))
 
 
-def test_a_lease_that_nobody_renews_is_lost_when_its_time_has_passed() -> None:
+def test_a_lease_is_lost_after_its_ttl_when_no_member_renews_it() -> None:
     """The client tries every member before the lease is lost."""
     times = []
     channel = FakeChannel(lambda lease_id: SILENT)
@@ -138,7 +138,7 @@ def test_a_lease_that_nobody_renews_is_lost_when_its_time_has_passed() -> None:
     assert channel.left >= 5
 
 
-def test_a_lease_that_is_gone_is_lost_at_once_and_the_others_live_on() -> None:
+def test_a_missing_lease_is_lost_immediately_and_other_leases_stay_alive() -> None:
     lost = []
     channel = FakeChannel(lambda lease_id: 0 if lease_id == 7 and channel.io.now() > 5 else 9)
 
@@ -150,7 +150,7 @@ def test_a_lease_that_is_gone_is_lost_at_once_and_the_others_live_on() -> None:
     run(channel, main)
 
 
-def test_a_paused_process_knows_at_once_that_its_lease_is_lost() -> None:
+def test_a_paused_process_knows_immediately_that_its_lease_is_lost() -> None:
     lost = []
     channel = FakeChannel(lambda lease_id: 9)
 
@@ -178,7 +178,7 @@ def test_a_lease_outlives_members_that_cannot_renew_it(error) -> None:
     run(channel, main)
 
 
-def test_a_late_answer_for_one_lease_does_not_keep_another_from_being_renewed() -> None:
+def test_a_late_response_for_one_lease_does_not_keep_another_from_being_renewed() -> None:
     channel = FakeChannel(lambda lease_id: SILENT if lease_id == 600 else 3)
 
     async def main(leases: Leases) -> None:
@@ -191,7 +191,7 @@ def test_a_late_answer_for_one_lease_does_not_keep_another_from_being_renewed() 
     run(channel, main)
 
 
-def test_the_time_of_a_lease_begins_when_it_is_asked_for() -> None:
+def test_the_ttl_of_a_lease_counts_from_the_grant_request() -> None:
     """The member may grant the lease immediately but respond late."""
     channel = FakeChannel(lambda lease_id: SILENT)
 
@@ -230,7 +230,7 @@ def test_a_child_process_leaves_its_parents_leases_to_the_parent(monkeypatch) ->
     assert {lease_id for _, lease_id in channel.renewals} == {8} and not lost
 
 
-def test_one_renewal_does_not_hammer_members_that_break_off() -> None:
+def test_a_single_renewal_backs_off_when_streams_break() -> None:
     channel = FakeChannel(lambda lease_id: e.Unavailable("moving"))
 
     async def main() -> None:
@@ -256,7 +256,7 @@ def test_a_stopped_lease_is_renewed_no_more_and_nothing_runs_then() -> None:
     assert [time for time, _ in channel.renewals] == [0, 3]
 
 
-def test_a_command_gets_each_answer_until_the_lease_is_gone() -> None:
+def test_a_command_gets_each_response_until_the_lease_is_gone() -> None:
     answers = [30, 30, 0]
     channel = FakeChannel(lambda lease_id: answers.pop(0))
 
@@ -277,7 +277,7 @@ def test_a_command_gives_a_silent_server_the_dial_timeout_and_a_second() -> None
     assert channel.io.now() == pytest.approx(3, abs=0.01)
 
 
-def test_many_leases_come_and_go_while_one_turn_waits() -> None:
+def test_leases_can_be_added_and_removed_while_a_step_waits() -> None:
     channel = FakeChannel(lambda lease_id: 9)
 
     async def main() -> None:

@@ -31,7 +31,7 @@ def revisions(update: WatchUpdate) -> list[int]:
     return [event.kv.mod_revision for event in update.events or () if event.kv is not None]
 
 
-def test_one_watch_is_asked_for_at_a_time() -> None:
+def test_only_one_watch_creation_is_in_flight() -> None:
     session = WatchSession()
     create(session, b"a")
     create(session, b"b")
@@ -42,7 +42,7 @@ def test_one_watch_is_asked_for_at_a_time() -> None:
     assert asked(session) == []
 
 
-def test_refusals_are_counted_since_a_watch_last_began() -> None:
+def test_the_rejection_count_resets_when_a_watch_is_created() -> None:
     """A first rejection is treated as an expired token, which can happen again later."""
     session = WatchSession()
     watch = create(session)
@@ -65,7 +65,7 @@ def test_events_go_to_the_watch_of_their_id() -> None:
     assert update.watch is first
 
 
-def test_on_a_new_stream_every_watch_resumes_behind_its_last_event() -> None:
+def test_on_a_new_stream_every_watch_resumes_after_its_last_event() -> None:
     session = WatchSession()
     first, second = create(session, b"a", 3), create(session, b"b")
     asked(session)
@@ -84,7 +84,7 @@ def test_on_a_new_stream_every_watch_resumes_behind_its_last_event() -> None:
     assert first.next_revision == 7
 
 
-def test_progress_moves_the_place_to_resume() -> None:
+def test_progress_advances_the_resume_revision() -> None:
     session = WatchSession()
     watch = create(session)
     answer(session, 0, revision=10, created=True)
@@ -133,7 +133,7 @@ def test_fragments_are_put_together() -> None:
         ({}, FUTURE_REVISION),
     ],
 )
-def test_a_cancelled_watch_ends_once_and_says_why(fields, reason: str) -> None:
+def test_a_cancelled_watch_ends_once_with_the_reason(fields, reason: str) -> None:
     session = WatchSession()
     watch = create(session)
     asked(session)
@@ -145,7 +145,7 @@ def test_a_cancelled_watch_ends_once_and_says_why(fields, reason: str) -> None:
     assert session.failed("gone") == []
 
 
-def test_a_watch_may_be_refused_when_it_is_created() -> None:
+def test_a_watch_may_be_rejected_when_it_is_created() -> None:
     session = WatchSession()
     create(session)
     (update,) = answer(session, BROADCAST, created=True, canceled=True, cancel_reason="range empty")
@@ -161,7 +161,7 @@ def test_when_the_stream_is_gone_for_good_every_watch_ends() -> None:
     assert {update.reason for update in updates} == {"no leader"}
 
 
-def test_a_watch_can_be_given_up_at_any_time() -> None:
+def test_a_watch_can_be_cancelled_at_any_time() -> None:
     session = WatchSession()
     created, asking, waiting = create(session), create(session), create(session)
     answer(session, 4, created=True)
@@ -184,6 +184,6 @@ def test_progress_asked_for_is_sent_even_on_the_next_stream() -> None:
     assert request.progress_request is not None
 
 
-def test_bytes_that_are_no_answer_are_refused() -> None:
+def test_a_malformed_response_raises_decode_error() -> None:
     with pytest.raises(DecodeError):
         WatchSession().received(b"\xff")

@@ -37,12 +37,12 @@ def test_urls_of_all_members_are_gathered_and_sorted():
         b"\xff",
     ],
 )
-def test_an_response_that_is_no_list_of_members_is_refused(body):
+def test_a_response_that_is_not_a_member_list_is_rejected(body):
     with pytest.raises(ValueError):
         parse_members(body)
 
 
-def test_the_file_is_etcds_and_for_its_owner_alone(tmp_path):
+def test_the_cluster_file_has_the_format_of_etcd_and_is_owner_only(tmp_path):
     file = ClusterFile(str(tmp_path / "data"))
     assert file.load() is None
     file.make_directory()
@@ -56,7 +56,7 @@ def test_the_file_is_etcds_and_for_its_owner_alone(tmp_path):
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"PeerURLs":1}'])
-def test_a_file_that_is_something_else_is_refused(tmp_path, text):
+def test_an_invalid_cluster_file_is_rejected(tmp_path, text):
     file = ClusterFile(str(tmp_path))
     file.make_directory()
     (tmp_path / "proxy" / "cluster").write_text(text)

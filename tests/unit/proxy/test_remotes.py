@@ -9,7 +9,7 @@ def picks(remotes, count, randrange=None):
     return [remotes.pick().host for _ in range(count)]
 
 
-def test_endpoints_without_weight_take_turns():
+def test_endpoints_without_weight_are_picked_round_robin():
     remotes = Remotes([Remote("a", 1), Remote("b", 1), Remote("c", 1)], lambda n: 0)
     assert picks(remotes, 4) == ["a", "b", "c", "a"]
 
@@ -22,7 +22,7 @@ def test_an_endpoint_that_failed_is_left_out_until_it_is_back():
     assert set(picks(remotes, 2)) == {"a", "b"}
 
 
-def test_when_all_failed_there_is_none():
+def test_no_endpoint_is_picked_when_all_have_failed():
     remotes = Remotes([Remote("a", 1)], lambda n: 0)
     remotes.all[0].active = False
     assert remotes.pick() is None

@@ -13,7 +13,7 @@ def written(method="GET", target="/v2/keys/a", headers=(), body=b"", peer="10.1.
     return first, dict(line.split(": ", 1) for line in lines), rest
 
 
-def test_the_clients_host_and_address_go_along():
+def test_the_clients_host_and_address_are_forwarded():
     first, headers, body = written(
         headers=[(b"host", b"etcd.example"), (b"x-forwarded-for", b"9.9.9.9")]
     )
@@ -22,7 +22,7 @@ def test_the_clients_host_and_address_go_along():
     assert body == b""
 
 
-def test_a_body_goes_with_its_length_however_it_came():
+def test_a_body_is_always_forwarded_with_a_content_length():
     _, headers, body = written(
         "PUT",
         headers=[(b"transfer-encoding", b"chunked"), (b"expect", b"100-continue")],
@@ -32,7 +32,7 @@ def test_a_body_goes_with_its_length_however_it_came():
     assert "transfer-encoding" not in headers and "expect" not in headers
 
 
-def test_what_belongs_to_one_connection_stays_there():
+def test_hop_by_hop_headers_are_removed():
     headers = [
         (b"connection", b"close, X-Mine"),
         (b"keep-alive", b"5"),
@@ -58,6 +58,6 @@ def test_what_belongs_to_one_connection_stays_there():
         {"headers": [(b"a", b"\x00")]},
     ],
 )
-def test_what_http_1_would_read_differently_is_refused(bad):
+def test_a_request_that_is_ambiguous_in_http_1_is_rejected(bad):
     with pytest.raises(InvalidRequest):
         written(**bad)

@@ -69,7 +69,7 @@ def test_large_proposals_of_a_follower_travel_in_messages_of_bounded_size(trio):
     assert len(sizes) == 7 and sum(size > BATCH_BYTES_MAX for size in sizes) == 1
 
 
-def test_an_alarm_of_no_space_ends_whoever_raised_it(trio):
+def test_nospace_alarms_of_any_member_are_cleared(trio):
     trio.run(1.0)
     names = [trio.leader(), *trio.followers()]
     for name in names:
@@ -81,7 +81,7 @@ def test_an_alarm_of_no_space_ends_whoever_raised_it(trio):
     assert not any(trio[name].member.alarms.nospace for name in names)
 
 
-def test_an_alarm_of_a_member_that_is_gone_ends_too(trio):
+def test_the_nospace_alarm_of_a_removed_member_is_cleared(trio):
     trio.run(6.0)
     gone = trio.followers()[0]
     trio[gone].engine.timers.stop()  # it would take its alarm back itself
@@ -113,7 +113,7 @@ def test_when_the_leader_dies_another_one_takes_writes(trio):
     assert not isinstance(done[0], Exception), done
 
 
-def test_what_was_sent_to_a_dead_leader_is_refused_when_the_next_one_leads(trio):
+def test_a_proposal_sent_to_a_dead_leader_fails_after_the_next_election(trio):
     trio.run(1.0)
     trio.stop(trio.leader())
     asked_s = trio.loop.now_s
@@ -123,7 +123,7 @@ def test_what_was_sent_to_a_dead_leader_is_refused_when_the_next_one_leads(trio)
     assert trio.loop.now_s - asked_s < 3.5
 
 
-def test_what_waited_for_a_leader_is_done_by_the_next_one(trio):
+def test_a_proposal_that_waited_for_a_leader_is_applied_by_the_next_leader(trio):
     trio.run(1.0)
     trio.stop(trio.leader())
     other = trio.followers()[0]
@@ -145,7 +145,7 @@ def test_without_a_quorum_writes_and_reads_time_out(trio):
     assert trio[survivor].member.leader_id == 0
 
 
-def test_what_was_refused_as_late_is_not_proposed_afterwards(trio):
+def test_a_write_that_timed_out_without_a_leader_is_not_proposed_later(trio):
     for name in "bc":
         trio.stop(name)
     trio.run(3.0)
@@ -158,7 +158,7 @@ def test_what_was_refused_as_late_is_not_proposed_afterwards(trio):
     assert all(trio[name].member.store.get(b"late") is None for name in "abc")
 
 
-def test_a_cut_off_leader_serves_no_stale_read(trio):
+def test_a_partitioned_leader_serves_no_stale_read(trio):
     old = trio.leader()
     trio.net.cut(old)
     other = trio.followers()[0]
@@ -208,7 +208,7 @@ def test_copies_of_forwarded_proposals_are_applied_once(trio):
     assert trio[follower].member.store.revision == before + 20
 
 
-def test_a_slow_disk_of_the_leader_does_not_cost_it_the_lead(trio):
+def test_a_leader_with_a_slow_disk_keeps_its_leadership(trio):
     name = trio.leader()
     trio.run(1.0)
     term = trio[name].member.term
@@ -218,7 +218,7 @@ def test_a_slow_disk_of_the_leader_does_not_cost_it_the_lead(trio):
     assert trio[name].member.is_leader and trio[name].member.term == term
 
 
-def test_a_disk_that_hangs_gives_the_lead_away(trio):
+def test_a_leader_with_a_hung_disk_is_replaced(trio):
     name = trio.leader()
     trio.run(1.0)
     trio[name].slow_sync_s = 30.0
@@ -229,7 +229,7 @@ def test_a_disk_that_hangs_gives_the_lead_away(trio):
     assert trio.leader(besides=name) is not None
 
 
-def test_no_write_is_lost_while_a_leader_hands_over(trio):
+def test_no_write_is_lost_during_a_leadership_transfer(trio):
     trio.run(1.0)
     first = trio.leader()
     answers, left, expecting = [], [], []
@@ -246,7 +246,7 @@ def test_no_write_is_lost_while_a_leader_hands_over(trio):
     assert expecting and all(expecting)
 
 
-def test_a_lone_member_serves_before_its_first_heartbeat(in_memory_cluster):
+def test_a_sole_member_serves_before_its_first_heartbeat(in_memory_cluster):
     alone = in_memory_cluster("a")
     alone.run_until(lambda: alone["a"].published)
     assert alone.loop.now_s < alone["a"].config.heartbeat_ms / 1000

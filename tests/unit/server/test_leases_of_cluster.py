@@ -45,7 +45,7 @@ def test_a_lease_is_renewed_at_any_member(trio):
     assert all(trio[name].member.lessor.exists(7) for name in "abc")
 
 
-def test_what_is_left_is_told_at_any_member(trio):
+def test_any_member_reports_the_remaining_ttl(trio):
     grant(trio, "a", 7, 50)
     trio.run(10.0)
     for name in "abc":
@@ -59,7 +59,7 @@ def test_an_unknown_lease_is_unknown_at_any_member(trio):
         assert isinstance(ask(trio, name, "time_to_live", 99, False), LeaseNotFound)
 
 
-def test_a_lease_that_nobody_renews_ends_on_all_members(trio):
+def test_an_unrenewed_lease_expires_on_all_members(trio):
     grant(trio, "a", 7, 3)
     trio.run(2.5)
     assert all(trio[name].member.lessor.exists(7) for name in "abc")
@@ -79,7 +79,7 @@ def test_a_new_leader_resets_a_lease_to_its_full_ttl(trio):
     assert not trio[trio.leader()].member.lessor.exists(7)
 
 
-def test_a_leader_that_was_replaced_ends_no_lease(trio):
+def test_a_deposed_leader_expires_no_lease(trio):
     """It is cut off while the lease runs out by its clock; the others have renewed it."""
     grant(trio, "a", 7, 3)
     old = trio.leader()
@@ -94,7 +94,7 @@ def test_a_leader_that_was_replaced_ends_no_lease(trio):
     assert all(trio[name].member.lessor.exists(7) for name in "abc")
 
 
-def test_a_leader_that_slept_promises_nothing(trio):
+def test_a_leader_deposed_during_a_pause_acknowledges_no_renewal_itself(trio):
     """While it was paused another one took over, and the lease was revoked there."""
     grant(trio, "a", 7, 60)
     old = trio.leader()
@@ -132,9 +132,7 @@ def kept_in_the_socket(trio, name, monkeypatch):
     return kept
 
 
-def test_a_lease_that_ran_out_during_a_pause_is_not_ended_by_way_of_the_next_leader(
-    trio, monkeypatch
-):
+def test_a_deposed_leader_does_not_forward_an_expiry_to_its_successor(trio, monkeypatch):
     """The old leader reads of its successor after it decided, and must not pass that on."""
     grant(trio, "a", 7, 3)
     old = trio.leader()
@@ -154,7 +152,7 @@ def test_a_lease_that_ran_out_during_a_pause_is_not_ended_by_way_of_the_next_lea
     assert not trio[old].member.is_leader and trio[new].member.lessor.exists(7)
 
 
-def test_a_leader_that_slept_tells_nobody_what_is_left(trio, monkeypatch):
+def test_a_leader_deposed_during_a_pause_reports_no_stale_ttl(trio, monkeypatch):
     """The confirmation that it had asked for lay in its socket; the lease is renewed elsewhere."""
     grant(trio, "a", 7, 3)
     old, answers = trio.leader(), []
@@ -204,7 +202,7 @@ def test_without_a_leader_a_renewal_waits_for_one(trio):
     assert trio.leader() not in (None, first)
 
 
-def test_who_waited_for_a_leader_in_vain_hears_that_there_is_none(trio):
+def test_requests_that_time_out_waiting_for_a_leader_fail_with_no_leader(trio):
     grant(trio, "a", 7, 60)
     trio.stop(trio.leader())
     left = trio.followers()[0]
@@ -250,7 +248,7 @@ def remainders(cluster):
     return [cluster[name].member.lessor.remainder(7) for name in "abc"]
 
 
-def test_a_checkpoint_on_its_way_does_not_shorten_what_a_renewal_promises(checkpointed):
+def test_a_checkpoint_in_flight_does_not_shorten_a_renewed_ttl(checkpointed):
     answers = []
     at_the_first_checkpoint(
         checkpointed, lambda: renew(checkpointed, checkpointed.leader(), answers)

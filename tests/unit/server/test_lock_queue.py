@@ -111,7 +111,7 @@ def trio(in_memory_cluster):
     return World(cluster)
 
 
-def test_one_after_the_other_gets_the_lock_wherever_they_ask(trio):
+def test_waiters_at_any_member_get_the_lock_in_order(trio):
     trio.grant(*range(1, 31))
     calls = []
     for lease in range(1, 31):
@@ -124,7 +124,7 @@ def test_one_after_the_other_gets_the_lock_wherever_they_ask(trio):
         trio.delete(b"l/%x" % lease)
 
 
-def test_a_key_that_goes_wakes_one_who_waits(trio):
+def test_a_deleted_key_wakes_only_one_waiter(trio):
     """Each waits for the one before him; the others hear nothing."""
     trio.grant(*range(1, 101))
     for lease in range(1, 101):
@@ -160,7 +160,7 @@ def test_a_lease_made_for_a_client_that_left_is_revoked(trio):
     assert trio.cluster["a"].member.lessor.leases() == [1]
 
 
-def test_a_client_that_leaves_while_its_turn_is_confirmed_keeps_nothing(trio):
+def test_a_client_that_leaves_while_its_ownership_is_confirmed_keeps_nothing(trio):
     trio.grant(1)
     follower, other = trio.cluster.followers()
     trio.answer(trio.lock(follower, 1))
@@ -173,7 +173,7 @@ def test_a_client_that_leaves_while_its_turn_is_confirmed_keeps_nothing(trio):
     assert trio.keys() == 0
 
 
-def test_who_loses_his_lease_while_he_waits_is_told_at_once(trio):
+def test_a_waiter_fails_immediately_when_its_lease_is_lost(trio):
     trio.grant(1, 2, 3)
     trio.answer(trio.lock("a", 1))
     waits = trio.lock("b", 2)
@@ -187,7 +187,7 @@ def test_who_loses_his_lease_while_he_waits_is_told_at_once(trio):
     assert trio.answer(waits, LEASE_TTL_S + 5) == (UNKNOWN, "mutex: session is expired")
 
 
-def test_who_waits_goes_on_waiting_under_the_next_leader(trio):
+def test_a_waiter_keeps_waiting_across_a_leader_change(trio):
     trio.grant(1, 2)
     leader = trio.cluster.leader()
     follower, other = trio.cluster.followers()
@@ -201,7 +201,7 @@ def test_who_waits_goes_on_waiting_under_the_next_leader(trio):
     assert LockResponse.decode(trio.answer(waits)).key == b"l/2"
 
 
-def test_a_member_that_is_cut_off_gives_nobody_the_lock(trio):
+def test_a_partitioned_member_grants_no_lock(trio):
     """It may not know that the key of its client went with the lease."""
     trio.grant(1)
     trio.grant(2, ttl_s=5)
@@ -217,7 +217,7 @@ def test_a_member_that_is_cut_off_gives_nobody_the_lock(trio):
     assert trio.answer(waits) == (UNKNOWN, "mutex: session is expired")
 
 
-def test_a_turn_is_confirmed_by_the_cluster(trio):
+def test_lock_ownership_is_confirmed_by_the_cluster(trio):
     """The member hears that it is his turn, and is cut off before it hears that his key went."""
     trio.grant(1, 2)
     follower, other = trio.cluster.followers()
@@ -250,7 +250,7 @@ def test_a_lock_is_not_lost_because_its_client_had_waited_elsewhere_before(trio)
     assert trio.cluster[other].member.store.get(b"l/2") is not None
 
 
-def test_who_waits_at_a_member_that_stops_keeps_his_place(trio):
+def test_a_waiter_keeps_its_queue_position_when_its_member_stops(trio):
     trio.grant(1, 2, 3)
     trio.answer(trio.lock("a", 1))
     waits, behind = trio.lock("b", 2), trio.lock("c", 3)
@@ -264,7 +264,7 @@ def test_who_waits_at_a_member_that_stops_keeps_his_place(trio):
     assert behind.answer is None
 
 
-def test_an_observer_hears_of_each_leader_and_each_value(trio):
+def test_an_observer_receives_each_leader_and_each_value(trio):
     trio.grant(1, 2)
     observer = trio.observe("c", b"l")
     trio.cluster.run(0.5)
@@ -352,7 +352,7 @@ class Client:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_never_do_two_have_the_lock(trio, seed):
+def test_the_lock_is_mutually_exclusive_across_retries_and_leader_changes(trio, seed):
     """Clients give up and ask again at another member, while leaders change. Whoever was told that
     he has the lock has the oldest key."""
     chance = random.Random(seed)

@@ -25,7 +25,7 @@ class Full:
 
 
 @pytest.mark.parametrize("call", ["export", "hash_all"])
-def test_who_asks_for_a_copy_that_cannot_begin_is_told(
+def test_a_copy_that_cannot_open_a_view_fails_with_the_error(
     in_memory_cluster: Callable[..., Any], call: str
 ) -> None:
     cluster = in_memory_cluster("a")

@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from typing import Any
 
 
-def test_a_file_is_read_and_given_up_while_another_one_is_made(
+def test_a_file_is_read_and_closed_while_another_is_being_created(
     in_memory_cluster: Callable[..., Any],
 ) -> None:
     cluster = in_memory_cluster("a")

@@ -63,7 +63,7 @@ def timers(loop):
     return timers
 
 
-def test_each_heartbeat_tells_how_late_it_is(loop, timers):
+def test_each_heartbeat_reports_its_delay(loop, timers):
     told = []
     timers.delays_s = told.append
     for late_s in (0.0, 0.25, 0.01):
@@ -72,6 +72,6 @@ def test_each_heartbeat_tells_how_late_it_is(loop, timers):
     assert timers.latest_s == pytest.approx(0.25)
 
 
-def test_what_was_missed_is_not_made_up_for(loop, timers):
+def test_missed_heartbeats_are_skipped(loop, timers):
     loop.beat(5.0)
     assert len(loop.due) == 1 and loop.due[0][0] >= loop.now_s

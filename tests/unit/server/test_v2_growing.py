@@ -91,7 +91,7 @@ def assert_alike(cluster, names) -> None:
     assert len(hashes) == 1
 
 
-def test_a_cluster_grows_from_one_to_three_while_api_2_is_written_to(in_memory_cluster):
+def test_a_cluster_grows_from_one_to_three_under_v2_writes(in_memory_cluster):
     cluster = in_memory_cluster("a")
     cluster.run(1.0)
     writer = Writer(cluster, "a")
@@ -108,7 +108,7 @@ def test_a_cluster_grows_from_one_to_three_while_api_2_is_written_to(in_memory_c
     assert_alike(cluster, "abc")
 
 
-def test_writes_of_api_2_go_on_before_a_fourth_member_starts(in_memory_cluster):
+def test_v2_writes_continue_before_a_fourth_member_starts(in_memory_cluster):
     cluster = in_memory_cluster("a", "b", "c")
     cluster.run(8.0)
     writer = Writer(cluster, "b")
@@ -120,7 +120,7 @@ def test_writes_of_api_2_go_on_before_a_fourth_member_starts(in_memory_cluster):
     assert_alike(cluster, "abcd")
 
 
-def test_a_newcomer_of_petcd_saves_the_majority_before_its_name_is_in_the_log(in_memory_cluster):
+def test_a_new_petcd_member_restores_the_quorum_before_it_is_published(in_memory_cluster):
     """It introduces itself to the leader, which could commit nothing without it."""
     cluster = in_memory_cluster("a", "b")
     cluster.run(8.0)
@@ -136,9 +136,7 @@ def test_a_newcomer_of_petcd_saves_the_majority_before_its_name_is_in_the_log(in
 
 
 @pytest.mark.parametrize("names", ["a", "abc"])
-def test_a_newcomer_that_is_etcd_gets_the_data_but_no_entry_of_api_2(
-    in_memory_cluster, monkeypatch, names
-):
+def test_a_new_etcd_member_gets_the_data_but_no_v2_entry(in_memory_cluster, monkeypatch, names):
     cluster = in_memory_cluster(*names)
     cluster.run(8.0)
     writer = Writer(cluster, names[-1])
@@ -159,9 +157,7 @@ def test_a_newcomer_that_is_etcd_gets_the_data_but_no_entry_of_api_2(
     assert not seen
 
 
-def test_an_entry_that_was_on_its_way_reaches_a_member_of_etcd_as_data(
-    in_memory_cluster, monkeypatch
-):
+def test_a_v2_entry_in_flight_reaches_an_etcd_member_only_as_data(in_memory_cluster, monkeypatch):
     """Another member handed it to the leader before it knew of etcd."""
     cluster = in_memory_cluster("a", "b", "c")
     cluster.run(8.0)
@@ -179,7 +175,7 @@ def test_an_entry_that_was_on_its_way_reaches_a_member_of_etcd_as_data(
 
 @pytest.mark.parametrize("leads", [False, True])
 @pytest.mark.parametrize("is_dir", [False, True])
-def test_nodes_end_alike_on_members_of_etcd(in_memory_cluster, monkeypatch, is_dir, leads):
+def test_v2_nodes_also_expire_on_etcd_members(in_memory_cluster, monkeypatch, is_dir, leads):
     """They do not know of API 2's time: what ends a node is a request of API 3."""
     cluster = in_memory_cluster("a", "b", "c")
     cluster.run(8.0)

@@ -62,7 +62,7 @@ def members(in_memory_cluster) -> Members:
     return Members(in_memory_cluster("a", "b", "c"))
 
 
-def test_a_write_begins_anew_when_users_change_on_its_way(members) -> None:
+def test_a_write_is_retried_when_users_change_while_it_is_in_flight(members) -> None:
     revision = members.users.revision
     members.change(log_fields.ROLE_ADD, a.AuthRoleAddRequest(name="another"))
     answer = members.put("/ann", "ann")
@@ -71,7 +71,7 @@ def test_a_write_begins_anew_when_users_change_on_its_way(members) -> None:
     assert (answer.status, answer.body["node"]["value"]) == (201, "1")
 
 
-def test_a_right_that_is_taken_away_meanwhile_is_not_used(members) -> None:
+def test_a_permission_revoked_while_a_write_is_in_flight_denies_it(members) -> None:
     members.change(log_fields.ROLE_DELETE, a.AuthRoleDeleteRequest(role="some"))
     answer = members.put("/ann", "ann")
     members.cluster.run_until(lambda: answer.status)
@@ -79,7 +79,7 @@ def test_a_right_that_is_taken_away_meanwhile_is_not_used(members) -> None:
     assert all(node.member.store.get(b"/ann") is None for node in members.cluster.nodes.values())
 
 
-def test_a_right_that_a_follower_has_yet_to_hear_of_counts(members) -> None:
+def test_a_new_permission_is_honored_on_a_lagging_follower(members) -> None:
     permission = a.Permission(permType=READWRITE, key=b"/new")
     grant = a.AuthRoleGrantPermissionRequest(name="some", perm=permission)
     before = members.users.revision

@@ -235,7 +235,7 @@ def test_commits_wait_for_a_defragmentation(backend: Both) -> None:
     assert backend.begin_commit() is not None
 
 
-def test_a_cancelled_defragmentation_lets_commits_go_on(backend: Both) -> None:
+def test_a_cancelled_defragmentation_lets_commits_continue(backend: Both) -> None:
     backend.put(b"meta", b"a", b"1")
     backend.begin_defragment()
     backend.cancel_defragment()

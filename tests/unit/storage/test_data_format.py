@@ -17,7 +17,7 @@ def contents(path: Path) -> list[str]:
     return sorted(str(found.relative_to(path)) for found in path.rglob("*"))
 
 
-def test_a_new_directory_says_its_format(tmp_path: Path) -> None:
+def test_a_new_directory_records_its_format(tmp_path: Path) -> None:
     DataDir(path=str(tmp_path)).close()
     assert (tmp_path / "member" / "format").read_text() == "2 0.3.0\n"
     DataDir(path=str(tmp_path)).close()
@@ -47,7 +47,7 @@ def test_a_directory_without_a_number_has_format_1(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "way_out"), [("3 0.7.0", "petcd 0.7.0 or newer"), ("12", "a newer petcd")]
 )
-def test_a_later_format_is_refused_and_left_alone(
+def test_a_newer_format_is_rejected_and_not_modified(
     tmp_path: Path, layout: str, line: str, way_out: str
 ) -> None:
     member = tmp_path / "member"
@@ -69,7 +69,7 @@ def test_a_later_format_is_refused_and_left_alone(
 
 
 @pytest.mark.parametrize("line", [b"", b"x\n", b"\xff\n", "²\n".encode()])
-def test_a_number_that_cannot_be_read_is_refused(tmp_path: Path, line: bytes) -> None:
+def test_an_unreadable_format_number_is_rejected(tmp_path: Path, line: bytes) -> None:
     (tmp_path / "member").mkdir()
     (tmp_path / "member" / "format").write_bytes(line)
     with pytest.raises(DataDirUnusable, match="member/format does not begin with a format number"):

@@ -44,7 +44,7 @@ def test_a_copy_leaves_the_reserve(
 @pytest.mark.parametrize(
     ("free_mib", "least_mib"), [(50_000, 128), (20, 10)], ids=["ample", "tight"]
 )
-def test_what_is_on_its_way_ends_before_the_disk_is_full(
+def test_space_is_reported_as_short_before_the_disk_is_full(
     monkeypatch: pytest.MonkeyPatch, free_mib: int, least_mib: int
 ) -> None:
     disk = Disk(100_000, free_mib)
@@ -56,7 +56,7 @@ def test_what_is_on_its_way_ends_before_the_disk_is_full(
     assert found.is_short
 
 
-def test_what_is_on_its_way_may_not_take_what_the_log_needs(
+def test_a_transfer_cannot_use_the_space_reserved_for_the_wal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     disk = Disk(100_000, 1000)

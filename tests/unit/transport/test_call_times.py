@@ -26,7 +26,7 @@ def timed(serve: Callable) -> Callable:
     return make
 
 
-def test_a_call_takes_from_its_headers_to_its_answer(timed) -> None:
+def test_a_call_is_timed_from_its_headers_to_its_response(timed) -> None:
     service = timed("Unary", "Later")
     service.ticks = 0.25
     for _ in range(3):
@@ -35,7 +35,7 @@ def test_a_call_takes_from_its_headers_to_its_answer(timed) -> None:
     assert service.took == {"Unary": [0.25] * 4, "Later": []}
 
 
-def test_a_refused_call_and_one_that_is_reset_have_their_times(timed) -> None:
+def test_failed_and_reset_calls_are_timed(timed) -> None:
     service = timed("Later")
     for _ in range(2):
         sid = service.open("Later")
@@ -48,7 +48,7 @@ def test_a_refused_call_and_one_that_is_reset_have_their_times(timed) -> None:
     assert service.took["Later"] == [1.5, 2.0]
 
 
-def test_a_stream_takes_until_it_ends(timed) -> None:
+def test_a_stream_is_timed_until_it_ends(timed) -> None:
     service = timed("Bidi")
     sid = service.open("Bidi")
     service.send(sid, b"\0\0\0\0\x01x")
@@ -58,7 +58,7 @@ def test_a_stream_takes_until_it_ends(timed) -> None:
     assert service.took["Bidi"] == [60.0]
 
 
-def test_calls_are_counted_though_nobody_wants_their_times(serve) -> None:
+def test_calls_are_counted_when_timing_is_disabled(serve) -> None:
     service = serve()
     service.unary("Unary", b"x")
     assert service.method("Unary").handled[0] == 1

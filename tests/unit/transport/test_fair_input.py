@@ -152,7 +152,7 @@ FLOODS = {
 
 
 @pytest.mark.parametrize("kind", FLOODS)
-def test_a_flood_is_served_in_bounded_steps_while_another_client_is_served_at_once(
+def test_a_flood_is_served_in_bounded_steps_while_another_client_is_served_immediately(
     kind: str,
 ) -> None:
     site = Site()

@@ -105,7 +105,7 @@ def test_binary_values_survive_with_and_without_padding(value: bytes) -> None:
 
 
 @given(st.binary())
-def test_any_bytes_are_a_binary_value_or_refused(value: bytes) -> None:
+def test_any_binary_metadata_is_decoded_or_rejected(value: bytes) -> None:
     try:
         decode_binary(value)
     except ValueError:
@@ -123,7 +123,7 @@ def test_any_bytes_are_a_binary_value_or_refused(value: bytes) -> None:
         (b"", False),
     ],
 )
-def test_what_counts_as_grpc(content_type: bytes, yes: bool) -> None:
+def test_grpc_is_recognized_by_its_content_type(content_type: bytes, yes: bool) -> None:
     assert is_grpc(content_type) is yes
 
 

@@ -28,7 +28,7 @@ class Client:
         self.time_out("aborted")
 
 
-def test_the_slow_and_the_oldest_of_too_many_go() -> None:
+def test_slow_handshakes_time_out_and_the_oldest_is_evicted_at_the_limit() -> None:
     world = World()
     first = Client(world)
     world.now = 1.0

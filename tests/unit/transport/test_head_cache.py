@@ -126,7 +126,7 @@ def test_the_memory_is_bounded() -> None:
     assert max(map(len, memory.heads)) < 5000
 
 
-def test_a_bad_timeout_is_refused_and_a_good_one_after_it_is_not() -> None:
+def test_a_bad_timeout_is_rejected_and_a_good_one_after_it_is_not() -> None:
     memory = _memory()
     bad = memory.read(encode_block(_fields(PATHS[0], b"soon", None)))
     assert bad.rejection is not None and bad.rejection.http_status == 400

@@ -32,6 +32,6 @@ def test_a_url_names_host_and_port(url: str, address: tuple[str, int, bool]) -> 
         f"http://{'a' * 64}",
     ],
 )
-def test_where_nobody_can_be_found_is_unreachable(url: str) -> None:
+def test_an_invalid_url_is_unreachable(url: str) -> None:
     with pytest.raises(Unreachable):
         address_of(url)

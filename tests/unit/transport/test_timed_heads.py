@@ -129,7 +129,7 @@ def _known() -> tuple[Reader, bytes]:
         lambda block: block[:8] + b"\x0a1234567890",
     ],
 )
-def test_what_is_not_quite_the_known_form_is_left_to_the_decoder(change: object) -> None:
+def test_a_block_that_differs_from_the_known_form_is_left_to_the_decoder(change: object) -> None:
     assert callable(change)
     reader, block = _known()
     shifted = bytes(b + 1 if 0xBE <= b < 0xFE else b for b in block[:7]) + block[7:]

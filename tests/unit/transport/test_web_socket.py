@@ -27,12 +27,12 @@ def sent(opcode: int, payload: bytes, first: int = 0x80) -> bytes:
     return bytes((first | opcode, head[1] | 0x80)) + head[2:] + MASK + masked
 
 
-def test_the_key_of_the_rfc_is_accepted_as_there() -> None:
+def test_the_accept_key_matches_the_example_in_the_rfc() -> None:
     assert accept_key(b"dGhlIHNhbXBsZSBub25jZQ==") == b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
 
 
 @given(st.lists(st.tuples(st.sampled_from([TEXT, BINARY]), st.binary(max_size=300)), max_size=4))
-def test_messages_arrive_whatever_the_pieces(messages: list[tuple[int, bytes]]) -> None:
+def test_messages_arrive_for_any_chunking(messages: list[tuple[int, bytes]]) -> None:
     reader, found = WebSocketReader(1 << 20), []
     data = b"".join([sent(opcode, payload) for opcode, payload in messages])
     for start in range(0, len(data), 7):
@@ -65,7 +65,7 @@ def test_a_ping_may_come_between_the_frames_of_a_message() -> None:
         (sent(TEXT, b"x" * 99, first=0) + sent(0, b"x" * 99), TOO_BIG),
     ],
 )
-def test_a_client_that_breaks_a_rule_is_told_which_kind(data: bytes, status: int) -> None:
+def test_a_protocol_violation_has_the_matching_close_status(data: bytes, status: int) -> None:
     with pytest.raises(WebSocketError) as error:
         WebSocketReader(100).feed(data)
     assert error.value.status == status

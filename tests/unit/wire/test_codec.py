@@ -35,7 +35,7 @@ def test_fields_start_at_their_zero_values() -> None:
     assert raftpb.Entry().Data is None
 
 
-def test_unknown_names_are_refused_at_construction_and_assignment() -> None:
+def test_unknown_names_are_rejected_at_construction_and_assignment() -> None:
     with pytest.raises(TypeError, match="PutRequest has no field 'kye'"):
         PutRequest(kye=b"x")
     with pytest.raises(AttributeError):
@@ -119,7 +119,7 @@ def test_the_v2_request_writes_all_but_its_two_pointers() -> None:
     assert b"\x40\x00\x48" in with_pointers.encode()
 
 
-def test_numbers_that_do_not_fit_their_field_are_refused() -> None:
+def test_numbers_that_do_not_fit_their_field_are_rejected() -> None:
     for message in (
         PutRequest(lease=1 << 63),
         PutRequest(lease=-(1 << 63) - 1),
@@ -133,7 +133,7 @@ def test_numbers_that_do_not_fit_their_field_are_refused() -> None:
             message.encode()
 
 
-def test_text_with_surrogates_is_refused_in_proto3_strings() -> None:
+def test_text_with_surrogates_is_rejected_in_proto3_strings() -> None:
     with pytest.raises(ValueError):
         Attributes(name="\udcff").encode()
 
@@ -250,7 +250,7 @@ def test_malformed_bytes_raise_decode_error(data: str, why: str) -> None:
         "1202" + "7a05" + "6162636465",  # unknown inner field runs over the outer end
     ],
 )
-def test_a_sub_message_may_not_reach_behind_its_end(data: str) -> None:
+def test_a_sub_message_may_not_reach_beyond_its_end(data: str) -> None:
     with pytest.raises(DecodeError):
         RequestOp.decode(bytes.fromhex(data))
 
@@ -271,7 +271,7 @@ def test_most_strings_must_be_utf8(bad: bytes) -> None:
         Attributes.decode(data)
 
 
-def test_strings_that_members_of_etcd_write_to_the_log_keep_any_bytes() -> None:
+def test_strings_that_etcd_members_write_to_the_log_keep_any_bytes() -> None:
     named = b"\xa2\x06\x04\x12\x02\xff\xff"
     assert InternalRaftRequest.decode(named).encode() == named
     data = Request(Val="\udcff\udc80é").encode()
@@ -333,6 +333,6 @@ def test_fields_are_written_by_number_whatever_their_order() -> None:
     assert Tree.decode(tree.encode()) == tree
 
 
-def test_an_empty_watch_request_member_is_told_from_none() -> None:
+def test_an_empty_watch_request_member_is_distinct_from_an_absent_one() -> None:
     assert WatchRequest.decode(b"\x1a\x00").which("request_union") == "progress_request"
     assert WatchRequest.decode(b"").which("request_union") == ""

@@ -34,7 +34,7 @@ def test_random_numbers_make_the_round_trip(n: int) -> None:
 
 
 @pytest.mark.parametrize("n", [-1, -(1 << 63), 1 << 64, (1 << 64) + 5, 1 << 80])
-def test_numbers_outside_64_bits_are_refused(n: int) -> None:
+def test_numbers_outside_64_bits_are_rejected(n: int) -> None:
     with pytest.raises(ValueError):
         uvarint(n)
 
@@ -47,7 +47,7 @@ def test_signed_numbers_are_twos_complement() -> None:
 
 
 @pytest.mark.parametrize("n", [1 << 63, -(1 << 63) - 1])
-def test_signed_numbers_outside_64_bits_are_refused(n: int) -> None:
+def test_signed_numbers_outside_64_bits_are_rejected(n: int) -> None:
     with pytest.raises(ValueError):
         svarint(n)
 

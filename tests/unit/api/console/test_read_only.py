@@ -20,7 +20,7 @@ def outcome(method: Method, body: bytes) -> object:
     return told[0]
 
 
-def test_only_what_reads_passes_and_alarms_are_listed_but_not_cleared() -> None:
+def test_only_reads_pass_and_alarms_are_listed_but_not_cleared() -> None:
     methods = {
         rpc.name: reading_only(Method(rpc.path, UNARY, lambda call, body: call.done()))
         for rpc in json_routes("/v3/").values()

@@ -33,7 +33,7 @@ def level(prefix: bytes = b"", key: bytes = b"", limit: int = 0):
     )
 
 
-def test_a_level_joins_what_is_equal_up_to_the_next_slash() -> None:
+def test_a_level_groups_keys_up_to_the_next_slash() -> None:
     answer, _ = follow(children(level()), KEYS)
     assert [(each.key, each.count, each.is_branch) for each in answer.children] == [
         (b"a", 1, False),
@@ -71,20 +71,20 @@ def test_a_child_costs_one_read_whatever_is_below() -> None:
 
 
 @pytest.mark.parametrize(("text", "found"), [(b"2/", [b"a/2/x", b"a/2/y"]), (b"A", []), (b"z", [])])
-def test_keys_are_found_by_a_part_and_capitals_count_if_there_are_any(text, found) -> None:
+def test_keys_are_found_by_substring_with_smart_case(text, found) -> None:
     request = SearchRequest(range_end=walks.FROM_KEY, text=text)
     answer, _ = follow(search(request), KEYS)
     assert [each.key for each in answer.found] == found
     assert answer.looked_at == len(KEYS) and not answer.next_key
 
 
-def test_values_are_found_with_what_stands_around() -> None:
+def test_a_value_match_includes_its_context() -> None:
     request = SearchRequest(range_end=walks.FROM_KEY, text=b"f a0", in_values=True)
     answer, _ = follow(search(request), KEYS)
     assert [(each.key, each.excerpt) for each in answer.found] == [(b"a0", b"of a0")]
 
 
-def test_a_search_goes_on_where_it_has_stopped() -> None:
+def test_a_search_resumes_from_its_next_key() -> None:
     found, key = [], b""
     for _ in KEYS:
         request = SearchRequest(key=key, range_end=walks.FROM_KEY, text=b"a", limit=1)
@@ -96,7 +96,7 @@ def test_a_search_goes_on_where_it_has_stopped() -> None:
     assert found == [key for key in KEYS if b"a" in key]
 
 
-def test_a_search_looks_at_so_many_keys_and_says_how_far_it_is(monkeypatch) -> None:
+def test_a_search_scans_a_bounded_number_of_keys_and_returns_its_position(monkeypatch) -> None:
     monkeypatch.setattr(walks, "SCANNED_KEYS_MAX", 4)
     monkeypatch.setattr(walks, "KEYS_PER_READ_MIN", 2)
     monkeypatch.setattr(walks, "KEYS_PER_READ_MAX", 2)
@@ -104,7 +104,7 @@ def test_a_search_looks_at_so_many_keys_and_says_how_far_it_is(monkeypatch) -> N
     assert not answer.found and answer.next_key == KEYS[answer.looked_at - 1] + b"\0"
 
 
-def test_the_key_behind_a_prefix_is_the_next_that_does_not_have_it() -> None:
+def test_the_key_after_a_prefix_is_the_next_that_does_not_have_it() -> None:
     for prefix in (b"a", b"a/", b"a\xff"):
         behind = walks.key_after(prefix)
         assert all(

@@ -27,7 +27,7 @@ def translated() -> dict[str, str]:
     return {name.strip('"'): text[1:-1] for name, text in rows}
 
 
-def test_all_texts_are_there_in_chinese() -> None:
+def test_every_text_has_a_chinese_translation() -> None:
     assert len(texts()) > 50
     assert texts() == translated().keys()
 
@@ -37,7 +37,7 @@ def test_a_translation_fills_in_the_same_values() -> None:
         assert set(re.findall(r"\{\w+\}", name)) == set(re.findall(r"\{\w+\}", text)), name
 
 
-def test_the_findings_of_doctor_are_there_in_chinese() -> None:
+def test_every_doctor_finding_has_a_chinese_translation() -> None:
     def values(texts: Iterable[str]) -> list[set[str]]:
         return [set(re.findall(r"\{\w+\}", text)) for text in texts]
 

@@ -102,7 +102,7 @@ def test_with_a_leader_everything_is_served_by_its_own_handler(rig):
     assert rig.router.find(b"/etcdserverpb.KV/Put").handler is rig.plain
 
 
-def test_without_a_leader_those_who_need_one_are_refused(rig):
+def test_calls_that_require_a_leader_are_rejected_without_one(rig):
     rig.set(leader_id=0)
     for name in (b"KV/Put", b"Watch/Watch"):
         assert rig.call(name, hasleader="true") == "etcdserver: no leader"
@@ -110,7 +110,7 @@ def test_without_a_leader_those_who_need_one_are_refused(rig):
         assert rig.call(name, hasleader="false") is None
 
 
-def test_while_a_leader_hands_over_nobody_is_refused(rig):
+def test_no_call_is_rejected_during_a_leadership_transfer(rig):
     rig.host.expects_leader = True
     rig.set(leader_id=0)
     for name in (b"KV/Put", b"Watch/Watch"):

@@ -25,24 +25,24 @@ from petcd.base.steps import finish
         ("Zm9vé", 4),
     ],
 )
-def test_a_fault_is_where_go_finds_it(text: str, at: int) -> None:
+def test_an_error_has_the_same_offset_as_in_go(text: str, at: int) -> None:
     """As an etcd server of version 3.5.1 answered."""
     with pytest.raises(NotBase64, match=f"^illegal base64 data at input byte {at}$"):
         decode_base64(text)
 
 
-def test_line_breaks_and_loose_bits_do_not_count() -> None:
+def test_line_breaks_and_trailing_bits_are_ignored() -> None:
     assert decode_base64("Zm\r\n9v\n") == b"foo"
     assert decode_base64("Zh==") == b"f"
 
 
 @given(st.binary())
-def test_what_is_encoded_is_decoded(data: bytes) -> None:
+def test_encoding_round_trips(data: bytes) -> None:
     assert decode_base64(b64encode(data).decode()) == data
 
 
 @given(st.text(alphabet="Zm9v+/=\n!", max_size=12))
-def test_the_fast_way_takes_what_the_careful_one_takes(text: str) -> None:
+def test_the_fast_decoder_agrees_with_the_stepwise_decoder(text: str) -> None:
     def outcome(decode) -> object:
         try:
             return decode()

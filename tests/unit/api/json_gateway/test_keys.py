@@ -32,7 +32,7 @@ def test_a_key_that_may_have_been_written_keeps_its_lease(code: int) -> None:
     assert end_of(steps, MethodError(code, "the connection broke")).status >= 500
 
 
-def test_a_lease_goes_when_its_key_was_certainly_not_written() -> None:
+def test_a_lease_is_revoked_when_its_key_was_certainly_not_written() -> None:
     steps = ask("PUT", "/v3/keys/a?ttl=600")
     next(steps)
     steps.send(LeaseGrantResponse(ID=7).encode())

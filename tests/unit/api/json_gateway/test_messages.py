@@ -83,7 +83,7 @@ INTO = "Go value of type"
         (f"[{'9' * 5000},{'[' * 100_000}{']' * 100_000}]", "exceeded max depth"),
     ],
 )
-def test_what_is_no_request_is_refused_in_the_words_of_go(text: str, fault: str) -> None:
+def test_an_invalid_request_is_rejected_with_the_error_text_of_go(text: str, fault: str) -> None:
     with pytest.raises(InvalidMessage) as refusal:
         read(RangeRequest, text)
     assert fault in str(refusal.value)
@@ -103,7 +103,7 @@ def test_of_several_members_of_a_oneof_the_last_one_counts() -> None:
     assert (compare.compare[0].lease, compare.compare[0].version) == (0, None)
 
 
-def test_half_a_character_becomes_a_mark_in_text() -> None:
+def test_an_unpaired_surrogate_becomes_a_replacement_character() -> None:
     assert read(AuthUserAddRequest, r'{"name":"a\ud800b"}').name == "a\ufffdb"
     assert read(AuthUserAddRequest, b'{"name":"a\xffb"}').name == "a\ufffdb"
 
@@ -121,7 +121,7 @@ def test_fields_are_written_in_their_order_whatever_order_they_come_in() -> None
     assert written == b'{"kvs":[{"key":"YQ=="},{"key":"Yg=="}],"count":"2"}'
 
 
-def test_headers_of_several_members_are_told_apart() -> None:
+def test_headers_of_several_members_are_not_confused() -> None:
     shape = shape_of(PutResponse)
     for cluster, member, term in ((1, 2, 3), (1, 2, 4), (1, 20, 4), (0, 0, 4), (1, 2, 0)):
         header = ResponseHeader(cluster_id=cluster, member_id=member, revision=9, raft_term=term)
@@ -163,7 +163,7 @@ MESSAGES = sorted(name for name, kind in CLASSES.items() if kind in SPOKEN)
 
 
 @pytest.mark.parametrize("name", MESSAGES)
-def test_every_message_is_what_protobuf_makes_of_it(twin: Any, name: str) -> None:  # noqa: F811
+def test_every_message_converts_as_in_the_protobuf_library(twin: Any, name: str) -> None:  # noqa: F811
     """Google's converter reads what we write, and writes what we read."""
     shape = shape_of(twin.classes[name])
 
@@ -184,7 +184,7 @@ def test_every_message_is_what_protobuf_makes_of_it(twin: Any, name: str) -> Non
 
 
 @given(st.binary(max_size=60) | st.text(alphabet='{}[]",:01keytrumli_\\ ').map(str.encode))
-def test_any_body_is_read_or_refused(body: bytes) -> None:
+def test_any_body_is_parsed_or_rejected(body: bytes) -> None:
     try:
         RangeRequest.decode(read_message(shape_of(RangeRequest), body))
     except InvalidMessage:

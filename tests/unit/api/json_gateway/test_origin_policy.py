@@ -17,12 +17,12 @@ def admit(pages: OriginPolicy, **headers: str) -> list[tuple[bytes, bytes]] | in
         return refused.status
 
 
-def test_clients_that_are_no_browsers_are_not_asked() -> None:
+def test_non_browser_clients_are_not_checked() -> None:
     assert admit(OriginPolicy(), host="127.0.0.1:2379") == []
     assert admit(OriginPolicy()) == []
 
 
-def test_only_pages_of_this_server_may_use_it() -> None:
+def test_only_same_origin_pages_are_allowed_by_default() -> None:
     here = "localhost:2379"
     assert admit(OriginPolicy(), host=here, origin="http://localhost:2379") == []
     assert admit(OriginPolicy(), host=here, sec_fetch_site="same-origin") == []
@@ -38,7 +38,7 @@ def test_only_pages_of_this_server_may_use_it() -> None:
         )
 
 
-def test_pages_that_are_named_may_use_it_and_see_the_answer() -> None:
+def test_listed_origins_are_allowed_and_get_cors_headers() -> None:
     named = OriginPolicy(origins=["http://console.example"])
     found = admit(named, host="localhost", origin="http://console.example")
     assert isinstance(found, list) and found[0] == CORS[0]
@@ -55,12 +55,12 @@ def test_pages_that_are_named_may_use_it_and_see_the_answer() -> None:
         *("etcd.default.svc", "etcd.default.svc.cluster.local:2379", "Store.Example:2379"),
     ],
 )
-def test_names_that_nobody_else_can_own_are_this_servers(host: str) -> None:
+def test_hosts_that_an_attacker_cannot_register_are_allowed(host: str) -> None:
     assert admit(OriginPolicy(hosts=["store.example"]), host=host) == []
 
 
 @pytest.mark.parametrize("host", ["page.example:2379", "1.2.3.4.example", "store.example.", "a.b"])
-def test_a_page_cannot_lead_its_own_name_here(host: str) -> None:
+def test_dns_rebinding_is_rejected(host: str) -> None:
     assert (
         admit(OriginPolicy(hosts=["store.example"]), host=host, sec_fetch_site="same-origin") == 421
     )

@@ -30,7 +30,7 @@ def test_bytes_are_text_where_they_can_be(raw: bytes, written: str) -> None:
     assert write_plain(raw).decode() == written
 
 
-def test_what_is_read_can_be_written_again() -> None:
+def test_any_bytes_round_trip() -> None:
     chance = random.Random(7)
     pieces = [b"a", b"/", b'"', b"\\", b"\0", "é".encode(), "€".encode(), b"\xff", b"\xe2", b"\x82"]
     for _ in range(500):
@@ -41,7 +41,7 @@ def test_what_is_read_can_be_written_again() -> None:
 @pytest.mark.parametrize(
     "value", [5, None, ["a"], {}, {"base64": 5}, {"base64": "", "b": 1}, "\ud800", {"b": "AA=="}]
 )
-def test_nothing_else_stands_for_bytes(value: object) -> None:
+def test_other_json_values_are_rejected_as_bytes(value: object) -> None:
     with pytest.raises(NotPlain):
         read_plain(value)
 

@@ -63,7 +63,7 @@ def host() -> Behind:
     return Behind()
 
 
-def test_a_password_a_certificate_or_nothing_says_who_it_is(host: Behind) -> None:
+def test_a_caller_is_identified_by_password_or_certificate_or_is_a_guest(host: Behind) -> None:
     host.allowed |= {"ann", ""}
     assert host.ask(ANN) == ("ann", 3)
     assert host.ask(common_name="ann") == ("ann", 3)
@@ -90,13 +90,13 @@ def test_no_page_of_another_site_uses_the_certificate_of_a_browser(host: Behind)
         assert host.ask(member, (b"origin", origin), common_name="ann").user == user
 
 
-def test_a_right_that_this_member_has_not_heard_of_is_found_in_the_cluster(host: Behind) -> None:
+def test_a_permission_is_rechecked_after_the_member_catches_up(host: Behind) -> None:
     assert host.ask(ANN) is None
     host.catch_up("ann")
     assert host.outcomes == [("ann", 4)]
 
 
-def test_so_is_a_password(host: Behind) -> None:
+def test_a_password_is_rechecked_after_the_member_catches_up(host: Behind) -> None:
     host.refusal = LoginFailed()
     assert host.ask(ANN) is None
     host.refusal = None
@@ -104,7 +104,7 @@ def test_so_is_a_password(host: Behind) -> None:
     assert host.outcomes == [("ann", 4)]
 
 
-def test_who_may_not_is_refused_once_it_is_certain(host: Behind) -> None:
+def test_a_caller_is_denied_once_the_member_is_up_to_date(host: Behind) -> None:
     assert host.ask(ANN) is None
     host.revision -= 1  # nothing has changed
     host.catch_up()
@@ -124,7 +124,7 @@ def test_a_denial_is_rechecked_after_a_fast_failover(host: Behind) -> None:
     assert host.outcomes == [("ann", 4)]
 
 
-def test_nobody_is_asked_when_users_are_turned_off_meanwhile(host: Behind) -> None:
+def test_a_request_is_anonymous_if_auth_is_disabled_during_its_login(host: Behind) -> None:
     def turn_off(login: Any) -> None:
         host.enabled = False
         login.checked(NotEnabled(), 0)

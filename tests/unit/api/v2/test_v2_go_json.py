@@ -49,6 +49,6 @@ def test_errors_have_number_message_cause_and_index():
     assert keys_error(NoSpace()).status == 500
 
 
-def test_every_refusal_of_the_view_has_a_number():
+def test_every_rejection_of_the_view_has_an_error_code():
     for kind in errors.V2Rejected.__subclasses__():
         assert keys_error(kind("x", 1)).number != 300

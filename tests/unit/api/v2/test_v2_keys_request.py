@@ -56,7 +56,7 @@ def test_only_a_urlencoded_body_is_read():
         (b"a/b; c", "mime: invalid media parameter"),
     ],
 )
-def test_a_content_type_must_be_one(kind: bytes, fault: str):
+def test_a_malformed_content_type_is_rejected(kind: bytes, fault: str):
     assert media_type_fault(kind) == fault
     request = HttpRequest("PUT", "/v2/keys/k", [(b"content-type", kind)], b"value=x", "")
     if fault:
@@ -88,7 +88,7 @@ def test_values_are_bytes_and_a_semicolon_is_one_of_them():
         ("PUT", b"", b"refresh=1&ttl=", 212, "No TTL value set"),
     ],
 )
-def test_the_first_wrong_parameter_is_the_answer(method, query, body, number, cause):
+def test_the_first_invalid_parameter_determines_the_error(method, query, body, number, cause):
     assert refused(method, query, body) == (number, cause)
 
 
@@ -99,7 +99,7 @@ def test_a_request_becomes_an_entry_of_the_log():
     assert (entry.Expiration, entry.Time) == (NOW + 5_000_000_000, NOW)
 
 
-def test_a_time_to_live_beyond_the_format_is_for_ever():
+def test_a_ttl_that_overflows_means_no_expiry():
     entry = asked("PUT", b"", b"ttl=18446744073709551615").entry("PUT", 1, NOW)
     assert entry.Expiration == 0
 
@@ -119,7 +119,7 @@ def test_any_form_parses_or_has_its_error(raw):
     st.lists(st.sampled_from((b"ttl", b"%74tl", b"t+l", b"a%26ttl", b"a%3dttl", b"%2574tl", b""))),
     st.lists(st.sampled_from((b"", b"=1", b"=%26=%3d", b"=%25%34%31+", b"%3D2"))),
 )
-def test_a_crowd_of_pairs_says_what_a_few_of_them_say(names, values):
+def test_a_form_with_many_fields_parses_like_a_form_with_few(names, values):
     pairs = b"&".join(map(b"%b%b".__mod__, zip(names, values, strict=False)))
     few, many = Form(pairs), Form(pairs + b"&x" * PAIRS_MAX)
     for name in (b"ttl", b"t l", b"value"):
@@ -133,7 +133,7 @@ def test_a_broken_escape_is_shown_up_to_the_end_of_its_name_or_value():
             assert form.error == f'invalid URL escape "{shown}"'
 
 
-def test_a_path_that_is_too_deep_is_refused():
+def test_a_path_that_is_too_deep_is_rejected():
     with pytest.raises(KeysError) as caught:
         KeysRequest(HttpRequest("PUT", "/", [], b"", ""), b"/a" * 501, b"")
     assert (caught.value.number, caught.value.status) == (209, 400)

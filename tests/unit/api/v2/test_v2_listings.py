@@ -130,7 +130,7 @@ def test_directories_are_nested_however_deep_and_odd_their_names_are(world):
     assert world.desk.finish().count(b'"dir":true') == 500
 
 
-def test_a_file_hides_what_lies_below_it_as_long_as_it_is_there(world):
+def test_a_file_hides_the_keys_below_it_while_it_exists(world):
     world.put("/a/b/c/d", "1")
     world.put("/a/b/e", "1")
     shown = world.list(b"/", True)
@@ -149,7 +149,7 @@ def test_a_file_hides_what_lies_below_it_as_long_as_it_is_there(world):
     assert paths_of(world.list(b"/", True)) == paths_of(shown)
 
 
-def test_directories_that_v3_made_go_with_their_last_key_and_those_of_v2_stay(world):
+def test_implicit_directories_vanish_with_their_last_key_and_explicit_ones_stay(world):
     world.v3_put(b"/three/x/y/z", b"/three/w")
     world.put("/two/x/y", "1")
     world.list(b"/", True)
@@ -185,7 +185,7 @@ def test_a_marker_beside_a_file_shows_when_the_file_has_gone(world):
 # -- times to live ----------------------------------------------------------------------------
 
 
-def test_times_to_live_are_those_of_the_moment_of_each_answer(world, tiny):
+def test_ttls_are_computed_for_each_response(world, tiny):
     for number in range(20):
         world.put(f"/d/{number}", Expiration=NOW + (10 + number) * SECOND)
         world.put(f"/d/stays/{number}")
@@ -203,7 +203,7 @@ def test_times_to_live_are_those_of_the_moment_of_each_answer(world, tiny):
     assert paths_of(world.list(b"/d", False, NOW + 99 * SECOND)) == ["/d/stays"]
 
 
-def test_who_waits_for_the_next_answer_sees_the_time_go_on(world, tiny):
+def test_a_queued_response_has_current_ttls(world, tiny):
     for number in range(9):
         world.put(f"/d/{number}", Expiration=NOW + 100 * SECOND)
     for asked in range(listings.RESPONSES_MAX + 2):
@@ -236,7 +236,7 @@ def test_a_huge_listing_is_made_in_slices_and_shows_one_state(world, recursive):
         assert sum(len(child.get("nodes", ())) for child in found["nodes"]) == 1
 
 
-def test_a_change_costs_what_changed_and_not_what_there_is(world, monkeypatch):
+def test_an_update_costs_work_only_for_the_changed_keys(world, monkeypatch):
     for number in range(3000):
         world.v3_put(b"/d/%d/%04d" % (number % 3, number))
     world.put("/d/1/0001", "old")
@@ -272,7 +272,7 @@ def test_a_listing_catches_up_with_changes_that_never_end(world):
 # -- who asks when ----------------------------------------------------------------------------
 
 
-def test_nothing_is_answered_while_changes_have_not_been_told(world):
+def test_no_response_is_sent_while_changes_are_undelivered(world):
     world.put("/d/x", "old")
     world.list(b"/d", True)
     world.v2("PUT", "/d/x", "new")
@@ -283,7 +283,7 @@ def test_nothing_is_answered_while_changes_have_not_been_told(world):
     assert json.loads(world.desk.finish())["nodes"][0]["value"] == "new"
 
 
-def test_all_who_ask_the_same_share_the_work(world, tiny):
+def test_identical_requests_share_one_listing(world, tiny):
     for number in range(50):
         world.put(f"/d/{number}")
     for _ in range(20):
@@ -296,7 +296,7 @@ def test_all_who_ask_the_same_share_the_work(world, tiny):
     assert steps < 80
 
 
-def test_a_snapshot_in_between_begins_the_listing_anew(world, tiny):
+def test_a_snapshot_install_restarts_the_listing(world, tiny):
     for number in range(9):
         world.put(f"/d/{number}")
     world.desk.ask(b"/d", True)
@@ -318,7 +318,7 @@ def test_a_snapshot_in_between_begins_the_listing_anew(world, tiny):
 # -- bounds -----------------------------------------------------------------------------------
 
 
-def test_listings_are_few_and_small_and_the_one_asked_for_longest_ago_goes(world, monkeypatch):
+def test_the_cache_is_bounded_and_evicts_the_least_recently_used_listing(world, monkeypatch):
     for number in range(listings.LISTINGS_MAX + 1):
         world.put(f"/{number}/x")
         world.list(b"/%d" % number, True)
@@ -332,7 +332,7 @@ def test_listings_are_few_and_small_and_the_one_asked_for_longest_ago_goes(world
     assert len(world.desk.listings) == 0
 
 
-def test_what_nobody_asks_for_any_more_is_dropped(world):
+def test_an_unused_listing_is_dropped(world):
     world.put("/d/x")
     world.put("/e/x")
     world.list(b"/d", True)
@@ -469,7 +469,7 @@ def raw(key: str) -> bytes:
 
 @settings(max_examples=400, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(ACTION, min_size=20, max_size=120))
-def test_after_any_history_every_answer_is_the_plain_listing(history):
+def test_after_any_history_every_response_equals_the_uncached_listing(history):
     with pytest.MonkeyPatch.context() as patch:
         tiny.__wrapped__(patch)
         world = Checked()

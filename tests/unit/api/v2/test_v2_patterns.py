@@ -50,7 +50,7 @@ def test_a_path_has_a_slash_in_front() -> None:
 
 
 @pytest.mark.parametrize(("shown", "keys"), ONLY_SHOWN.items())
-def test_what_only_api_3_can_give_is_shown_and_can_be_taken_away(shown, keys) -> None:
+def test_a_v3_only_permission_is_shown_and_can_be_revoked(shown, keys) -> None:
     access = access_of([Permission(permType=2, key=keys[0], range_end=keys[1])])
     assert access.patterns(READ) == access.patterns(WRITE) == [shown]
     with pytest.raises(AlreadyGranted, match="duplicate read permission"):
@@ -60,7 +60,7 @@ def test_what_only_api_3_can_give_is_shown_and_can_be_taken_away(shown, keys) ->
     assert not access.revoked({READ: [shown], WRITE: [shown]}).of
 
 
-def test_after_any_changes_the_role_has_what_api_2_says() -> None:
+def test_after_any_changes_the_role_matches_its_v2_permissions() -> None:
     """Also where several ranges begin with the same key, of which API 3 compares the first."""
     chance = random.Random(2)
     users = AuthStore(MemoryBackend(), str.encode)

@@ -73,7 +73,7 @@ def event(value: bytes, expiration_ns: int = 0) -> Event:
     return Event("set", Node(b"/k", value, False, 2, 2, expiration_ns), None, 2)
 
 
-def test_all_who_wait_for_an_event_get_the_same_bytes(tree: WatchedTree):
+def test_all_watchers_of_an_event_get_the_same_bytes(tree: WatchedTree):
     clients = [tree.wait(b"wait=true") for _ in range(3)]
     tree.tell(event(b"v"))
     assert clients[0].lines == [
@@ -83,7 +83,7 @@ def test_all_who_wait_for_an_event_get_the_same_bytes(tree: WatchedTree):
     assert [client.ended for client in clients] == [1, 1, 1]
 
 
-def test_each_event_of_a_stream_is_told_as_it_is(tree: WatchedTree):
+def test_each_event_of_a_stream_has_its_own_value_and_ttl(tree: WatchedTree):
     client = tree.wait(b"wait=true&stream=true")
     for value in (b"1", b"2", b"2"):
         tree.now_ns += SECOND

@@ -54,19 +54,19 @@ def test_authentication_is_off() -> None:
     assert (answer.header.revision, answer.header.raft_term) == (42, 3)
 
 
-def test_who_logs_in_is_told_that_there_is_no_need() -> None:
+def test_authenticate_fails_while_auth_is_disabled() -> None:
     body = AuthenticateRequest(name="root", password="secret").encode()
     refusal = FAILED_PRECONDITION, "etcdserver: authentication is not enabled"
     assert asked(b"Authenticate", body) == refusal
 
 
 @pytest.mark.parametrize("method", [b"AuthStatus", b"Authenticate"])
-def test_neither_is_said_without_the_cluster(method: bytes) -> None:
+def test_auth_calls_are_unavailable_without_the_cluster(method: bytes) -> None:
     assert asked(method, refusal=Stopped())[0] == UNAVAILABLE
 
 
 @pytest.mark.parametrize("method", [b"AuthStatus", b"Authenticate"])
-def test_a_malformed_request_is_refused(method: bytes) -> None:
+def test_a_malformed_request_is_rejected(method: bytes) -> None:
     code, message = asked(method, b"\x0a\xff")
     assert code == 13
     assert message

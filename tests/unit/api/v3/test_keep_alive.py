@@ -59,7 +59,7 @@ def rig(monkeypatch):
     return Rig()
 
 
-def test_answers_come_in_the_order_of_the_requests(rig):
+def test_responses_come_in_the_order_of_the_requests(rig):
     rig.ask(1, 2, 3)
     rig.answer(1, 20)
     rig.answer(2, 0)
@@ -68,7 +68,7 @@ def test_answers_come_in_the_order_of_the_requests(rig):
     assert rig.call.answers == [(1, 10), (2, 20), (3, 0)]
 
 
-def test_who_will_ask_no_more_still_gets_his_answers(rig):
+def test_a_half_closed_stream_still_gets_its_responses(rig):
     """As clients do that renew once: a request, the end of the stream, an answer."""
     rig.ask(1, 2)
     rig.call.on_half_close()
@@ -78,19 +78,19 @@ def test_who_will_ask_no_more_still_gets_his_answers(rig):
     assert rig.call.answers == [(1, 10), (2, 10)] and rig.call.status == 0
 
 
-def test_who_asked_for_nothing_gets_nothing(rig):
+def test_a_stream_without_requests_closes_with_ok(rig):
     rig.call.on_half_close()
     assert rig.call.status == 0
 
 
-def test_a_refusal_ends_the_stream_behind_the_answers_before_it(rig):
+def test_an_error_closes_the_stream_after_the_earlier_responses(rig):
     rig.ask(1, 2, 3)
     rig.answer(1, TimedOut())
     rig.answer(0, 10)
     assert rig.call.answers == [(1, 10)] and rig.call.status == 14
 
 
-def test_who_asks_for_too_much_is_not_read_for_a_while(rig):
+def test_reading_pauses_while_too_many_renewals_are_pending(rig):
     rig.ask(*range(1, PENDING_MAX))
     assert not rig.call.read_paused
     rig.ask(PENDING_MAX, PENDING_MAX + 1)  # the second one was on its way

@@ -76,18 +76,18 @@ def field(tag, body):
 DELETE = b"\x0a\1k\x12\0"
 
 
-def test_a_delete_of_one_key_is_one_for_go_as_well(host):
+def test_an_empty_range_end_is_removed_from_a_proposed_delete(host):
     KvService(host).delete_range(FakeCall(), DELETE)
     assert host.proposed == [DeleteRangeRequest(key=b"k").encode()]
 
 
-def test_so_is_one_in_a_transaction(host):
+def test_an_empty_range_end_is_removed_from_a_delete_in_a_transaction(host):
     KvService(host).txn(FakeCall(), field(b"\x12", field(b"\x1a", DELETE)))
     delete = RequestOp(request_delete_range=DeleteRangeRequest(key=b"k"))
     assert host.proposed == [TxnRequest(success=[delete]).encode()]
 
 
-def test_and_a_comparison(host):
+def test_an_empty_range_end_is_removed_from_a_comparison(host):
     put = RequestOp(request_put=PutRequest(key=b"k"))
     compare = Compare(key=b"k", version=1)
     body = field(b"\x0a", compare.encode() + b"\x82\4\0") + TxnRequest(success=[put]).encode()
@@ -96,7 +96,7 @@ def test_and_a_comparison(host):
 
 
 @pytest.mark.parametrize("compare", [[], [Compare(key=b"k", version=1)]], ids=["plain", "guarded"])
-def test_puts_for_which_there_is_no_room_do_not_get_into_the_log(host, compare):
+def test_puts_that_exceed_the_quota_are_not_proposed(host, compare):
     puts = [RequestOp(request_put=PutRequest(key=key, value=bytes(500))) for key in (b"a", b"b")]
     call, alarms = FakeCall(), []
     host.headroom_bytes, host.raise_nospace = 1000, lambda: alarms.append("NOSPACE")
@@ -105,7 +105,7 @@ def test_puts_for_which_there_is_no_room_do_not_get_into_the_log(host, compare):
     assert (host.proposed, alarms) == ([], ["NOSPACE"])
 
 
-def test_who_compacts_what_is_compacted_waits_for_that_if_he_wants_it_physical(host):
+def test_a_repeated_physical_compaction_fails_after_the_running_one_completes(host):
     host.outcome = Compacted(5, 7)
     call = FakeCall()
     KvService(host).compact(call, CompactionRequest(revision=5, physical=True).encode())

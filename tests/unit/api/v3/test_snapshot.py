@@ -42,7 +42,7 @@ class Host:
         self.ended += 1
 
 
-def test_what_follows_the_request_is_not_read():
+def test_messages_after_the_request_are_ignored():
     """An error would end the call behind the back of the file, which stayed for ever."""
     host, call = Host(), FakeCall()
     SnapshotSender(host, call)

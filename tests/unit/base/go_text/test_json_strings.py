@@ -39,7 +39,7 @@ def test_a_json_string_reads_back(text: str) -> None:
     assert json.loads(json_string(text)) == text
 
 
-def test_what_html_would_misread_is_escaped() -> None:
+def test_html_characters_are_escaped() -> None:
     assert json_string("<&>") == '"\\u003c\\u0026\\u003e"'
 
 

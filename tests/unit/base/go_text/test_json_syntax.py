@@ -40,7 +40,7 @@ KEY = "looking for beginning of object key string"
         ("{}]", ""),
     ],
 )
-def test_a_fault_has_the_words_of_go(text: str | bytes, fault: str) -> None:
+def test_a_syntax_error_has_the_same_text_as_in_go(text: str | bytes, fault: str) -> None:
     assert json_fault(text.encode() if isinstance(text, str) else text) == fault
 
 
@@ -56,12 +56,12 @@ def test_a_fault_has_the_words_of_go(text: str | bytes, fault: str) -> None:
         (" 1 ", ""),
     ],
 )
-def test_a_text_of_one_value_may_have_nothing_behind_it(text: str, fault: str) -> None:
+def test_trailing_data_after_a_single_value_is_an_error(text: str, fault: str) -> None:
     assert whole_json_fault(text.encode()) == fault
 
 
 @given(st.text(alphabet='{}[]",:0129.eE+-truefalsn\\ u', max_size=24))
-def test_it_finds_a_fault_where_python_does(text: str) -> None:
+def test_validity_agrees_with_the_json_module(text: str) -> None:
     try:
         json.loads(text)
     except ValueError:

@@ -56,6 +56,6 @@ def test_a_literal_is_read(literal: str, value: bytes) -> None:
         '"\n"',
     ],
 )
-def test_what_is_no_literal_is_refused(literal: str) -> None:
+def test_an_invalid_literal_is_rejected(literal: str) -> None:
     with pytest.raises(SyntaxFault, match="invalid syntax"):
         unquote(literal)

@@ -66,7 +66,7 @@ def test_an_empty_word_names_nothing() -> None:
     ("word", "meant"),
     [("xyzzy", []), ("g", ["get", "grow"]), ("gte", ["get"]), ("PUT", ["get", "put"])],
 )
-def test_an_unknown_command_is_refused_with_what_may_be_meant(word: str, meant: list[str]) -> None:
+def test_an_unknown_command_is_rejected_with_suggestions(word: str, meant: list[str]) -> None:
     with pytest.raises(UnknownCommand) as caught:
         find(TREE, [word])
     first, *rest = str(caught.value).split("\n")

@@ -31,7 +31,7 @@ def test_an_empty_message_is_an_empty_object_and_a_missing_one_nothing() -> None
     assert message_json(PutResponse(header=ResponseHeader())) == '{"header":{}}'
 
 
-def test_a_oneof_stands_under_its_go_name() -> None:
+def test_a_oneof_uses_its_go_name() -> None:
     message = TxnResponse(
         succeeded=True, responses=[ResponseOp(response_put=PutResponse()), ResponseOp()]
     )

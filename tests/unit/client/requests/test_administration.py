@@ -49,7 +49,7 @@ def test_a_peer_url_that_cannot_work_is_not_sent(url: str) -> None:
         cluster.add([url])
 
 
-def test_a_member_says_how_it_is() -> None:
+def test_a_status_response_is_decoded() -> None:
     answer = care.StatusResponse(header=HEADER, version="3.5.1", leader=2, dbSize=5, errors=["x"])
     status = maintenance.status().decode(answer.encode())
     assert status.is_leader and (status.member_id, status.revision) == (2, 9)
@@ -58,7 +58,7 @@ def test_a_member_says_how_it_is() -> None:
     assert not nobody.is_leader
 
 
-def test_an_alarm_can_be_taken_back_as_it_was_read() -> None:
+def test_an_alarm_can_be_disarmed_as_it_was_read() -> None:
     raised = care.AlarmResponse(alarms=[care.AlarmMember(memberID=3, alarm=care.AlarmType.NOSPACE)])
     [alarm] = maintenance.alarms().decode(raised.encode())
     assert alarm == Alarm(3, "NOSPACE")
@@ -70,7 +70,7 @@ def test_an_alarm_can_be_taken_back_as_it_was_read() -> None:
 
 
 @pytest.mark.parametrize(("asked", "of"), [(0, 9), (6, 6)])
-def test_a_hash_says_up_to_where_it_reaches(asked: int, of: int) -> None:
+def test_a_hash_result_has_its_revision(asked: int, of: int) -> None:
     answer = care.HashKVResponse(header=HEADER, hash=1, compact_revision=4)
     result = maintenance.hash_keys(asked).decode(answer.encode())
     assert result == KeysHash(hash=1, revision=of, compact_revision=4)
@@ -98,7 +98,7 @@ def test_permissions_are_shown_as_they_are_granted(named, shown) -> None:
     assert permission == Permission(access="write", **shown)
 
 
-def test_an_unknown_access_is_refused() -> None:
+def test_an_unknown_access_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="read, write, readwrite"):
         users.grant_permission("role", "all", "a")  # type: ignore[arg-type]
 

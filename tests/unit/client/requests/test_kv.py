@@ -32,7 +32,7 @@ def test_a_get_reads_one_key() -> None:
     assert call.decode(wire.RangeResponse(header=HEADER).encode()) is None
 
 
-def test_a_get_from_the_past_or_from_one_member_says_so() -> None:
+def test_a_get_sends_its_revision_and_serializable_options() -> None:
     request = kv.get(VIEW, b"a", revision=7, serializable=True).request
     expected = wire.RangeRequest(key=b"n/a", revision=7, serializable=True)
     assert wire.RangeRequest.decode(request) == expected
@@ -79,11 +79,11 @@ def test_every_option_of_a_range_is_sent() -> None:
     ],
     ids=str,
 )
-def test_only_what_is_not_in_order_is_sorted(options, order) -> None:
+def test_sorting_is_requested_only_for_a_non_default_order(options, order) -> None:
     assert kv.range_message(VIEW, Get(prefix="", **options)).sort_order == order
 
 
-def test_a_page_tells_what_was_left_out() -> None:
+def test_a_page_has_the_more_flag_and_the_total_count() -> None:
     call = kv.page(VIEW, Get(prefix="", limit=1))
     page = call.decode(wire.RangeResponse(header=HEADER, kvs=[STORED], more=True, count=3).encode())
     assert ([each.key for each in page], page.more, page.count, page.revision) == (
@@ -115,7 +115,7 @@ def test_every_option_of_a_put_is_sent(wanted, expected) -> None:
 
 
 @pytest.mark.parametrize("wanted", [Put("a"), Put("a", "v", lease=5, keep_lease=True)], ids=str)
-def test_a_put_that_says_too_little_or_too_much_is_refused(wanted) -> None:
+def test_a_put_with_missing_or_conflicting_arguments_is_rejected(wanted) -> None:
     with pytest.raises(TypeError, match="lease"):
         kv.put(VIEW, wanted)
 
@@ -132,7 +132,7 @@ def test_values_go_through_the_codec() -> None:
     assert wire.PutRequest.decode(request).value == b'{"b":null}'
 
 
-def test_a_deletion_tells_what_went() -> None:
+def test_a_delete_returns_the_deleted_keys() -> None:
     call = kv.delete(VIEW, Delete(prefix="a", previous=True))
     assert call.what == "delete prefix='a'" and not call.reads
     expected = wire.DeleteRangeRequest(key=b"n/a", range_end=b"n/b", prev_kv=True)
@@ -149,7 +149,7 @@ def test_nothing_is_deleted_by_leaving_the_keys_out() -> None:
         kv.delete(VIEW, Delete(""))
 
 
-def test_an_unknown_order_is_refused_with_those_that_there_are() -> None:
+def test_an_unknown_sort_order_is_rejected_with_the_valid_choices() -> None:
     with pytest.raises(TypeError, match="create_revision"):
         kv.page(VIEW, Get(prefix="", sort="size"))  # type: ignore[arg-type]
 

@@ -90,7 +90,7 @@ def test_pages_add_up_to_the_whole(seed: int, monkeypatch: pytest.MonkeyPatch) -
     assert sum(count for _, count in whole) == sum(key.startswith("a") for key in keys)
 
 
-def test_a_folder_that_goes_meanwhile_is_left_out() -> None:
+def test_a_folder_deleted_during_a_listing_is_omitted() -> None:
     store = Store(*[f"a/{key}" for key in range(2 * PAGE_KEYS)], "b")
     original, store.read = store.read, lambda asked: answer(asked)
 
@@ -104,6 +104,6 @@ def test_a_folder_that_goes_meanwhile_is_left_out() -> None:
 
 
 @pytest.mark.parametrize(("separator", "limit"), [("", 0), (b"\xff", 0), ("/", -1)])
-def test_what_cannot_be_listed_is_refused(separator: str, limit: int) -> None:
+def test_an_invalid_separator_or_limit_is_rejected(separator: str, limit: int) -> None:
     with pytest.raises(InvalidArgument):
         Listing(View(TEXT), "", separator=separator, limit=limit)

@@ -44,7 +44,7 @@ def test_pages_of_long_values_are_short() -> None:
     assert {request.limit for request in requests[1:]} <= {3, 4}
 
 
-def test_an_older_revision_stays_the_one() -> None:
+def test_a_requested_revision_is_used_for_every_page() -> None:
     requests, _ = scanned([1] * 200, Get(prefix="", revision=7))
     assert {request.revision for request in requests} == {7}
 

@@ -61,7 +61,7 @@ def test_conditions_are_not_joined_with_and() -> None:
         assert Key("a").version == 0 and Key("b").version == 0
 
 
-def test_values_have_no_relation_that_members_do_not_know() -> None:
+def test_an_unsupported_value_comparison_is_rejected() -> None:
     with pytest.raises(TypeError, match=">="):
         assert Key("a").value >= 3
 
@@ -69,7 +69,7 @@ def test_values_have_no_relation_that_members_do_not_know() -> None:
 @pytest.mark.parametrize(
     "wrong", [Txn([Key("a") == "3"]), Txn([], ["put a 3"]), Txn([], [], [Key("a")])], ids=str
 )
-def test_what_is_no_condition_or_operation_is_refused_with_an_example(wrong) -> None:
+def test_an_invalid_condition_or_operation_is_rejected_with_an_example(wrong) -> None:
     with pytest.raises(TypeError, match=r"Key\('a'\).value|Get, Put, Delete or Txn"):
         txn.transaction(VIEW, wrong)
 

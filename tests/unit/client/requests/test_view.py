@@ -24,7 +24,7 @@ INSIDE = View(TEXT, "app/")
     ],
     ids=str,
 )
-def test_each_way_to_name_keys_stays_inside(named, plain, inside) -> None:
+def test_every_key_selector_stays_inside_the_namespace(named, plain, inside) -> None:
     assert PLAIN.keys(**named) == plain
     assert INSIDE.keys(**named) == inside
 
@@ -34,16 +34,15 @@ def test_each_way_to_name_keys_stays_inside(named, plain, inside) -> None:
     [{}, {"key": "a", "prefix": "a"}, {"prefix": "a", "end": "b"}, {"key": "a", "start": "a"}],
     ids=str,
 )
-def test_keys_are_named_in_one_way(named) -> None:
+def test_exactly_one_key_selector_is_required(named) -> None:
     with pytest.raises(TypeError, match="exactly one of"):
         PLAIN.keys(**named)
 
 
 @pytest.mark.parametrize("view", [PLAIN, INSIDE])
 @pytest.mark.parametrize("named", [{"key": ""}, {"start": "a", "end": ""}, {"end": b"\0"}], ids=str)
-def test_what_would_mean_other_keys_to_a_member_is_refused(view, named) -> None:
-    """An empty key would address the namespace itself, and a NUL range end means "no upper bound".
-    """
+def test_keys_with_a_special_meaning_to_the_server_are_rejected(view, named) -> None:
+    """An empty key would address the namespace itself, and a NUL range end is unbounded."""
     with pytest.raises(InvalidArgument):
         view.keys(**named)
 

@@ -26,7 +26,7 @@ def test_a_watch_knows_two_kinds_of_events() -> None:
         watch_message(VIEW, "a", only="create")  # type: ignore[arg-type]
 
 
-def test_events_tell_what_happened_to_a_key() -> None:
+def test_events_have_kind_key_value_and_revision() -> None:
     put, delete = events(
         VIEW, [Event(kv=NOW, prev_kv=BEFORE), Event(type=EventType.DELETE, kv=GONE)]
     )

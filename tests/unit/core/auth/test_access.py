@@ -154,7 +154,7 @@ def test_a_request_is_allowed_alone_as_anywhere_in_a_transaction(
         (Compare(key=b"x", range_end=b"\0"), True),
     ],
 )
-def test_to_compare_is_to_read(
+def test_a_comparison_requires_read_permission(
     rules: AccessRules, users: AuthStore, compare: Compare, allowed: bool
 ) -> None:
     ann = Identity("ann", users.revision)
@@ -166,19 +166,21 @@ def test_to_compare_is_to_read(
 @pytest.mark.parametrize(
     ("lease_id", "allowed"), [(1, True), (2, True), (3, False), (4, True), (GONE, True)]
 )
-def test_a_lease_ends_by_the_hand_of_those_who_may_write_its_keys(
+def test_revoking_a_lease_requires_write_permission_for_its_keys(
     rules: AccessRules, users: AuthStore, lease_id: int, allowed: bool
 ) -> None:
     assert is_allowed(rules.check_lease, Identity("ann", users.revision), lease_id) == allowed
 
 
-def test_who_has_no_role_may_nothing(rules: AccessRules, users: AuthStore) -> None:
+def test_a_user_without_roles_is_denied_every_key_operation(
+    rules: AccessRules, users: AuthStore
+) -> None:
     eve = Identity("eve", users.revision)
     for operation, _ in CASES[:-1]:
         assert not is_allowed(check_alone, rules, eve, operation)
 
 
-def test_nobody_may_only_what_touches_no_key(rules: AccessRules) -> None:
+def test_an_anonymous_request_is_allowed_only_if_it_touches_no_key(rules: AccessRules) -> None:
     """Members of etcd apply it: what a client may ask for is decided before the log."""
     rules.check_txn(NOBODY, TxnRequest())
     rules.check_lease(NOBODY, 1)
@@ -194,7 +196,7 @@ def test_nobody_may_only_what_touches_no_key(rules: AccessRules) -> None:
             check()
 
 
-def test_what_was_found_out_before_a_change_counts_for_root_on_leases_and_users_only(
+def test_an_old_auth_revision_is_accepted_only_for_root_on_leases_and_users(
     rules: AccessRules, users: AuthStore
 ) -> None:
     root, ann = Identity("root", users.revision), Identity("ann", users.revision)

@@ -42,12 +42,12 @@ def test_a_range_is_covered_when_all_its_keys_are_in_some_range(ranges, asked) -
         ((b"z", b"a"), False),
     ],
 )
-def test_one_key_is_not_all_that_follow_it(asked, covered) -> None:
+def test_a_single_key_grant_does_not_cover_the_following_keys(asked, covered) -> None:
     given = KeyRanges([range_of(b"a", b""), range_of(b"m", b"\0")])
     assert given.covers(*asked) == covered
 
 
-def test_where_ranges_lie_between_end_and_key_the_shape_of_etcds_tree_decides() -> None:
+def test_permission_for_an_inverted_range_depends_on_the_tree_shape_as_in_etcd() -> None:
     """As observed at members of etcd, which allow or refuse whole transactions by it."""
     between, holds = (b"m", b"n"), (b"x", None)
     assert GrantedTree([holds]).allows(b"y", b"b")

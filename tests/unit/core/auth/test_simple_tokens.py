@@ -6,7 +6,7 @@ from petcd.core.auth import simple_tokens
 from petcd.core.auth.simple_tokens import SimpleTokens
 
 
-def test_a_token_ends_a_while_after_its_last_use() -> None:
+def test_a_token_expires_a_while_after_its_last_use() -> None:
     tokens = SimpleTokens(ttl_s=300.0)
     token = tokens.assign("ann", "abc", 7, 0.0)
     assert token == "abc.7"
@@ -15,7 +15,7 @@ def test_a_token_ends_a_while_after_its_last_use() -> None:
     assert tokens.user_of(token, 898.0) is None
 
 
-def test_the_tokens_of_one_user_end_together_and_later_ones_count() -> None:
+def test_the_tokens_of_a_user_are_invalidated_together_and_later_tokens_are_valid() -> None:
     tokens = SimpleTokens()
     old = [tokens.assign("ann", "abc", index, 0.0) for index in (1, 2)]
     others = tokens.assign("bob", "def", 3, 0.0)
@@ -42,7 +42,7 @@ def test_a_token_is_also_valid_with_etcds_index_until_it_is_dropped() -> None:
     assert tokens.user_of("abc.9", 0.0) is None
 
 
-def test_old_tokens_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_oldest_tokens_are_evicted_at_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(simple_tokens, "TOKENS_MAX", 3)
     tokens = SimpleTokens(ttl_s=10.0)
     made = [tokens.assign("ann", letters, index, 0.0) for index, letters in enumerate("abcd")]

@@ -36,7 +36,7 @@ def grant(store: AuthStore, kind: PermissionType, key: bytes, end: bytes = b"") 
     store.grant_permission(AuthRoleGrantPermissionRequest(name="readers", perm=permission))
 
 
-def test_everything_is_there_after_a_restart(store: AuthStore) -> None:
+def test_users_and_roles_survive_a_restart(store: AuthStore) -> None:
     grant(store, PermissionType.READ, b"a")
     store.enable()
     again = AuthStore(store._backend, str.encode)
@@ -45,7 +45,9 @@ def test_everything_is_there_after_a_restart(store: AuthStore) -> None:
     assert again.permissions("ann", again.revision).may_read(b"a")
 
 
-def test_rights_follow_a_change_at_once_and_older_checks_are_refused(store: AuthStore) -> None:
+def test_a_permission_change_applies_immediately_and_rejects_older_revisions(
+    store: AuthStore,
+) -> None:
     store.enable()
     before = store.revision
     assert not store.permissions("ann", before).may_read(b"a")
@@ -58,7 +60,7 @@ def test_rights_follow_a_change_at_once_and_older_checks_are_refused(store: Auth
     assert not store.permissions("ann", store.revision).may_read(b"a")
 
 
-def test_nobody_has_no_rights(store: AuthStore) -> None:
+def test_anonymous_and_unknown_users_have_no_permissions(store: AuthStore) -> None:
     store.enable()
     with pytest.raises(e.UserNameEmpty):
         store.permissions("", store.revision)
@@ -84,13 +86,13 @@ def test_a_name_that_starts_with_0xff_is_treated_as_the_other_members_treat_it(
     assert store.permissions("\udcff", store.revision).may_read(b"a")
 
 
-def test_names_that_no_user_has_leave_nothing_behind(store: AuthStore) -> None:
+def test_unknown_user_names_are_not_cached(store: AuthStore) -> None:
     """Certificates may have any number of them."""
     assert store.is_root("root") and not store.is_root("eve")
     assert list(store._permissions) == ["root"]
 
 
-def test_while_it_is_on_somebody_can_manage_users(store: AuthStore) -> None:
+def test_root_cannot_be_removed_while_auth_is_enabled(store: AuthStore) -> None:
     store.enable()
     for change in (
         lambda: store.delete_user("root"),
@@ -126,7 +128,7 @@ def test_the_first_permission_on_a_key_is_the_one_that_a_grant_changes(store: Au
 
 
 @pytest.mark.parametrize("end", [b"a", b"A"])
-def test_a_permission_on_nothing_is_refused(store: AuthStore, end: bytes) -> None:
+def test_a_permission_on_an_empty_range_is_rejected(store: AuthStore, end: bytes) -> None:
     with pytest.raises(e.InvalidManagement):
         grant(store, PermissionType.READ, b"a", end)
 

@@ -65,7 +65,7 @@ def test_two_compactions_leave_what_the_second_alone_leaves(lives, new_store, fi
         assert lives.rows() == alone.rows()
 
 
-def test_tombstone_kept_at_the_compacted_revision_goes_with_the_next(lives):
+def test_tombstone_kept_at_the_compacted_revision_is_removed_by_the_next_compaction(lives):
     lives.compact_fully(7)
     assert -7 in revisions(lives)
     lives.compact_fully(8)
@@ -113,7 +113,7 @@ def tiny_slices(monkeypatch):
 
 @pytest.mark.parametrize("steps", range(12))
 @pytest.mark.usefixtures("tiny_slices")
-def test_interrupted_compaction_goes_on_after_a_restart(lives, steps):
+def test_interrupted_compaction_resumes_after_a_restart(lives, steps):
     for i in range(20):
         lives.put_plain(b"many %d" % (i % 3), b"")
     before = [lives.get(key) for key in (b"k", b"other", b"many 1")]
@@ -193,7 +193,7 @@ def test_writes_between_slices_are_untouched(lives):
     assert [kv.value for kv in lives.pairs(b"k", revision=12)] == [b"2"]
 
 
-def test_one_key_with_a_long_history_goes_in_slices(store):
+def test_one_key_with_a_long_history_is_compacted_in_slices(store):
     for _ in range(5000):
         store.put_plain(b"k", b"")
     store.compact(store.revision)

@@ -33,7 +33,7 @@ def test_each_key_of_a_lease_counts_as_a_delete(store):
     assert store.counts.deletes == 2
 
 
-def test_the_counts_go_on_when_a_snapshot_takes_the_place_of_all_keys(store):
+def test_the_counts_continue_after_a_snapshot_install(store):
     store.put_plain(b"a", b"")
     steps = store.read_steps(store.backend)
     try:

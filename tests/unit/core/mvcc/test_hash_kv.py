@@ -31,7 +31,7 @@ def write_first_part(store):
 
 
 @pytest.mark.parametrize("rows", [2, 500])
-def test_numbers_are_those_of_etcd_3_5_1(store, rows, monkeypatch):
+def test_hashes_equal_those_of_etcd_3_5_1(store, rows, monkeypatch):
     monkeypatch.setattr(hashing, "STEP_KEYS", rows)
     assert number(store) == (1084519789, -1, 1)
     write_first_part(store)
@@ -127,7 +127,7 @@ def test_hash_is_the_same_while_a_compaction_runs(new_store):
     assert number(running) == number(done)
 
 
-def test_hash_keeps_its_revision_while_writes_and_compactions_go_on(new_store, monkeypatch):
+def test_hash_keeps_its_revision_while_writes_and_compactions_continue(new_store, monkeypatch):
     monkeypatch.setattr(hashing, "STEP_KEYS", 10)
     store = new_store()
     for i in range(300):

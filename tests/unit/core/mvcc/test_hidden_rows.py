@@ -76,7 +76,7 @@ class Pair:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_hidden_pairs_are_in_no_answer_and_in_every_hash(new_store, seed):
+def test_hidden_pairs_are_in_no_response_and_in_every_hash(new_store, seed):
     pair = Pair(new_store, random.Random(seed))
     for step in range(1, 80):
         pair.write()

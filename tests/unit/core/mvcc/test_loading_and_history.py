@@ -72,7 +72,7 @@ REVISIONS = st.one_of(st.integers(1, 400), st.integers(1, 1 << 61))
     version=st.sampled_from([1, 1, 2, 127, 128]),
     lease=st.sampled_from([0, 0, 7, -1]),
 )
-def test_short_way_to_the_key_is_taken_only_for_created_pairs_without_lease(
+def test_the_fast_path_is_taken_only_for_created_pairs_without_lease(
     key, value, create, later, version, lease
 ):
     mod = create + later
@@ -85,7 +85,7 @@ def test_short_way_to_the_key_is_taken_only_for_created_pairs_without_lease(
         assert found == key
 
 
-def test_long_key_that_looks_like_a_created_pair_inside_takes_the_long_way():
+def test_long_key_that_looks_like_a_created_pair_inside_takes_the_general_path():
     inside = b"\x05\x18\x05\x20\x01\x2a"
     start = (300 & 127 | 128) + 3 - 3  # where the short way looks, counted within the key
     value = b"v" * 50
@@ -107,7 +107,7 @@ def finished(steps):
 
 
 @pytest.mark.parametrize("keys", [1, 2, 2000])
-def test_a_store_becomes_what_it_read_from_another_backend(written, keys, monkeypatch):
+def test_a_store_adopts_the_state_that_it_read_from_another_backend(written, keys, monkeypatch):
     """As `load` would, in small steps; until then it serves what it has."""
     monkeypatch.setattr(index, "STEP_ITEMS", keys)
     other = type(written)()
@@ -129,7 +129,7 @@ def test_a_store_becomes_what_it_read_from_another_backend(written, keys, monkey
     assert other.backend.get(b"key", (8).to_bytes(8, "big") + b"_" + bytes(8)) is not None
 
 
-def test_who_reads_in_slices_is_told_when_the_store_becomes_another(written, monkeypatch):
+def test_an_incremental_read_fails_when_the_store_is_replaced(written, monkeypatch):
     monkeypatch.setattr(hashing, "STEP_KEYS", 1)
     for number in range(300):
         written.put_plain(b"k%03d" % number, b"v")
@@ -150,7 +150,7 @@ def test_loading_reports_its_progress(written, monkeypatch):
     assert list(dict.fromkeys(written.load())) == [3, 6, 7]
 
 
-def test_lease_that_the_book_does_not_know_is_kept_in_the_pair_only(written):
+def test_lease_that_the_lessor_does_not_know_is_kept_in_the_pair_only(written):
     written.leases.granted.discard(8)
     for _ in written.load():
         pass
@@ -172,7 +172,7 @@ def test_tombstone_whose_past_is_compacted_is_loaded(store):
 
 
 @pytest.mark.parametrize("rows", [1, 2, 500])
-def test_history_repeats_what_was_told(written, rows, monkeypatch):
+def test_history_equals_the_changes_that_were_published(written, rows, monkeypatch):
     monkeypatch.setattr(history, "CHUNK_ROWS", rows)
     told = [fields(c) for c in written.take_changes()]
     assert [fields(c) for c in written.history(0, 8)] == told
@@ -186,7 +186,7 @@ def test_history_without_previous_revisions(written):
     assert [c.prev_revision for c in written.history(0, 8, with_prev=False)] == [None] * 7
 
 
-def test_history_may_pause_while_writes_go_on(written, monkeypatch):
+def test_history_may_pause_while_writes_continue(written, monkeypatch):
     monkeypatch.setattr(history, "CHUNK_ROWS", 2)
     changes = written.history(2, 9)
     first = next(changes)
@@ -195,7 +195,7 @@ def test_history_may_pause_while_writes_go_on(written, monkeypatch):
     assert [first.revision, *(c.revision for c in changes)] == [2, 3, 4, 5, 6, 7, 7]
 
 
-def test_delete_is_told_with_key_and_mod_revision_only(written):
+def test_a_delete_event_has_only_the_key_and_the_mod_revision(written):
     [change] = written.history(5, 6)
     assert change.kind == DELETE
     assert KeyValue.decode(change.kv) == KeyValue(key=b"b", mod_revision=5)

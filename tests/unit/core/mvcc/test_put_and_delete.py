@@ -27,7 +27,7 @@ def test_version_counts_puts_and_starts_again_after_a_delete(store):
     )
 
 
-def test_rows_lie_under_revisions_as_in_etcd(store):
+def test_rows_are_keyed_by_revisions_as_in_etcd(store):
     store.put_plain(b"k", b"v")
     store.delete_range(DeleteRangeRequest(key=b"k"))
     assert store.rows() == [
@@ -63,7 +63,7 @@ def test_ignore_value_keeps_the_value_and_ignore_lease_the_lease(store):
 
 
 @pytest.mark.parametrize("option", ["ignore_value", "ignore_lease"])
-def test_ignoring_on_a_missing_key_is_refused_and_changes_nothing(store, option):
+def test_ignore_options_on_a_missing_key_are_rejected_and_change_nothing(store, option):
     with pytest.raises(KeyNotFound):
         store.put(b"k", b"", **{option: True})
     assert store.revision == 1
@@ -71,7 +71,7 @@ def test_ignoring_on_a_missing_key_is_refused_and_changes_nothing(store, option)
     assert store.take_changes() == []
 
 
-def test_missing_lease_is_refused_before_a_missing_key(store):
+def test_missing_lease_is_reported_before_a_missing_key(store):
     with pytest.raises(LeaseNotFound) as caught:
         store.put(b"k", b"", lease=9, ignore_value=True)
     assert caught.value.lease_id == 9
@@ -92,7 +92,7 @@ def test_delete_takes_the_key_off_its_lease(store):
     assert store.leases.keys == {7: set(), 8: set()}
 
 
-def test_lease_that_is_gone_is_not_told_about_its_keys(store):
+def test_keys_are_not_detached_from_a_lease_that_no_longer_exists(store):
     store.put(b"k", b"", lease=7)
     store.leases.granted.remove(7)
     store.put_plain(b"k", b"")
@@ -117,7 +117,7 @@ def test_delete_of_a_range_is_one_revision_with_subs_in_key_order(store):
     assert told == [(6, 0, DELETE, b"a"), (6, 1, DELETE, b"b"), (6, 2, DELETE, b"c")]
 
 
-def test_delete_of_many_keys_at_once_keeps_the_order_lists_right(store):
+def test_a_large_range_delete_keeps_the_key_order_consistent(store):
     keys = [b"%04d" % i for i in range(1000)]
     for key in reversed(keys):
         store.put_plain(key, b"")

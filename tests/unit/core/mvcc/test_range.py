@@ -35,13 +35,13 @@ def keys(store, key=b"a", range_end=b"\0", **options):
         (b"d", b"d", b""),
     ],
 )
-def test_range_end_means_what_etcd_says(letters, key, range_end, found):
+def test_range_end_has_the_same_meaning_as_in_etcd(letters, key, range_end, found):
     assert keys(letters, key, range_end) == found
     assert keys(letters, key, range_end, revision=6) == found
     assert keys(letters, key, range_end, sort_target=Target.VALUE) == found
 
 
-def test_current_revision_is_in_the_answer_whatever_was_asked_for(letters):
+def test_a_historical_read_reports_the_current_revision(letters):
     assert letters.range(RangeRequest(key=b"a", revision=3)).revision == 8
 
 
@@ -60,7 +60,7 @@ def test_deleted_keys_are_seen_at_the_revisions_before(letters):
     assert keys(letters, b"b", b"", revision=9) == b""
 
 
-def test_future_and_compacted_revisions_are_refused_with_their_numbers(letters):
+def test_future_and_compacted_revisions_are_rejected_with_their_numbers(letters):
     with pytest.raises(FutureRevision) as future:
         keys(letters, revision=9)
     assert (future.value.requested, future.value.current) == (9, 8)
@@ -72,7 +72,7 @@ def test_future_and_compacted_revisions_are_refused_with_their_numbers(letters):
 
 
 @pytest.mark.parametrize("revision", [0, 7])
-def test_count_ignores_the_limit_and_more_tells_of_the_cut(letters, revision):
+def test_count_ignores_the_limit_and_more_reports_truncation(letters, revision):
     for limit, found, more in ((0, 5, False), (2, 2, True), (5, 5, False), (-1, 5, False)):
         result = letters.range(
             RangeRequest(key=b"a", range_end=b"z", limit=limit, revision=revision)
@@ -154,7 +154,7 @@ def test_bounds_are_inclusive_and_do_not_change_the_count(letters, bounds, found
     assert keys(letters, b"a", b"", min_mod_revision=7) == b"a"
 
 
-def test_framed_answer_is_the_inside_of_a_response(letters):
+def test_framed_key_values_form_a_valid_range_response(letters):
     request = RangeRequest(key=b"a", range_end=b"z")
     with pytest.raises(StopIteration) as done:
         next(letters.range_steps(request, framed=True))

@@ -19,7 +19,7 @@ def filled(store, monkeypatch):
 
 
 @pytest.mark.parametrize("keys_only", [False, True])
-def test_all_pieces_are_of_one_revision(filled, keys_only):
+def test_all_chunks_come_from_one_revision(filled, keys_only):
     request = RangeRequest(key=b"\0", range_end=b"\0", keys_only=keys_only)
     revision = filled.revision
     wanted = [KeyValue.decode(kv) for kv in filled.range(request).kvs]
@@ -38,7 +38,7 @@ def test_all_pieces_are_of_one_revision(filled, keys_only):
     assert found == wanted
 
 
-def test_a_compaction_ends_a_reader_that_takes_its_time(filled):
+def test_a_compaction_fails_a_slow_reader(filled):
     revision = filled.revision
     behind = filled.range_chunk(ALL, revision, b"", 100).last_key
     filled.put_plain(b"k00", b"changed")
@@ -49,7 +49,7 @@ def test_a_compaction_ends_a_reader_that_takes_its_time(filled):
         filled.range_chunk(ALL, revision, behind, 100)
 
 
-def test_a_long_value_ends_a_piece(filled, monkeypatch):
+def test_a_long_value_ends_a_chunk(filled, monkeypatch):
     monkeypatch.setattr(range_chunk, "STEP_BYTES", 10)
     assert filled.range_chunk(ALL, filled.revision, b"", 100).count == 1
     assert filled.range_chunk(ALL, filled.revision, b"", 1).last_key == b"k00"

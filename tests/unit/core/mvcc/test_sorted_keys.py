@@ -48,7 +48,7 @@ def look(chance, keys, model):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_it_answers_as_a_sorted_list_does(seed, monkeypatch):
+def test_the_key_set_behaves_like_a_sorted_list(seed, monkeypatch):
     monkeypatch.setattr(sorted_keys, "RUN_KEYS", 16)
     monkeypatch.setattr(sorted_keys, "GROUP_RUNS", 3)
     monkeypatch.setattr(sorted_keys, "FEW_KEYS", 2)
@@ -64,7 +64,7 @@ def test_it_answers_as_a_sorted_list_does(seed, monkeypatch):
     assert keys.by_rank(0, 1) == keys.first(b"", b"", 1) == []
 
 
-def test_runs_that_grow_alike_are_not_all_cut_at_once():
+def test_equally_growing_runs_do_not_all_split_at_the_same_time():
     keys = SortedKeys(b"%06d" % number for number in range(100 * sorted_keys.RUN_KEYS))
     for turn in range(sorted_keys.RUN_KEYS):
         before = len(keys._runs)
@@ -74,7 +74,7 @@ def test_runs_that_grow_alike_are_not_all_cut_at_once():
     assert len(keys._runs) > 120
 
 
-def test_what_is_left_of_many_runs_becomes_one():
+def test_nearly_empty_runs_are_merged():
     everything = [b"%06d" % number for number in range(20 * sorted_keys.RUN_KEYS)]
     keys = SortedKeys(everything)
     keys.remove_all([key for key in everything if not key.endswith(b"000")])

@@ -432,7 +432,7 @@ def play(history: History, steps: int) -> None:
 
 @pytest.mark.parametrize("seed", range(SEEDS))
 @pytest.mark.usefixtures("small_slices")
-def test_long_histories_answer_like_the_model(
+def test_long_histories_match_the_model(
     seed: int, new_store: Any, new_model: Any, failure: Any
 ) -> None:
     store = new_store(hash_compactions=False)
@@ -447,7 +447,7 @@ def test_long_histories_answer_like_the_model(
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )
 @pytest.mark.usefixtures("small_slices")
-def test_short_histories_answer_like_the_model(
+def test_short_histories_match_the_model(
     rng: random.Random, new_store: Any, new_model: Any, failure: Any
 ) -> None:
     play(History(rng, new_store(hash_compactions=False), new_model(), failure), 25)

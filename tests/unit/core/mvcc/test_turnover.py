@@ -21,7 +21,7 @@ def test_keys_that_came_and_went_again_are_neither_new_nor_gone():
     assert known.since(0, b"", b"") is None
 
 
-def test_a_revision_of_which_records_were_dropped_is_not_reached_behind(monkeypatch):
+def test_revisions_before_dropped_records_are_unavailable(monkeypatch):
     monkeypatch.setattr(turnover, "RECORDS_MAX", 2)
     known = Turnover(1)
     for key in (b"a", b"b", b"c"):
@@ -30,7 +30,7 @@ def test_a_revision_of_which_records_were_dropped_is_not_reached_behind(monkeypa
     assert known.since(2, b"", b"") == (set(), set())
 
 
-def test_a_compaction_lets_go_of_keys_and_keeps_what_is_behind_it(store):
+def test_a_compaction_drops_older_records_and_keeps_later_ones(store):
     for key in (b"a", b"b", b"c"):
         store.put_plain(key, b"")
     store.compact(3)

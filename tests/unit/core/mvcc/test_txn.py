@@ -200,7 +200,7 @@ def test_key_put_earlier_in_the_transaction_does_not_count_for_ignore_value(stor
         run(store, inner(put(b"k")), inner(put(b"k", ignore_value=True)))
 
 
-def test_ignore_value_on_a_key_that_the_transaction_deletes_first_is_refused(pair):
+def test_ignore_value_on_a_key_that_the_transaction_deletes_first_is_rejected(pair):
     with pytest.raises(KeyNotFound):
         run(pair, delete(b"a", b"\0"), put(b"k", ignore_value=True))
     assert KeyValue.decode(pair.get(b"k")).value == b"m"
@@ -219,7 +219,7 @@ def test_future_revision_is_measured_against_the_state_before(pair):
     assert answer.responses[1].response_range.kvs[0].value == b"m"
 
 
-def test_put_and_delete_answer_with_previous_pairs_as_of_that_point(pair):
+def test_put_and_delete_return_previous_pairs_as_of_that_point(pair):
     before = KeyValue.decode(pair.get(b"k"))
     answer = run(pair, put(b"k", b"n", prev_kv=True), delete(b"k", prev_kv=True))
     assert answer.responses[0].response_put.prev_kv == before
@@ -237,7 +237,7 @@ def test_key_put_and_deleted_in_one_revision_leaves_nothing(store):
     assert again.hash_kv(0)[0].hash == store.hash_kv(0)[0].hash
 
 
-def test_key_deleted_and_put_in_one_revision_begins_a_new_life(pair):
+def test_key_deleted_and_put_in_one_revision_begins_a_new_generation(pair):
     run(pair, delete(b"a", b"\0"), put(b"k", b"new"))
     kv = KeyValue.decode(pair.get(b"k"))
     assert (kv.create_revision, kv.version) == (4, 1)

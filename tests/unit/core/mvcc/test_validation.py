@@ -65,7 +65,7 @@ def check(*success, **options):
         ),
     ],
 )
-def test_bad_puts_are_refused_alone_and_in_a_transaction(request_, error):
+def test_bad_puts_are_rejected_alone_and_in_a_transaction(request_, error):
     with pytest.raises(error):
         check_put(request_)
     with pytest.raises(error):
@@ -91,7 +91,7 @@ def test_ranges_and_deletes_need_a_key():
 
 
 @pytest.mark.parametrize(("order", "target"), [(3, 0), (0, 5), (-1, 0), (0, -1)])
-def test_unknown_sort_options_are_refused(order, target):
+def test_unknown_sort_options_are_rejected(order, target):
     with pytest.raises(InvalidSortOption):
         check_range(RangeRequest(key=b"k", sort_order=order, sort_target=target))
 
@@ -115,7 +115,7 @@ def test_each_list_may_be_as_long_as_the_limit():
     assert (caught.value.operations, caught.value.operations_max) == (6, 5)
 
 
-def test_inner_transaction_gets_what_the_longest_list_around_it_leaves():
+def test_a_nested_transaction_gets_the_remaining_operation_budget():
     check(inner([get(), get()]), operations_max=3)
     with pytest.raises(TooManyOperations):
         check(inner([get(), get()]), get(), operations_max=3)
@@ -147,7 +147,7 @@ def test_length_is_checked_before_keys_and_keys_before_duplicates():
         [inner([inner([put(b"k")])]), put(b"k")],
     ],
 )
-def test_duplicate_keys_are_refused_in_either_branch(ops):
+def test_duplicate_keys_are_rejected_in_either_branch(ops):
     for txn in (TxnRequest(success=ops), TxnRequest(failure=ops)):
         with pytest.raises(DuplicateKey) as caught:
             check_txn(txn)
@@ -168,7 +168,7 @@ def test_duplicate_keys_are_refused_in_either_branch(ops):
         [inner([put(b"k")]), inner([delete(b"k")])],
     ],
 )
-def test_what_excludes_or_misses_each_other_passes(ops):
+def test_disjoint_or_mutually_exclusive_operations_are_not_duplicates(ops):
     check_txn(TxnRequest(success=ops, failure=ops))
 
 

@@ -9,7 +9,7 @@ from petcd.core.mvcc.value_order import sort_by_value
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_slices_are_sorted_like_all_at_once(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incremental_sorting_equals_a_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(value_order, "STEP_ROWS", rng.choice([1, 2, 3, 100]))
     monkeypatch.setattr(value_order, "STEP_BYTES", rng.choice([1, 7, 1000]))

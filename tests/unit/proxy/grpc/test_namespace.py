@@ -48,7 +48,9 @@ def on_response(path, response):
         (b"", b"b", b"", b"ns/b"),
     ],
 )
-def test_ranges_stay_inside_and_members_refuse_an_empty_key(key, end, inner_key, inner_end):
+def test_ranges_stay_in_the_namespace_and_an_empty_key_stays_invalid(
+    key, end, inner_key, inner_end
+):
     for path, kind in ((b"Range", RangeRequest), (b"DeleteRange", DeleteRangeRequest)):
         request = sent(KV + path, kind(key=key, range_end=end))
         assert (request.key, request.range_end) == (inner_key, inner_end)
@@ -116,7 +118,7 @@ def test_watches_see_the_namespace_and_nothing_else():
     assert (first.kv.key, first.prev_kv.key, second.kv.key) == (b"a", b"a", b"b")
 
 
-def test_of_a_lease_only_keys_of_the_namespace_are_told():
+def test_a_lease_lists_only_the_keys_of_the_namespace():
     response = LeaseTimeToLiveResponse(ID=1, keys=[b"ns/a", b"other", b"n"])
     assert on_response(b"/etcdserverpb.Lease/LeaseTimeToLive", response).keys == [b"a"]
 

@@ -28,7 +28,7 @@ def keep(cache, cache_key=A, revision=5, key=b"a", range_end=b"", written=None):
     cache.add(cache_key, response, cache.written if written is None else written)
 
 
-def test_an_response_is_given_again_for_a_while_and_to_the_same_asker(cache):
+def test_a_response_is_cached_for_a_limited_time_and_per_caller(cache):
     keep(cache)
     assert cache.get(A, "client") == b"answer"
     assert cache.get(CacheKey(b"token", b"a"), "client") is None
@@ -68,7 +68,7 @@ def test_a_client_gets_nothing_older_than_what_it_has_seen(cache):
         ((b"b", b"d"), (b"a", b"\0"), True),
     ],
 )
-def test_a_write_takes_away_what_it_may_have_changed(cache, place, write, has_gone):
+def test_a_write_invalidates_overlapping_responses(cache, place, write, has_gone):
     keep(cache, key=place[0], range_end=place[1])
     cache.wrote(*write)
     assert overlap(place, write) is overlap(write, place) is has_gone
@@ -76,7 +76,7 @@ def test_a_write_takes_away_what_it_may_have_changed(cache, place, write, has_go
     assert len(cache) == (not has_gone)
 
 
-def test_an_response_that_met_a_write_on_its_way_is_not_kept(cache):
+def test_a_response_that_raced_with_a_write_is_not_cached(cache):
     asked = cache.written
     cache.wrote(b"b")
     keep(cache, written=asked)
@@ -94,7 +94,7 @@ def test_an_response_that_met_a_write_on_its_way_is_not_kept(cache):
     assert len(cache) == 0
 
 
-def test_the_responses_that_were_used_last_stay(cache):
+def test_the_most_recently_used_responses_are_retained(cache):
     for number in range(ENTRIES_MAX):
         keep(cache, CacheKey(b"", b"%d" % number), key=b"%d" % number)
     cache.get(CacheKey(b"", b"0"), "client")

@@ -230,7 +230,7 @@ def test_a_watch_made_while_its_client_catches_up_gets_events_once():
         watched.check(link.happened)
 
 
-def test_ids_and_refusals_are_a_members():
+def test_watch_ids_and_rejections_match_those_of_a_member():
     link = Link()
     taker = Taker(link)
     taker.create(key=b"a")
@@ -250,7 +250,7 @@ def test_ids_and_refusals_are_a_members():
     assert reasons == [REASON_DUPLICATE_ID, "mvcc: watcher range is empty"]
 
 
-def test_watches_from_a_compacted_revision_end_with_what_is_left():
+def test_a_compacted_watch_is_canceled_with_the_compact_revision():
     link = Link()
     taker = Taker(link)
     for _ in range(3):
@@ -266,7 +266,7 @@ def test_watches_from_a_compacted_revision_end_with_what_is_left():
     assert [response.canceled for response in taker.responses] == [False, True, True]
 
 
-def test_progress_is_told_when_all_events_have_come():
+def test_progress_is_sent_after_all_earlier_events():
     link = Link()
     taker, other = Taker(link), Taker(link)
     for each in (taker, other):
@@ -281,7 +281,7 @@ def test_progress_is_told_when_all_events_have_come():
     assert len(other.responses) == 2
 
 
-def test_a_long_response_comes_in_pieces_where_that_was_asked_for():
+def test_a_large_response_is_fragmented_on_request():
     link = Link()
     whole, pieces = Taker(link), Taker(link, fragment_bytes_max=40)
     whole.create(key=b"a", range_end=b"\0")
@@ -297,7 +297,7 @@ def test_a_long_response_comes_in_pieces_where_that_was_asked_for():
     ]
 
 
-def test_a_watch_from_a_later_revision_silences_nobody():
+def test_a_watch_on_a_future_revision_does_not_block_progress_of_other_clients():
     link = Link()
     taker, waiting, left = Taker(link), Taker(link), Taker(link)
     taker.create(key=b"a")
@@ -350,7 +350,7 @@ def test_a_watch_that_is_cancelled_before_it_is_created_ends():
     assert len(link.shared) == 1
 
 
-def test_a_joined_watch_goes_on_from_where_its_clients_are():
+def test_a_shared_watch_resumes_from_the_revision_of_its_clients():
     link = Link()
     first, second = Taker(link), Taker(link)
     first.create(key=b"a")

@@ -24,7 +24,7 @@ def stamps(path, **wanted: object) -> list[int]:
         request.before = page.next
 
 
-def test_all_lines_come_once_however_the_pages_fall(tmp_path, monkeypatch) -> None:
+def test_every_line_is_returned_once_for_any_page_size(tmp_path, monkeypatch) -> None:
     path = tmp_path / "log"
     path.write_text("".join(line(number, user="x" * number) for number in range(40)) + '{"ts"')
     for scan_bytes in (90, 100, 101, 1 << 20):

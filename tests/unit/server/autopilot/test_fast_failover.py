@@ -213,7 +213,7 @@ def test_a_message_that_arrives_after_the_hint_delays_the_failover_until_the_nex
     write(trio, followers[0], FAST_S)
 
 
-def test_a_refused_port_of_a_follower_changes_nothing(trio):
+def test_connection_refused_from_a_follower_causes_no_failover(trio):
     leader, (one, other) = trio.leader(), trio.followers()
     trio.stop(other)
     hint(trio, [leader, one], other)

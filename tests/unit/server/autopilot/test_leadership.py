@@ -266,7 +266,7 @@ def test_a_preferred_member_that_crashes_again_gets_a_hold_down():
     assert cluster.seconds_until_leading("a", HOLD_DOWN_S + 4) > HOLD_DOWN_S - 1
 
 
-def test_failed_transfers_are_not_repeated_at_once():
+def test_failed_transfers_are_not_repeated_immediately():
     cluster = Piloted(2, 1, 1)
     cluster.net.dropped_kinds = {MessageType.TIMEOUT_NOW}
     cluster.crash_leader()

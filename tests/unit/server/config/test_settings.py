@@ -33,7 +33,7 @@ def test_defaults_are_those_of_etcd():
     assert config.request_timeout_s == 7.0
 
 
-def test_one_dash_is_as_good_as_two_and_equals_as_good_as_a_blank():
+def test_flags_accept_one_or_two_dashes_and_an_equals_sign_or_a_space():
     config = load("-name", "a", "--data-dir=/d", "-snapshot-count=7", "--pre-vote=false")
     assert (config.name, config.data_dir, config.snapshot_count) == ("a", "/d", 7)
     assert config.pre_vote is False
@@ -50,7 +50,7 @@ def test_a_variable_sets_what_no_flag_sets():
     assert load("--data-dir", "d", ETCD_NAME="env").name == "env"
 
 
-def test_a_flag_and_its_variable_together_are_refused():
+def test_a_flag_and_its_variable_together_are_rejected():
     text = refused("--name", "a", ETCD_NAME="b")
     assert text.startswith("conflicting environment variable is shadowed") and "ETCD_NAME" in text
 
@@ -140,7 +140,7 @@ def test_flags_of_old_scripts_are_accepted_with_a_note():
         ),
     ],
 )
-def test_mistakes_are_told_as_etcd_tells_them(arguments, text, code):
+def test_invalid_flags_give_the_errors_and_exit_codes_of_etcd(arguments, text, code):
     with pytest.raises(ConfigError) as caught:
         load(*arguments)
     assert str(caught.value) == text
@@ -173,7 +173,7 @@ def test_http_has_a_port_of_its_own_or_none(flags, text):
     ],
 )
 @pytest.mark.parametrize("url", ["https://127.0.0.1:1", "unixs://localhost:1"])
-def test_nobody_who_asks_for_tls_is_served_without(name, url, text):
+def test_an_https_url_without_certificates_is_rejected(name, url, text):
     asked = (f"--{name}=http://127.0.0.1:2,{url}", "--advertise-client-urls=http://a:1")
     assert text in refused(*asked) and url in refused(*asked)
 
@@ -198,7 +198,7 @@ def test_each_role_has_its_own_certificates():
     assert "mutually exclusive" in refused(*both)
 
 
-def test_a_plain_url_beside_certificates_is_pointed_out():
+def test_a_plaintext_url_with_certificates_causes_a_warning():
     urls = "--listen-client-urls=http://127.0.0.1:1,https://127.0.0.1:2"
     pair = ("--cert-file=c.pem", "--key-file=k.pem", "--advertise-client-urls=https://a:2")
     config = load(urls, *pair)
@@ -222,7 +222,7 @@ def test_a_setting_without_effect_is_noted():
     assert "has no effect" in load("--memory-mlock").notes[0]
 
 
-def test_a_configuration_file_counts_alone(tmp_path):
+def test_a_configuration_file_overrides_flags_and_variables(tmp_path):
     path = tmp_path / "etcd.yml"
     path.write_text(
         "name: filed\n"
@@ -303,7 +303,7 @@ def test_a_configuration_file_need_not_say_what_to_advertise(tmp_path):
     assert "http://localhost:2379" in config.notes[0]
 
 
-def test_a_variable_out_of_its_choices_is_refused():
+def test_a_variable_with_an_invalid_choice_is_rejected():
     assert refused(ETCD_PROXY="maybe") == (
         "invalid value \"maybe\" for ETCD_PROXY: must be 'off' or 'readonly' or 'on'"
     )
@@ -342,7 +342,7 @@ def test_help_shows_every_flag_with_its_default():
         assert f"--{flag.name} '{flag.default}'" in text
 
 
-def test_words_of_a_file_stay_words_where_yaml_knows_booleans(tmp_path):
+def test_yaml_boolean_words_stay_strings_in_string_settings(tmp_path):
     path = tmp_path / "etcd.yml"
     path.write_text("name: no\nproxy: off\npre-vote: off\ninitial-cluster-token: 0123\n")
     config = load("--config-file", str(path))
@@ -375,7 +375,7 @@ def test_settings_that_only_tls_reads_do_not_stop_a_start_without_it(tmp_path):
         ("heartbeat-interval", "100ms", "expected an integer without a unit"),
     ],
 )
-def test_a_number_with_a_unit_is_told_what_to_write(flag, text, way_out):
+def test_a_number_with_a_unit_is_rejected_with_advice(flag, text, way_out):
     assert (
         refused(f"--{flag}", text)
         == f'invalid value "{text}" for flag -{flag}: parse error; {way_out}'
@@ -394,7 +394,7 @@ def test_a_number_with_a_unit_is_told_what_to_write(flag, text, way_out):
         ("jwt,sign-method=RS256,ttl=-5s", "ttl must be greater than 0"),
     ],
 )
-def test_a_kind_of_token_that_cannot_be_used_is_refused(text, complaint):
+def test_an_invalid_auth_token_setting_is_rejected(text, complaint):
     assert complaint in refused("--auth-token", text)
 
 
@@ -423,18 +423,18 @@ def test_feature_gates_set_what_were_flags():
         ("LeaseCheckpoint=maybe", "invalid value of LeaseCheckpoint=maybe, err: "),
     ],
 )
-def test_unknown_feature_gates_are_refused(gates, text):
+def test_unknown_feature_gates_are_rejected(gates, text):
     assert f'invalid value "{gates}" for flag -feature-gates: {text}' in refused(
         "--feature-gates", gates
     )
 
 
-def test_a_gate_and_its_flag_together_are_refused():
+def test_a_gate_and_its_flag_together_are_rejected():
     both = refused("--feature-gates=LeaseCheckpoint=true", "--enable-lease-checkpoint=false")
     assert "use only one of them" in both
 
 
-def test_what_is_told_of_features_is_what_the_member_does():
+def test_reported_feature_gates_reflect_the_actual_behavior():
     gates = "InitialCorruptCheck=true,StopGRPCServiceOnDefrag=true"
     features = load("--feature-gates", gates).features
     assert features["InitialCorruptCheck", "ALPHA"]

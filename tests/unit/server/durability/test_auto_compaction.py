@@ -59,11 +59,11 @@ def test_flags_choose_the_mode(mode, retention, interval_s):
 
 
 @pytest.mark.parametrize("mode", ["periodic", "revision"])
-def test_zero_turns_it_off(mode):
+def test_a_retention_of_zero_disables_auto_compaction(mode):
     assert auto_compaction(mode, "0") is None
 
 
-def test_nonsense_is_refused():
+def test_an_invalid_retention_is_rejected():
     with pytest.raises(ValueError):
         auto_compaction("periodic", "soon")
     with pytest.raises(ValueError):

@@ -42,7 +42,7 @@ def rows(cluster: Any) -> int:
 
 
 @pytest.mark.parametrize("part", ["store", "v2"])
-def test_a_slice_of_compaction_that_fails_ends_the_member_and_the_next_start_goes_on(
+def test_a_failed_compaction_step_stops_the_member_and_resumes_after_a_restart(
     alone: Any, part: str
 ) -> None:
     node = alone["a"]
@@ -105,7 +105,7 @@ def test_a_defragmentation_that_cannot_swap_the_files_ends_the_member(alone: Any
     assert alone["a"].deaths == [failure]
 
 
-def test_a_defragmentation_that_has_no_room_for_its_copy_changes_nothing(alone: Any) -> None:
+def test_a_defragmentation_that_has_no_space_for_its_copy_changes_nothing(alone: Any) -> None:
     operations = alone["a"].engine.maintenance
     plain = operations._backend
     failure = CopyFailed("db", "No space left on device")

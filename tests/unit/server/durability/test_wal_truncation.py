@@ -29,7 +29,7 @@ def entries_held(cluster: Any, name: str) -> int:
     return int(log.last_index() - log.first_index() + 1)
 
 
-def test_a_member_alone_holds_what_was_written_since_the_last_cut(
+def test_a_sole_member_retains_only_entries_since_the_last_truncation(
     in_memory_cluster: Callable[..., Any],
 ) -> None:
     cluster = in_memory_cluster("a")
@@ -42,7 +42,9 @@ def test_a_member_alone_holds_what_was_written_since_the_last_cut(
     assert entries_held(cluster, "a") < 15
 
 
-def test_entries_that_a_start_finds_count_as_well(in_memory_cluster: Callable[..., Any]) -> None:
+def test_entries_replayed_at_startup_count_toward_truncation(
+    in_memory_cluster: Callable[..., Any],
+) -> None:
     """Else a member that is started again and again never cuts its log."""
     cluster = in_memory_cluster("a")
     for _ in range(6):
@@ -55,7 +57,7 @@ def test_entries_that_a_start_finds_count_as_well(in_memory_cluster: Callable[..
         cluster.start("a")
 
 
-def test_some_are_held_for_followers(in_memory_cluster: Callable[..., Any]) -> None:
+def test_some_entries_are_retained_for_followers(in_memory_cluster: Callable[..., Any]) -> None:
     cluster = in_memory_cluster("a", "b", "c")
     cluster.run_until(cluster.leader)
     leader = cluster.leader()

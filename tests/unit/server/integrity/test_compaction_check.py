@@ -34,7 +34,7 @@ OLDER = PeerHash(12, 5, 3)
         (OTHER, None, (WHOLE_CLUSTER,), False),
     ],
 )
-def test_the_majority_is_right(
+def test_the_majority_hash_decides_which_member_is_corrupt(
     two: PeerHash, three: PeerHash | None, corrupt: tuple[int, ...], is_complete: bool
 ) -> None:
     assert majority_verdict(OWN, HASH, {TWO: two, THREE: three}) == (corrupt, is_complete)
@@ -89,7 +89,7 @@ def test_compactions_at_which_all_agreed_are_not_compared_again() -> None:
     assert len(leader.asked) == 2
 
 
-def test_an_older_compaction_tells_when_a_member_does_not_know_the_newest() -> None:
+def test_an_older_compaction_is_compared_if_a_member_lacks_the_newest() -> None:
     leader = Leader({("m2", 9): NEW, ("m2", 4): OLD, ("m3", 4): '"hash":1,"compact_revision":1'})
     asyncio.run(leader.check.check())
     assert leader.alarms == [THREE]

@@ -44,7 +44,7 @@ def guilty(others: Mapping[int, PeerHash | None], after: PeerHash = SAME) -> lis
     ],
     ids=["the same", "as far as we are now", "compacted less", "no answer"],
 )
-def test_nobody_is_blamed_without_proof(said: PeerHash | None) -> None:
+def test_no_member_is_blamed_without_evidence(said: PeerHash | None) -> None:
     assert guilty({TWO: said}, after=PeerHash(10, 99, 4)) == []
 
 
@@ -53,7 +53,7 @@ def test_nobody_is_blamed_without_proof(said: PeerHash | None) -> None:
     [PeerHash(9, 5, 4), PeerHash(11, 77, 4), PeerHash(9, 77, 5)],
     ids=["another hash", "ahead of the leader", "compacted beyond the leader"],
 )
-def test_a_damaged_member_is_blamed(said: PeerHash) -> None:
+def test_a_corrupt_member_is_blamed(said: PeerHash) -> None:
     assert guilty({TWO: said, THREE: SAME}) == [TWO]
 
 
@@ -78,7 +78,7 @@ def test_a_starting_member_compares_only_what_has_the_same_compaction() -> None:
     ],
     ids=["one differs", "most differ", "one is silent", "one compacted less", "of five", "learner"],
 )
-def test_most_voters_are_right(
+def test_the_majority_of_voters_decides(
     others: list[PeerHash | None], is_voter: bool, verdict: bool | None
 ) -> None:
     assert agrees_with_majority(SAME, dict(enumerate(others, 2)), is_voter=is_voter) is verdict
@@ -135,13 +135,13 @@ GOOD = b'{"header":{"revision":9},"hash":77,"compact_revision":4}'
 BAD = b'{"header":{"revision":9},"hash":78,"compact_revision":4}'
 
 
-def test_the_alarm_is_raised_for_the_damaged_member() -> None:
+def test_the_alarm_is_raised_for_the_corrupt_member() -> None:
     host = FakeHost(SAME)
     asyncio.run(check_with(host, {"http://m2:2380": GOOD, "http://m3:2380": BAD}).check())
     assert host.alarms == [AlarmMember(memberID=THREE, alarm=AlarmType.CORRUPT)]
 
 
-def test_after_a_check_that_failed_there_is_another_one() -> None:
+def test_periodic_checks_continue_after_a_failed_check() -> None:
     host = FakeHost(SAME)
     plain = host.hash
     failures = [BackendCorrupt("db", "a page"), Compacted(3, 4), DecodeError("no")]
@@ -165,7 +165,7 @@ def test_after_a_check_that_failed_there_is_another_one() -> None:
     asyncio.run(until_blamed())
 
 
-def test_a_leader_that_is_none_any_more_blames_nobody() -> None:
+def test_a_deposed_leader_raises_no_alarm() -> None:
     host = FakeHost(SAME)
     host.lost = True
     asyncio.run(check_with(host, {"http://m2:2380": BAD}).check())
@@ -180,7 +180,7 @@ def test_a_member_of_another_cluster_is_not_compared_with() -> None:
     asyncio.run(check_with(host, answers, b"a").before_serving())
 
 
-def test_a_member_that_differs_does_not_start() -> None:
+def test_a_hash_mismatch_prevents_startup() -> None:
     check = check_with(FakeHost(SAME), {"http://m2:2380": GOOD, "http://m3:2380": BAD})
     with pytest.raises(DataUnusable, match="1 found data inconsistency with peers"):
         asyncio.run(check.before_serving())

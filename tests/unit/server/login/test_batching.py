@@ -33,7 +33,7 @@ def rig() -> Rig:
     return Rig()
 
 
-def test_the_first_login_waits_for_nobody_and_the_next_ones_go_together(rig: Rig) -> None:
+def test_the_first_login_runs_immediately_and_later_logins_are_batched(rig: Rig) -> None:
     for number in range(3):
         rig.propose(number)
     rig.loop.pass_by(BATCH_INTERVAL_S / 2)
@@ -43,7 +43,7 @@ def test_the_first_login_waits_for_nobody_and_the_next_ones_go_together(rig: Rig
     assert rig.seen == [(0.0, 0), *((BATCH_INTERVAL_S, number) for number in (1, 2, 3)), (1.01, 4)]
 
 
-def test_a_large_crowd_goes_in_groups_and_nobody_is_left_behind(rig: Rig) -> None:
+def test_a_large_burst_is_split_into_bounded_batches_and_loses_no_login(rig: Rig) -> None:
     for number in range(2 * BATCH_SIZE_MAX + 2):
         rig.propose(number)
     rig.loop.pass_by(1.0)
@@ -52,7 +52,7 @@ def test_a_large_crowd_goes_in_groups_and_nobody_is_left_behind(rig: Rig) -> Non
     assert max(map(times.count, times)) == BATCH_SIZE_MAX
 
 
-def test_between_the_answers_to_a_crowd_others_have_their_turn(rig: Rig) -> None:
+def test_other_work_runs_between_the_responses_to_a_burst(rig: Rig) -> None:
     for name in "abcdefg":
         rig.batcher.pace_response(lambda name=name: rig.answer(name))
     rig.loop.call_soon(rig.seen.append, "other")

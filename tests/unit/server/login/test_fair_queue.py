@@ -14,7 +14,7 @@ def drain(queue):
     return seen
 
 
-def test_addresses_take_turns_and_so_do_their_users():
+def test_addresses_and_their_users_are_served_round_robin():
     queue = FairQueue()
     for number in range(3):
         queue.add("crowd", "ann", f"ann{number}")
@@ -35,7 +35,7 @@ def test_a_users_next_login_from_the_same_address_waits_for_the_first():
     assert queue.take()[2] == 2
 
 
-def test_an_address_that_is_held_leaves_others_their_turns():
+def test_a_held_address_does_not_block_other_addresses():
     queue = FairQueue()
     queue.add("bad", "a", 1)
     queue.take()

@@ -71,7 +71,7 @@ def test_every_method_signs_and_its_public_key_verifies(files, method):
             verifying.issue("ann", Login("", 7))
 
 
-def test_a_token_ends(files):
+def test_a_token_expires(files):
     now = [NOW_S]
     tokens = kind(files, "EdDSA", "EdDSA", wall_s=lambda: now[0])
     token = tokens.issue("ann", Login("", 7))
@@ -83,7 +83,7 @@ def test_a_token_ends(files):
             tokens.identity(token)
 
 
-def test_a_public_key_is_no_secret_to_sign_with(files):
+def test_a_public_key_cannot_be_used_as_a_signing_secret(files):
     tokens = kind(files, "RS256", "", "rsa.pub")
     claims = json.dumps({"username": "root", "revision": 7}).encode()
     public = (files / "rsa.pub").read_bytes()
@@ -113,7 +113,7 @@ ODD = [
 ]
 
 
-def test_any_token_is_somebodys_or_invalid(files):
+def test_any_token_yields_a_user_or_is_invalid(files):
     """Claims of all kinds, signed, and tokens with a few characters changed."""
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
@@ -149,7 +149,7 @@ def test_any_token_is_somebodys_or_invalid(files):
         ("EdDSA", "EdDSA", "other.pub", "are not a key pair"),
     ],
 )
-def test_what_is_wrong_with_keys_is_one_line_that_names_the_file(
+def test_an_invalid_key_gives_a_one_line_error_that_names_the_file(
     files, method, private, public, text
 ):
     with pytest.raises(ConfigError) as caught:

@@ -102,7 +102,7 @@ def test_a_password_that_was_right_needs_no_second_comparison(rig):
     assert rig.log_in("ann", "right") == (rig.users.revision, 0)
 
 
-def test_a_new_password_counts_at_once(rig):
+def test_a_new_password_takes_effect_immediately(rig):
     rig.log_in("ann", "right")
     hashed = base64.b64encode(HASHES["new"]).decode()
     rig.users.change_password(AuthUserChangePasswordRequest(name="ann", hashedPassword=hashed))
@@ -112,7 +112,7 @@ def test_a_new_password_counts_at_once(rig):
     assert rig.log_in("ann", "new") == (rig.users.revision, 1)
 
 
-def test_all_that_is_wrong_is_refused_alike_and_costs_a_comparison_alike(rig):
+def test_every_failed_login_has_the_same_error_and_costs_one_comparison(rig):
     rig.users.add_user(AuthUserAddRequest(name="cert", options=UserAddOptions(no_password=True)))
     wrong = [("ann", "wrong"), ("nobody", "pw"), ("cert", ""), ("", ""), ("root", "")]
     for name, password in wrong:
@@ -134,7 +134,7 @@ def test_the_right_guess_among_many_is_not_found_faster_than_wrong_ones(rig):
     assert right.outcome == rig.users.revision
 
 
-def test_whoever_guesses_slows_down_nobody_else(rig):
+def test_password_guessing_does_not_delay_other_clients(rig):
     rig.log_in("ann", "right")
     for number in range(100):
         rig.checks.check(Login("ann", f"guess{number}"))
@@ -154,7 +154,7 @@ def test_logins_whose_clients_have_left_cost_nothing(rig):
     assert len(rig.worker.checked) == 2
 
 
-def test_a_crowd_with_one_password_has_it_compared_once(rig):
+def test_concurrent_logins_with_one_password_share_one_comparison(rig):
     crowd = [Login("ann", "right") for _ in range(100)]
     for login in crowd:
         rig.checks.check(login)
@@ -172,5 +172,5 @@ def test_a_crowd_with_one_password_has_it_compared_once(rig):
         ("", ""),
     ],
 )
-def test_an_ipv6_network_is_one_place(address, place):
+def test_an_ipv6_network_counts_as_one_address(address, place):
     assert client_host(address) == place

@@ -82,7 +82,7 @@ def identity(cluster, name, *fields, common_name=""):
     return credentials.identify(Asked(*fields, common_name=common_name))
 
 
-def test_a_token_counts_at_every_member(trio):
+def test_a_token_is_valid_on_every_member(trio):
     token = log_in(trio, "b")
     trio.run(0.5)
     revision = trio["a"].member.applier.users.revision
@@ -121,7 +121,7 @@ def test_the_log_holds_the_name_and_never_the_password(trio):
     assert b"ann" in entries and password.encode() not in entries
 
 
-def test_a_token_is_known_where_it_was_not_once_a_read_is_confirmed(trio):
+def test_a_lagging_member_knows_a_token_after_a_confirmed_read(trio):
     token = log_in(trio, "a").encode()
     known = []
     trio["c"].engine.runtime.read(
@@ -131,7 +131,7 @@ def test_a_token_is_known_where_it_was_not_once_a_read_is_confirmed(trio):
     assert known[0].user == "root"
 
 
-def test_a_new_password_ends_the_tokens_at_every_member(trio):
+def test_a_new_password_invalidates_the_tokens_at_every_member(trio):
     token = log_in(trio, "a").encode()
     request = AuthUserChangePasswordRequest(name="root", hashedPassword=HASH)
     propose(trio, USER_CHANGE_PASSWORD, request)
@@ -150,7 +150,7 @@ def test_a_password_that_changes_while_it_is_compared_is_compared_again(trio):
     assert call.answer == (3, WRONG)
 
 
-def test_a_certificate_speaks_for_its_own_connection_only(trio):
+def test_a_certificate_authenticates_its_own_connection_only(trio):
     revision = trio["a"].member.applier.users.revision
     assert identity(trio, "a", common_name="ann") == Identity("ann", revision)
     assert identity(trio, "a") is None

@@ -53,7 +53,7 @@ def test_a_member_joins_clusters_up_to_its_own_version(version, joinable):
     assert is_joinable(version) == joinable
 
 
-def test_the_version_rises_once_all_members_answer(in_memory_cluster):
+def test_the_version_rises_once_all_members_respond(in_memory_cluster):
     cluster = in_memory_cluster("a", "b", "c")
     silent = set("abc")
     for node in cluster.nodes.values():

@@ -188,7 +188,7 @@ def test_a_dead_learner_is_removed_at_the_minimum_size(in_memory_cluster):
     assert names(cluster) == ["a", "b", "c"]
 
 
-def test_a_leader_that_was_suspended_removes_nobody(in_memory_cluster):
+def test_a_leader_that_was_suspended_removes_no_member(in_memory_cluster):
     cluster = in_memory_cluster(*FIVE, remove_dead_members_after_s=10.0)
     cluster.run(3.0)
     for name in FIVE:

@@ -24,7 +24,7 @@ def proposals(size):
     return Message(type=MessageType.PROP, entries=[Entry(data=bytes(size))])
 
 
-def test_proposals_are_kept_up_to_a_size_until_the_lead_has_gone_over(leaving, raft, monkeypatch):
+def test_a_bounded_amount_of_proposals_is_buffered_during_a_transfer(leaving, raft, monkeypatch):
     monkeypatch.setattr(leadership_transfer, "KEPT_BYTES_MAX", 100)
     first, second = proposals(60), proposals(40)
     assert leaving.keep(first) and leaving.keep(second)

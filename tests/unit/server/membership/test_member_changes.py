@@ -70,7 +70,7 @@ def test_a_member_is_added_at_any_member(trio):
     assert len(trio[follower].member.membership.members()) == 4
 
 
-def test_a_removed_member_is_told_and_stays_away(trio):
+def test_a_removed_member_is_notified_and_stays_removed(trio):
     gone = trio.followers()[0]
     kept = next(name for name in "abc" if name != gone)
     member_id = trio[gone].id
@@ -86,7 +86,7 @@ def test_a_removed_member_is_told_and_stays_away(trio):
 
 
 @pytest.mark.parametrize("is_leader", [True, False])
-def test_a_member_that_is_to_remove_itself_answers_and_says_so(trio, is_leader):
+def test_a_member_that_removes_itself_responds_and_reports_its_removal(trio, is_leader):
     gone = trio.leader() if is_leader else trio.followers()[0]
     left = do(trio, gone, "remove", trio[gone].id)
     assert sorted(member.name for member in left) == [name for name in "abc" if name != gone]
@@ -94,7 +94,7 @@ def test_a_member_that_is_to_remove_itself_answers_and_says_so(trio, is_leader):
 
 
 @pytest.mark.parametrize("is_asked_itself", [True, False])
-def test_a_leader_that_is_removed_hands_over_before(trio, is_asked_itself):
+def test_a_leader_that_is_removed_first_transfers_leadership(trio, is_asked_itself):
     leader = trio.leader()
     asked = leader if is_asked_itself else trio.followers()[0]
     do(trio, asked, "remove", trio[leader].id)
@@ -103,7 +103,7 @@ def test_a_leader_that_is_removed_hands_over_before(trio, is_asked_itself):
     trio.run_until(lambda: done, 0.1)
 
 
-def test_a_member_that_applies_its_own_removal_says_so(trio):
+def test_a_member_that_applies_its_own_removal_reports_it(trio):
     """A leader that nobody could take over from, say."""
     leader = trio.leader()
     trio.net.dropped_kinds |= {MessageType.TIMEOUT_NOW}
@@ -140,13 +140,13 @@ def test_only_one_learner_at_a_time(trio):
     assert isinstance(refusal, TooManyLearners)
 
 
-def test_a_promotion_is_asked_of_the_leader(trio):
+def test_a_promotion_is_forwarded_to_the_leader(trio):
     learner = add_and_start(trio, "d", is_learner=True)
     members = do(trio, trio.followers()[0], "promote", learner.id)
     assert not next(m for m in members if m.id == learner.id).is_learner
 
 
-def test_who_is_no_learner_is_not_promoted(trio):
+def test_promoting_a_voter_or_an_unknown_member_fails(trio):
     follower = trio.followers()[0]
     refusal = do(trio, trio.leader(), "promote", trio[follower].id)
     assert isinstance(refusal, NotALearner)
@@ -175,7 +175,7 @@ def test_unstarted_voters_are_counted_against_the_quorum(trio):
     assert isinstance(refusal, NotEnoughStarted)  # 2 started of 4
 
 
-def test_a_member_that_is_down_may_go_and_none_that_is_needed(trio):
+def test_a_dead_member_can_be_removed_but_not_one_that_the_quorum_needs(trio):
     down, up = trio.followers()
     trio.stop(down)
     trio.run(1.0)
@@ -203,7 +203,7 @@ def test_a_single_member_grows_and_shrinks(in_memory_cluster):
     assert not isinstance(done[0], Exception)
 
 
-def test_the_lead_moves_to_the_member_that_was_named(trio):
+def test_leadership_moves_to_the_member_that_was_named(trio):
     leader, follower = trio.leader(), trio.followers()[0]
     assert do(trio, leader, "move_leader", trio[follower].id) is None
     assert trio.leader() == follower
@@ -211,7 +211,7 @@ def test_the_lead_moves_to_the_member_that_was_named(trio):
     assert isinstance(do(trio, follower, "move_leader", 99), BadLeaderTransferee)
 
 
-def test_a_leader_that_stops_cleanly_has_handed_over(trio):
+def test_a_leader_that_stops_cleanly_transfers_leadership(trio):
     leader = trio.leader()
     left = []
     trio[leader].engine.member_changes.leave(lambda: left.append(True))
@@ -245,7 +245,7 @@ def set_by_v2(cluster, name, path):
     cluster.run_until(lambda: outcome)
 
 
-def test_a_member_of_which_nothing_is_known_gets_what_v2_wrote_by_a_snapshot(trio):
+def test_a_member_of_unknown_kind_gets_v2_writes_through_a_snapshot(trio):
     """It may be one of etcd, which does not understand the entries."""
     set_by_v2(trio, "a", "/1/foo")
     trio.run(0.5)
@@ -308,7 +308,7 @@ def test_concurrent_removals_never_remove_the_last_voter(in_memory_cluster, stri
 
 
 @pytest.mark.parametrize("is_learner", [True, False])
-def test_who_was_added_last_goes_on_alone_when_it_is_told_to(trio, is_learner):
+def test_force_new_cluster_works_on_the_most_recently_added_member(trio, is_learner):
     add_and_start(trio, "d", is_learner)
     trio.put(trio.leader(), b"kept", b"1")
     trio.run(1.0)
@@ -356,7 +356,7 @@ def test_the_last_of_two_needs_no_vote_of_the_one_that_was_removed(in_memory_clu
     pair.run_until(lambda: pair.leader() == left)
 
 
-def test_a_change_that_was_refused_for_want_of_a_leader_is_not_made_later(trio):
+def test_a_change_that_timed_out_without_a_leader_is_not_applied_later(trio):
     """Who heard so may have removed another member instead."""
     asked, down = trio.followers()
     for name in (trio.leader(), down):
@@ -370,7 +370,7 @@ def test_a_change_that_was_refused_for_want_of_a_leader_is_not_made_later(trio):
     assert len(trio[asked].member.membership.members()) == 3
 
 
-def test_two_removals_at_a_time_do_not_take_the_quorum(in_memory_cluster):
+def test_two_concurrent_removals_do_not_break_the_quorum(in_memory_cluster):
     """Each is right alone. The leader drops the second one, which must pass the check again."""
     four = in_memory_cluster("a", "b", "c", "d")
     four.run(8.0)

@@ -11,7 +11,7 @@ def lines(metrics: Metrics) -> list[str]:
     return metrics.render().decode().splitlines()
 
 
-def test_what_is_counted_about_peers_has_etcds_names_and_labels() -> None:
+def test_peer_metrics_have_the_names_and_labels_of_etcd() -> None:
     counters = NetworkCounters(0xA)
     peer = counters.of(0xB2)
     peer.active = True
@@ -32,7 +32,7 @@ def test_what_is_counted_about_peers_has_etcds_names_and_labels() -> None:
     assert f'{name}_sum{{To="b2"}} 0.0003' in found
 
 
-def test_a_member_that_is_alone_tells_of_no_peers() -> None:
+def test_a_sole_member_exports_no_peer_metrics() -> None:
     metrics = Metrics(gauges=[], counters=[])
     metrics.add(NetworkCounters(0xA).samples)
     assert not any("etcd_network" in line for line in lines(metrics))
@@ -111,7 +111,7 @@ def test_the_times_of_calls_are_kept_by_method() -> None:
     )
 
 
-def test_files_are_told_of_under_both_names() -> None:
+def test_file_descriptor_metrics_are_exported_under_both_names() -> None:
     found = dict(
         line.split(" ")
         for line in lines(Metrics(gauges=[], counters=[]))

@@ -39,7 +39,7 @@ def test_each_change_of_leader_is_a_line():
     ]
 
 
-def test_alarms_are_told_when_they_come_and_go_but_not_those_of_before():
+def test_raised_and_disarmed_alarms_are_logged_but_existing_ones_are_not():
     member, lines = FakeMember(), Lines()
     member.raised = [AlarmMember(memberID=0xB, alarm=AlarmType.CORRUPT)]
     cluster_events = ClusterEvents(member, lines)

@@ -51,7 +51,7 @@ def test_a_password_is_not_shown() -> None:
     assert text == 'header:<ID:1 username:"root" > auth_user_add:<name:"eve" >'
 
 
-def test_what_is_no_request_of_ours_has_no_text() -> None:
+def test_a_malformed_entry_has_no_text() -> None:
     assert entry_text(b"\xff\xff\xff") == ""
 
 

@@ -81,7 +81,7 @@ def test_of_a_batch_that_was_slow_to_apply_the_largest_request_is_shown(rig):
     assert rig.slow_requests.slow_applies == 1
 
 
-def test_a_slow_range_is_shown_with_the_size_of_its_answer(rig):
+def test_a_slow_range_is_shown_with_the_size_of_its_response(rig):
     rig.slow_requests.read(1.5, RangeRequest(key=b"a", range_end=b"b"), 4096)
     ((message, fields),) = rig.lines
     assert message == APPLY and fields["prefix"] == "read-only range "
@@ -89,7 +89,7 @@ def test_a_slow_range_is_shown_with_the_size_of_its_answer(rig):
     assert fields["took"] == "1.5s" and "requests" not in fields
 
 
-def test_reads_that_waited_for_their_index_are_told_of_by_the_first_of_them(rig):
+def test_a_slow_read_index_is_logged_with_the_first_waiting_read(rig):
     contexts = [None, (call(0), b"key"), (call(0), RangeRequest(key=b"r"))]
     rig.slow_requests.read_index_late(0.2, contexts, None)
     ((_, fields),) = rig.lines
@@ -97,14 +97,14 @@ def test_reads_that_waited_for_their_index_are_told_of_by_the_first_of_them(rig)
     assert fields["requests"] == 2 and "error" not in fields
 
 
-def test_reads_that_are_refused_are_told_of_with_the_reason(rig):
+def test_failed_reads_are_logged_with_the_error(rig):
     rig.slow_requests.read_index_late(7.0, [(call(0), TxnRequest())], TimedOut())
     ((_, fields),) = rig.lines
     assert fields["prefix"] == "read-only txn "
     assert fields["error"] == "etcdserver: request timed out"
 
 
-def test_of_the_members_own_reads_nothing_is_said(rig):
+def test_internal_reads_are_not_logged(rig):
     rig.slow_requests.read_index_late(0.2, [None, object()], None)
     assert not rig.lines and rig.slow_requests.slow_applies == 0
 
@@ -112,7 +112,7 @@ def test_of_the_members_own_reads_nothing_is_said(rig):
 # -- from the call to the answer ---------------------------------------------------------------
 
 
-def test_a_slow_write_is_told_of_with_who_asked_and_since_when(rig):
+def test_a_slow_write_is_logged_with_its_client_and_start_time(rig):
     rig.slow_requests.answered(10.5, (call(10.1), "more"), [put_entry(9)])
     assert rig.lines == [
         (
@@ -128,7 +128,7 @@ def test_a_slow_write_is_told_of_with_who_asked_and_since_when(rig):
     ]
 
 
-def test_so_is_one_that_came_as_json_or_as_the_path_of_a_key(rig):
+def test_a_slow_http_write_is_logged_with_its_client(rig):
     request = HttpRequest("PUT", "/v3/keys/k", [], b"v", "127.0.0.1:50001")
     clock = SimpleNamespace(time=lambda: 10.1)
     rig.slow_requests.answered(10.5, GatewayCall(request, call(0).method, clock), [put_entry(9)])
@@ -142,12 +142,12 @@ def test_traces_and_the_audit_log_hide_no_slow_write(rig):
     assert [message for message, _ in rig.lines] == ["request stats"]
 
 
-def test_a_write_whose_call_began_later_than_the_turn_is_not_slow(rig):
+def test_a_write_whose_call_began_later_than_the_cycle_is_not_slow(rig):
     rig.slow_requests.answered(10.5, call(10.3), [put_entry(9)])
     assert not rig.lines
 
 
-def test_a_write_that_is_given_up_is_told_of(rig):
+def test_a_write_that_timed_out_is_logged(rig):
     rig.slow_requests.gave_up(17.0, call(10.0))
     ((message, fields),) = rig.lines
     assert message == "request stats" and fields["time spent"] == "7s"
@@ -160,7 +160,7 @@ def test_a_change_of_the_members_has_no_content(rig):
     assert rig.lines[0][1]["request content"] == ""
 
 
-def test_of_the_members_own_writes_nothing_is_said(rig):
+def test_internal_writes_are_not_logged(rig):
     rig.slow_requests.answered(20.0, None, [put_entry(1)])
     rig.slow_requests.gave_up(20.0, ())
     assert not rig.lines
@@ -169,7 +169,7 @@ def test_of_the_members_own_writes_nothing_is_said(rig):
 # -- disk and leader ---------------------------------------------------------------------------
 
 
-def test_a_sync_of_more_than_a_second_is_told_of(rig):
+def test_a_sync_of_more_than_a_second_is_logged(rig):
     rig.slow_requests.synced(0.9)
     rig.slow_requests.synced(1.25)
     assert rig.lines == [("slow fdatasync", {"took": "1.25s", "expected-duration": "1s"})]
@@ -196,7 +196,7 @@ def test_a_heartbeat_is_late_after_two_intervals(rig):
     ]
 
 
-def test_a_new_reign_and_another_peer_begin_anew(rig):
+def test_heartbeat_intervals_are_tracked_per_term_and_per_peer(rig):
     rig.slow_requests.heartbeat_sent(PEER, 3)
     rig.now_s += 60
     rig.slow_requests.heartbeat_sent(PEER, 4)
@@ -207,7 +207,7 @@ def test_a_new_reign_and_another_peer_begin_anew(rig):
 # -- lines -------------------------------------------------------------------------------------
 
 
-def test_one_line_a_second_is_written_and_the_next_one_tells_of_the_others(rig):
+def test_lines_are_limited_to_one_a_second_and_skipped_lines_are_counted(rig):
     for _ in range(10):
         rig.slow_requests.synced(2.0)
         rig.now_s += 0.25
@@ -220,7 +220,7 @@ def test_every_slow_batch_is_counted_though_not_every_one_has_a_line(rig):
     assert rig.slow_requests.slow_applies == 5 and len(rig.lines) == 1
 
 
-def test_each_message_has_its_own_second(rig):
+def test_each_message_has_its_own_rate_limit(rig):
     rig.slow_requests.synced(2.0)
     rig.slow_requests.read_index_retried(17, 0.5)
     rig.slow_requests.read_index_failed(7.0)

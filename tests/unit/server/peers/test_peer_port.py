@@ -27,7 +27,9 @@ OTHER = (b"x-etcd-cluster-id", b"a")
     [([OURS], False, 404), ([OTHER], True, 0), ([], False, 0), ([], True, 404)],
     ids=["ours", "another one's", "of nobody known", "of whom we hear at this URL"],
 )
-def test_a_lease_is_gone_only_when_our_own_leader_says_so(tmp_path, headers, hears, status):
+def test_only_the_leader_of_this_cluster_can_report_a_lease_as_missing(
+    tmp_path, headers, hears, status
+):
     """Older members, and those of etcd, do not say of which cluster they are."""
     told = []
 
@@ -57,7 +59,7 @@ def test_a_lease_is_gone_only_when_our_own_leader_says_so(tmp_path, headers, hea
     assert told == [status]
 
 
-def test_what_a_proxy_between_members_does_not_find_is_not_gone():
+def test_a_404_from_a_proxy_does_not_mean_that_the_lease_is_missing():
     """It may not know the path, or the host; the leader is asked again."""
     assert parse_renewal(404, b"lease not found\n") == 0
     assert isinstance(parse_time_to_live(7, 404, b"lease not found\n"), LeaseNotFound)

@@ -15,12 +15,12 @@ def test_some_descriptors_are_kept_for_the_member():
     assert for_clients(resource.RLIM_INFINITY) > 1 << 16
 
 
-def test_a_limit_that_leaves_no_client_is_refused():
+def test_a_limit_that_leaves_no_descriptor_for_clients_is_rejected():
     with pytest.raises(ConfigError, match=r"file descriptor limit\[150\] of etcd process is too"):
         for_clients(150)
 
 
-def test_all_that_the_system_allows_is_used():
+def test_the_soft_limit_is_raised_to_the_hard_limit():
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(512, soft), hard))
     try:

@@ -86,7 +86,7 @@ def test_a_folder_that_cannot_be_made_is_named(tmp_path: Path) -> None:
         (["--self-signed-cert-validity=9000"], "must be from 1 to 1000 years"),
     ],
 )
-def test_what_such_certificates_cannot_do_is_refused(
+def test_flags_that_conflict_with_auto_tls_are_rejected(
     tmp_path: Path, flags: list[str], text: str
 ) -> None:
     with pytest.raises(ConfigError, match=text):

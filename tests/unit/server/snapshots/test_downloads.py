@@ -49,7 +49,7 @@ def rig() -> Rig:
     return Rig()
 
 
-def test_a_stream_that_nobody_reads_is_given_up_and_a_file_is_not(rig: Rig) -> None:
+def test_a_stalled_download_is_aborted_for_a_stream_but_not_for_a_file(rig: Rig) -> None:
     stream, streamed = rig.begin(is_stream=True)
     file, _ = rig.begin(is_stream=False)
     for _ in range(2):
@@ -72,7 +72,7 @@ def test_a_client_is_not_to_blame_for_a_read_that_takes_long(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize("is_stream", [False, True])
-def test_the_last_space_of_the_disk_is_the_members(rig: Rig, is_stream: bool) -> None:
+def test_the_last_free_disk_space_is_reserved_for_the_member(rig: Rig, is_stream: bool) -> None:
     """A client that stopped reading kept the file, and the member ended on a full disk."""
     download, file = rig.begin(is_stream)
     rig.run(STALL_MAX_S / 2)
@@ -84,7 +84,7 @@ def test_the_last_space_of_the_disk_is_the_members(rig: Rig, is_stream: bool) ->
     rig.downloads.end(download)
 
 
-def test_nobody_looks_when_nothing_is_sent(rig: Rig) -> None:
+def test_no_timer_runs_without_downloads(rig: Rig) -> None:
     for _ in range(2):
         downloads = [rig.begin(is_stream=True)[0] for _ in range(3)]
         for download in downloads:

@@ -86,7 +86,7 @@ def installs(cluster: Any) -> list[tuple[str, int]]:
     return seen
 
 
-def test_who_was_away_too_long_gets_a_snapshot(trio: Any) -> None:
+def test_a_member_that_lags_beyond_the_log_gets_a_snapshot(trio: Any) -> None:
     name = lose_one(trio)
     assert propose(trio, LEASE_GRANT, LeaseGrantRequest(ID=7, TTL=500).encode())
     v2 = Request(Method="PUT", Path="/1/dir/file", Val="x", ID=1)
@@ -140,7 +140,7 @@ def test_a_member_with_a_snapshot_may_lead(trio: Any) -> None:
     agree(trio)
 
 
-def test_who_was_published_in_a_snapshot_need_not_wait_for_its_entry(trio: Any) -> None:
+def test_a_member_published_in_a_snapshot_does_not_wait_for_its_entry(trio: Any) -> None:
     """The entry that says its name is among those that the snapshot stands for."""
     name = lose_one(trio)
     trio.stop(name)
@@ -154,7 +154,7 @@ def test_who_was_published_in_a_snapshot_need_not_wait_for_its_entry(trio: Any) 
     assert node.published
 
 
-def test_requests_go_on_while_a_snapshot_travels(trio: Any) -> None:
+def test_requests_are_served_during_a_snapshot_transfer(trio: Any) -> None:
     name = lose_one(trio)
     seen = installs(trio)
     trio.net.heal()
@@ -164,7 +164,7 @@ def test_requests_go_on_while_a_snapshot_travels(trio: Any) -> None:
     agree(trio)
 
 
-def test_the_log_is_not_cut_until_who_got_a_snapshot_has_caught_up(trio: Any) -> None:
+def test_the_log_is_not_truncated_until_a_snapshot_receiver_has_caught_up(trio: Any) -> None:
     name = lose_one(trio)
     leader = trio[trio.leader()]
     seen = installs(trio)
@@ -225,7 +225,7 @@ def test_under_load_one_snapshot_is_enough_even_if_it_takes_long_to_install(
 
 
 @pytest.mark.parametrize("is_connected", [False, True])
-def test_the_log_is_not_retained_for_ever_for_a_large_snapshot(
+def test_the_log_is_not_retained_indefinitely_for_a_large_snapshot(
     trio: Any, monkeypatch: pytest.MonkeyPatch, is_connected: bool
 ) -> None:
     report_size(monkeypatch, 1.5 * CATCH_UP_S)
@@ -242,7 +242,7 @@ def test_the_log_is_not_retained_for_ever_for_a_large_snapshot(
     assert not leader.engine._sender.wants(leader.member.applied_index)
 
 
-def test_who_got_a_snapshot_and_stays_away_does_not_keep_the_log_for_ever(trio: Any) -> None:
+def test_a_disconnected_snapshot_receiver_does_not_retain_the_log_indefinitely(trio: Any) -> None:
     name = lose_one(trio)
     sender = trio[trio.leader()].engine._sender
     delivered = []
@@ -282,7 +282,7 @@ def watch(node: Any, key: bytes, since: int) -> list[WatchResponse]:
     return heard
 
 
-def test_watchers_hear_of_everything_that_the_snapshot_brought(trio: Any) -> None:
+def test_watchers_get_every_event_that_a_snapshot_contains(trio: Any) -> None:
     name = trio.followers()[0]
     heard = watch(trio[name], b"key3", 0)
     trio.net.cut(name)
@@ -437,7 +437,7 @@ def test_a_failed_write_during_an_install_ends_the_member(trio: Any) -> None:
         trio.run(10.0)
 
 
-def test_a_snapshot_without_a_body_is_not_listened_to(trio: Any) -> None:
+def test_a_snapshot_without_a_body_is_ignored(trio: Any) -> None:
     name = trio.followers()[0]
     leader, node = trio[trio.leader()].member, trio[name]
     message = Message(MessageType.SNAP, node.id, leader.id, leader.term)
@@ -466,7 +466,7 @@ def test_a_body_that_cannot_be_used_is_asked_for_again(trio: Any) -> None:
     agree(trio)
 
 
-def test_who_gets_a_snapshot_in_which_users_are_on_asks_for_their_rights(trio: Any) -> None:
+def test_auth_is_enforced_after_installing_a_snapshot_with_auth_enabled(trio: Any) -> None:
     node = trio[lose_one(trio)]
     trio[trio.leader()].engine.opened.backend.put(b"auth", b"authEnabled", b"\1")
     assert not node.member.applier.users.enabled
@@ -475,7 +475,7 @@ def test_who_gets_a_snapshot_in_which_users_are_on_asks_for_their_rights(trio: A
     assert node.member.applier.users.enabled and node.engine.callers.are_checked
 
 
-def test_who_is_removed_while_a_snapshot_travels_holds_nothing_up(trio: Any) -> None:
+def test_a_member_removed_during_a_transfer_does_not_retain_the_log(trio: Any) -> None:
     name = lose_one(trio)
     leader = trio[trio.leader()]
     sender = leader.engine._sender

@@ -94,7 +94,7 @@ def trio(in_memory_cluster: Callable[..., Any]) -> Trio:
     return Trio(in_memory_cluster("a", "b", "c", snapshot_count=20, snapshot_catchup_entries=5))
 
 
-def test_who_has_no_room_is_sent_few_snapshots_of_one_body(trio: Trio) -> None:
+def test_a_rejected_snapshot_is_resent_with_backoff_and_the_same_body(trio: Trio) -> None:
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run(20.0)
@@ -111,7 +111,7 @@ def test_who_has_no_room_is_sent_few_snapshots_of_one_body(trio: Trio) -> None:
     assert trio.at_leader.dropped == [trio.at_leader.made[0].body]
 
 
-def test_who_cannot_use_what_it_got_is_sent_few_snapshots(trio: Trio) -> None:
+def test_snapshots_back_off_when_the_receiver_cannot_stage_them(trio: Trio) -> None:
     trio.at_receiver.failure = StorageFailed("db.staged", "No space left on device")
     trio.cluster.net.heal()
     trio.cluster.run(60.0)
@@ -120,7 +120,7 @@ def test_who_cannot_use_what_it_got_is_sent_few_snapshots(trio: Trio) -> None:
     trio.recovers()
 
 
-def test_a_leader_that_can_make_none_tries_seldom(trio: Trio) -> None:
+def test_a_leader_that_cannot_create_a_snapshot_backs_off(trio: Trio) -> None:
     trio.at_leader.failure = CopyFailed("snap", "No space left on device")
     trio.cluster.net.heal()
     trio.cluster.run(60.0)
@@ -129,7 +129,7 @@ def test_a_leader_that_can_make_none_tries_seldom(trio: Trio) -> None:
     trio.recovers()
 
 
-def test_a_body_is_made_anew_once_the_log_is_cut_behind_it(trio: Trio) -> None:
+def test_a_body_is_recreated_once_the_log_is_truncated_past_it(trio: Trio) -> None:
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run(10.0)
@@ -142,14 +142,14 @@ def test_a_body_is_made_anew_once_the_log_is_cut_behind_it(trio: Trio) -> None:
     trio.recovers()
 
 
-def test_a_body_that_never_arrives_is_made_anew_now_and_then(trio: Trio) -> None:
+def test_a_body_that_never_arrives_is_recreated_periodically(trio: Trio) -> None:
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run_until(lambda: len(trio.sent) > 2 * TRIES_OF_A_BODY_MAX, 150.0)
     assert len(trio.at_leader.made) == 3
 
 
-def test_a_body_for_who_went_away_again_is_not_kept(trio: Trio) -> None:
+def test_a_body_for_a_disconnected_member_is_discarded(trio: Trio) -> None:
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run(3.0)
@@ -169,7 +169,7 @@ def test_a_snapshot_that_failed_does_not_keep_the_log(trio: Trio) -> None:
     assert trio.leader.raft_storage.first_index() > first
 
 
-def test_who_was_helped_waits_for_no_pause_when_it_needs_another_one(trio: Trio) -> None:
+def test_a_successful_snapshot_resets_the_backoff(trio: Trio) -> None:
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run(20.0)
@@ -185,7 +185,7 @@ def test_who_was_helped_waits_for_no_pause_when_it_needs_another_one(trio: Trio)
     assert len(trio.sent) == before + 2
 
 
-def test_a_leader_whose_disk_gets_full_gives_up_what_it_sends(trio: Trio) -> None:
+def test_a_leader_whose_disk_gets_full_aborts_the_transfer(trio: Trio) -> None:
     """The body takes space, and so do the entries that are kept behind it."""
     trio.refuses = True
     trio.cluster.net.heal()

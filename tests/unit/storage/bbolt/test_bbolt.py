@@ -71,11 +71,11 @@ def path(tmp_path: Path) -> Path:
     ],
     ids=["no buckets", "an empty one", "small", "three levels", "overflow", "long keys"],
 )
-def test_what_is_written_is_read_back(path: Path, content: Content) -> None:
+def test_written_buckets_are_read_back(path: Path, content: Content) -> None:
     assert read(write(path, content)) == content
 
 
-def test_random_contents_come_back(path: Path) -> None:
+def test_random_contents_round_trip(path: Path) -> None:
     random = Random(7)
     for _ in range(30):
         content: Content = {}
@@ -87,7 +87,7 @@ def test_random_contents_come_back(path: Path) -> None:
         assert read(write(path, content, random.randint(1, 50))) == content
 
 
-def test_rows_out_of_order_are_refused(path: Path) -> None:
+def test_rows_out_of_order_are_rejected(path: Path) -> None:
     for keys in ([b"b", b"a"], [b"a", b"a"], [b""]):
         with pytest.raises(ValueError, match="follows"):
             write(path, {b"key": [(key, b"") for key in keys]})
@@ -135,7 +135,7 @@ def element_at(page: int, row: int) -> int:
     return page * PAGE_BYTES + PAGE.size + row * ELEMENT_BYTES
 
 
-def test_either_meta_page_will_do(path: Path) -> None:
+def test_one_valid_meta_page_suffices_to_read_a_file(path: Path) -> None:
     content = {b"key": rows(50)}
     for broken in (0, 1):
         patched(write(path, content), broken * PAGE_BYTES + PAGE.size, b"broken")
@@ -145,7 +145,7 @@ def test_either_meta_page_will_do(path: Path) -> None:
         BoltFile(str(path))
 
 
-def test_the_newer_meta_page_counts(path: Path) -> None:
+def test_the_newer_meta_page_is_used(path: Path) -> None:
     content = {b"key": rows(50)}
     older = Meta(PAGE_BYTES, 999, NO_FREELIST, 4, 0)
     patched(write(path, content), PAGE.size, older.encode())
@@ -175,7 +175,7 @@ def first_leaf(path: Path) -> int:
         (lambda p: p.write_bytes(b""), "file too short"),
     ],
 )
-def test_damage_is_told_with_the_page(path: Path, damage: object, why: str) -> None:
+def test_corruption_is_reported_with_the_page_number(path: Path, damage: object, why: str) -> None:
     write(path, {b"key": rows(900)})
     assert callable(damage)
     damage(path)
@@ -183,7 +183,7 @@ def test_damage_is_told_with_the_page(path: Path, damage: object, why: str) -> N
         read(path)
 
 
-def test_a_tree_that_bites_its_tail_ends(path: Path) -> None:
+def test_a_cyclic_tree_is_detected(path: Path) -> None:
     write(path, {b"key": rows(900)})
     (branch,) = pages_with(path, 1)
     patched(path, element_at(branch, 1) + 8, struct.pack("<Q", branch))
@@ -191,7 +191,7 @@ def test_a_tree_that_bites_its_tail_ends(path: Path) -> None:
         read(path)
 
 
-def test_a_page_that_nobody_owns_is_told(path: Path) -> None:
+def test_an_unreachable_page_is_reported(path: Path) -> None:
     data = bytearray(write(path, {b"key": rows(10)}).read_bytes())
     root = pages_with(path, LEAF)[-1]
     pages = len(data) // PAGE_BYTES

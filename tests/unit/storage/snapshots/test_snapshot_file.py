@@ -77,7 +77,7 @@ def test_a_snapshot_makes_an_equal_database(tmp_path: Path) -> None:
     made.close()
 
 
-def test_a_database_is_whole_or_not_there(tmp_path: Path) -> None:
+def test_a_database_is_created_atomically(tmp_path: Path) -> None:
     path = tmp_path / "db"
 
     def broken() -> object:
@@ -102,7 +102,7 @@ def test_status_counts_the_rows_of_all_buckets(tmp_path: Path) -> None:
     assert read_status(str(path)) == Status(crc, 2999, 3001, size)
 
 
-def test_status_of_a_damaged_file_says_so(tmp_path: Path) -> None:
+def test_status_of_a_corrupt_file_fails_the_integrity_check(tmp_path: Path) -> None:
     path = save(filled(), tmp_path / "s")
     data = bytearray(path.read_bytes())
     data[2 * 4096 + 8] = 2
@@ -111,7 +111,7 @@ def test_status_of_a_damaged_file_says_so(tmp_path: Path) -> None:
         read_status(str(path))
 
 
-def test_keys_too_long_for_the_backend_are_refused(tmp_path: Path) -> None:
+def test_keys_too_long_for_the_backend_are_rejected(tmp_path: Path) -> None:
     path = tmp_path / "s"
     with path.open("wb") as out:
         write_bolt(out, [(b"members", [[(b"u" * 600, b"")]])])
@@ -119,7 +119,7 @@ def test_keys_too_long_for_the_backend_are_refused(tmp_path: Path) -> None:
         write_database(str(tmp_path / "db"), read_buckets(file))
 
 
-def test_buckets_that_are_nobodys_are_left_out(tmp_path: Path) -> None:
+def test_unknown_buckets_are_omitted(tmp_path: Path) -> None:
     out = io.BytesIO()
     write_bolt(out, [(b"key", []), (b"test", [[(b"a", b"")]])])
     path = tmp_path / "s"

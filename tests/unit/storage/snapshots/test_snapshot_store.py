@@ -89,7 +89,7 @@ def body_of(disk: Disk, tmp_path: Path) -> tuple[Any, Rows]:
     return saved.body, rows
 
 
-def test_what_was_staged_takes_the_place_of_the_backend(disk: Disk, tmp_path: Path) -> None:
+def test_a_staged_snapshot_replaces_the_backend(disk: Disk, tmp_path: Path) -> None:
     body, rows = body_of(disk, tmp_path)
     backend, snapshots = disk.open()
     before = fill(backend, b"old", 5)
@@ -130,7 +130,9 @@ def test_a_crash_before_the_install_leaves_old_or_new(
     backend.close()
 
 
-def test_a_staged_one_that_is_not_wanted_goes(disk: Disk, tmp_path: Path) -> None:
+def test_a_discarded_staged_snapshot_leaves_the_backend_unchanged(
+    disk: Disk, tmp_path: Path
+) -> None:
     body, _ = body_of(disk, tmp_path)
     backend, snapshots = disk.open()
     before = fill(backend, b"old", 5)
@@ -151,7 +153,7 @@ def test_staging_again_replaces_what_was_staged(disk: Disk, tmp_path: Path) -> N
     backend.close()
 
 
-def test_a_damaged_body_leaves_everything_as_it_was(tmp_path: Path) -> None:
+def test_a_corrupt_body_leaves_everything_as_it_was(tmp_path: Path) -> None:
     disk = Disk(tmp_path)
     body, _ = body_of(disk, tmp_path)
     backend, snapshots = disk.open()
@@ -194,7 +196,7 @@ def test_only_the_database_is_left_after_a_start(tmp_path: Path) -> None:
     assert [name for name in sorted(os.listdir(tmp_path)) if name != "sender"] == ["db", "db-lock"]
 
 
-def test_a_body_is_private_and_goes_when_it_is_discarded(tmp_path: Path) -> None:
+def test_a_body_is_private_and_is_deleted_when_it_is_discarded(tmp_path: Path) -> None:
     backend, snapshots = Disk(tmp_path).open()
     view = backend.snapshot_view()
     body = snapshots.save(view).body
@@ -228,7 +230,7 @@ def test_a_body_that_cannot_be_made_leaves_no_file(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_no_place_for_a_body_is_told(tmp_path: Path) -> None:
+def test_a_missing_directory_for_the_body_is_reported(tmp_path: Path) -> None:
     backend, _ = Disk(tmp_path).open()
     view = backend.snapshot_view()
     with pytest.raises(CopyFailed):
@@ -250,7 +252,7 @@ class Full:
 
 
 @pytest.mark.parametrize("pieces", [0, 1, 2])
-def test_a_member_without_room_for_a_file_sends_a_stream(
+def test_a_member_without_disk_space_for_a_file_sends_a_stream(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pieces: int
 ) -> None:
     """Whether that is known before or turns out in the middle."""
@@ -287,7 +289,7 @@ def test_a_disk_that_fails_is_not_taken_for_a_full_one(
     backend.close()
 
 
-def test_the_space_of_a_body_is_free_though_somebody_reads_it(tmp_path: Path) -> None:
+def test_the_space_of_a_discarded_body_is_freed_despite_an_open_reader(tmp_path: Path) -> None:
     backend, snapshots = Disk(tmp_path).open()
     body = snapshots.save(backend.snapshot_view()).body
     with open(body, "rb") as reader:
@@ -297,7 +299,7 @@ def test_the_space_of_a_body_is_free_though_somebody_reads_it(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("recorded", [[], [3, 5]])
-def test_a_damaged_leftover_that_the_log_does_not_know_is_dropped(
+def test_a_corrupt_staged_file_that_the_wal_does_not_reference_is_dropped(
     tmp_path: Path, recorded: list[int]
 ) -> None:
     """A crash interrupted its making; so it does not keep the member from starting."""
@@ -313,7 +315,7 @@ def test_a_damaged_leftover_that_the_log_does_not_know_is_dropped(
     backend.close()
 
 
-def test_a_damaged_state_that_the_log_goes_on_from_is_told(tmp_path: Path) -> None:
+def test_a_corrupt_staged_file_that_the_wal_references_is_reported(tmp_path: Path) -> None:
     disk = Disk(tmp_path)
     backend, _ = disk.open()
     fill(backend, b"old", 5)
@@ -338,7 +340,7 @@ def test_staging_reads_the_snapshot_once(tmp_path: Path, monkeypatch: pytest.Mon
 
 
 @pytest.mark.parametrize("why", ["free and in use", "follows"])
-def test_damage_outside_the_copied_rows_fails_the_staging(tmp_path: Path, why: str) -> None:
+def test_corruption_outside_the_copied_rows_fails_the_staging(tmp_path: Path, why: str) -> None:
     disk = Disk(tmp_path)
     body = tmp_path / "body"
     unknown = [(b"first", b""), (b"second", b"")]

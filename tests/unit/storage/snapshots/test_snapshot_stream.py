@@ -72,7 +72,7 @@ def test_the_stream_shows_the_moment_at_which_it_was_begun(backend: LmdbBackend)
     stream.close()
 
 
-def test_who_reads_on_behind_the_end_is_told(backend: LmdbBackend) -> None:
+def test_a_read_after_an_abort_fails(backend: LmdbBackend) -> None:
     fill(backend, 5000, 100)
     stream = SnapshotStream(backend.snapshot_view())
     reader = stream.open()
@@ -108,7 +108,7 @@ class Reading(threading.Thread):
             self.was_told = True
 
 
-def test_the_end_waits_for_a_read_that_is_under_way(backend: LmdbBackend) -> None:
+def test_closing_waits_for_a_read_in_progress(backend: LmdbBackend) -> None:
     """To close the transaction below a read would end the process."""
     fill(backend, 20_000, 100)
     for reads in range(1, 20):

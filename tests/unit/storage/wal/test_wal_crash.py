@@ -167,7 +167,7 @@ def test_the_wal_keeps_all_synced_records_after_a_power_loss_at_any_point(
                 carry_on(wal, left, work)
 
 
-def test_a_write_torn_at_any_byte_is_cut_off(crash_disk: Any, power_cut: Any) -> None:
+def test_a_write_torn_at_any_byte_is_truncated(crash_disk: Any, power_cut: Any) -> None:
     calls = cut_at(crash_disk, power_cut, 7, -1).disk.calls
     tried = 0
     for number, (kind, _) in enumerate(calls):
@@ -182,9 +182,7 @@ def test_a_write_torn_at_any_byte_is_cut_off(crash_disk: Any, power_cut: Any) ->
     assert tried > 200
 
 
-def test_a_power_cut_while_the_log_is_repaired_does_no_harm(
-    crash_disk: Any, power_cut: Any
-) -> None:
+def test_a_power_loss_during_wal_repair_loses_nothing(crash_disk: Any, power_cut: Any) -> None:
     random = Random(5)
     for call in range(1, calls_of(crash_disk, power_cut, 5), 3):
         work = cut_at(crash_disk, power_cut, 5, call)
@@ -200,7 +198,7 @@ def test_a_power_cut_while_the_log_is_repaired_does_no_harm(
         work.check(left)
 
 
-def test_what_a_killed_process_left_unsynced_is_synced_before_it_counts(
+def test_unsynced_records_of_a_killed_process_are_synced_before_use(
     crash_disk: Any, power_cut: Any
 ) -> None:
     for call in range(1, calls_of(crash_disk, power_cut, 9) + 1):

@@ -81,7 +81,7 @@ def test_any_flipped_bit_is_found_or_harmless(wal_dir: str) -> None:
     assert exact > refused * 0.95
 
 
-def test_a_lost_sector_in_front_of_synced_batches_is_damage(wal_dir: str) -> None:
+def test_a_lost_sector_in_front_of_synced_batches_is_corruption(wal_dir: str) -> None:
     path = segments(wal_dir)[-1]
     data = path.read_bytes()
     end = content_end(data)
@@ -95,7 +95,7 @@ def test_a_lost_sector_in_front_of_synced_batches_is_damage(wal_dir: str) -> Non
     path.write_bytes(data)
 
 
-def test_a_segment_cut_short_is_damage_unless_it_is_the_last(wal_dir: str) -> None:
+def test_a_truncated_segment_is_corruption_unless_it_is_the_last(wal_dir: str) -> None:
     middle, last = segments(wal_dir)[1], segments(wal_dir)[-1]
     data = middle.read_bytes()
     middle.write_bytes(data[:-41])
@@ -109,7 +109,7 @@ def test_a_segment_cut_short_is_damage_unless_it_is_the_last(wal_dir: str) -> No
     assert replay.torn_bytes > 0
 
 
-def test_zeros_in_the_middle_segments_are_damage(wal_dir: str) -> None:
+def test_zeros_in_the_middle_segments_are_corruption(wal_dir: str) -> None:
     middle = segments(wal_dir)[1]
     data = middle.read_bytes()
     middle.write_bytes(data[: len(data) // 2 // 8 * 8] + bytes(len(data) // 2))
@@ -117,7 +117,7 @@ def test_zeros_in_the_middle_segments_are_damage(wal_dir: str) -> None:
         read_wal(wal_dir)
 
 
-def test_a_commit_index_beyond_the_entries_is_damage(tmp_path: Path) -> None:
+def test_a_commit_index_beyond_the_entries_is_corruption(tmp_path: Path) -> None:
     directory = str(tmp_path / "wal")
     wal = Wal.create(directory, b"m", background=False)
     wal.save(HardState(1, 1, 5), [Entry(0, 1, 1, b"x")])
@@ -126,7 +126,7 @@ def test_a_commit_index_beyond_the_entries_is_damage(tmp_path: Path) -> None:
         read_wal(directory)
 
 
-def test_a_hole_between_entries_is_damage(tmp_path: Path) -> None:
+def test_a_hole_between_entries_is_corruption(tmp_path: Path) -> None:
     directory = str(tmp_path / "wal")
     wal = Wal.create(directory, b"m", background=False)
     wal.save(None, [Entry(0, 1, 1, b"x"), Entry(0, 1, 3, b"y")])
@@ -146,9 +146,7 @@ def test_a_hole_between_entries_is_damage(tmp_path: Path) -> None:
         (2, b"\x08\x00\x10\xff\xff\xff\xff\xff\xff\x01\x18\x01", "term"),
     ],
 )
-def test_records_that_make_no_sense_are_damage(
-    tmp_path: Path, kind: int, data: bytes, why: str
-) -> None:
+def test_invalid_records_are_corruption(tmp_path: Path, kind: int, data: bytes, why: str) -> None:
     directory = str(tmp_path / "wal")
     wal = Wal.create(directory, b"m", background=False)
     wal.save(HardState(1, 1, 0), [])
@@ -160,7 +158,7 @@ def test_records_that_make_no_sense_are_damage(
 
 
 @pytest.mark.parametrize(("vote", "term"), [(0, 5), (VOTE, 1)])
-def test_a_hard_state_that_became_an_entry_before_the_start_is_damage(
+def test_a_hard_state_that_became_an_entry_before_the_start_is_corruption(
     tmp_path: Path, vote: int, term: int
 ) -> None:
     directory = str(tmp_path / "wal")
@@ -181,7 +179,7 @@ def test_a_hard_state_that_became_an_entry_before_the_start_is_damage(
 
 
 @pytest.mark.parametrize("kinds", [(4, 5), (1, 4), (4,), ()])
-def test_a_segment_without_its_head_is_damage(tmp_path: Path, kinds: tuple[int, ...]) -> None:
+def test_a_segment_without_its_header_is_corruption(tmp_path: Path, kinds: tuple[int, ...]) -> None:
     data = b"".join(encode_record(kind, 0, None if kind == 4 else b"") for kind in kinds)
     (tmp_path / ("0" * 16 + "-" + "0" * 16 + ".wal")).write_bytes(data + bytes(100))
     with pytest.raises(WalCorrupt):
@@ -231,13 +229,13 @@ def test_a_lost_sector_is_torn_while_nothing_proves_the_contrary() -> None:
         assert judge(without(data, 8), 0) == ""
 
 
-def test_a_batch_behind_a_synced_batch_proves_damage() -> None:
+def test_a_batch_after_a_synced_batch_proves_corruption() -> None:
     data, places = records(ENTRY, ENTRY, ENTRY, STATE, ENTRY)
     assert judge(without(data, 8), 0) == f"crc; valid records follow at offset {places[4]}"
 
 
 @pytest.mark.parametrize("lost", ["a sector", "a frame"])
-def test_without_padding_a_batch_behind_a_synced_batch_proves_damage_too(lost: str) -> None:
+def test_without_padding_a_batch_after_a_synced_batch_proves_corruption_too(lost: str) -> None:
     padded, _ = records(ENTRY, ENTRY, ENTRY, STATE, ENTRY)
     data, places = unpadded(padded)
     assert any(place % 8 for place in places)
@@ -276,7 +274,7 @@ def test_hard_states_alone_prove_nothing() -> None:
     assert judge(without(data, 8), 0) == ""
 
 
-def test_zeros_instead_of_a_frame_are_judged_alike() -> None:
+def test_zeros_instead_of_a_frame_are_classified_like_a_bad_record() -> None:
     data, places = records(ENTRY, ENTRY, ENTRY, STATE, ENTRY)
     lost = bytes(SECTOR) + data[SECTOR:]
     assert (
@@ -302,7 +300,9 @@ def test_a_flipped_bit_in_the_size_is_not_taken_for_a_torn_record(bit: int) -> N
 
 
 @pytest.mark.parametrize("border", [504, 496, 488])
-def test_a_damaged_size_is_told_though_the_second_size_is_in_the_next_sector(border: int) -> None:
+def test_a_corrupt_size_is_detected_though_the_second_size_is_in_the_next_sector(
+    border: int,
+) -> None:
     data, _ = records(ENTRY)
     place = border - FRAME_BYTES
     for bit in range(3, 20):

@@ -59,7 +59,7 @@ def test_services_are_found_by_name(name: str, kind: str, wanted: list[str]) -> 
     assert lines(answer.records) == [f"{name}. 5 {each}" for each in wanted]
 
 
-def test_a_service_does_not_answer_for_those_below_it() -> None:
+def test_a_service_name_does_not_resolve_to_nested_services() -> None:
     below = [registered("web/admin", "10.0.0.9:80")]
     assert ask([*WEB, *below], "web.services.petcd.local", "A") == ask(
         WEB, "web.services.petcd.local", "A"
@@ -68,7 +68,7 @@ def test_a_service_does_not_answer_for_those_below_it() -> None:
     assert lines(found) == ["admin.web.services.petcd.local. 5 A 10.0.0.9"]
 
 
-def test_an_answer_with_ports_brings_the_addresses() -> None:
+def test_an_srv_response_has_the_addresses_as_additional_records() -> None:
     additional = lines(ask(WEB, "web.services.petcd.local", "SRV").additional)
     assert additional[0] == "10-0-0-7.web.services.petcd.local. 5 A 10.0.0.7"
     assert additional[2] == "fd00--8.web.services.petcd.local. 5 AAAA fd00::8"
@@ -89,7 +89,7 @@ def test_addresses_are_read_as_people_register_them(address: str, wanted: str) -
     assert lines(answer.records) == [f"api.prod.services.petcd.local. 5 SRV {wanted}"]
 
 
-def test_addresses_take_turns() -> None:
+def test_addresses_rotate_round_robin() -> None:
     answers = [
         ask(WEB, "web.services.petcd.local", "A", rotation).records[0] for rotation in range(4)
     ]
@@ -109,9 +109,7 @@ def test_addresses_take_turns() -> None:
         ("10-0-0-7.web.services.petcd.local", "AAAA", "NOERROR"),
     ],
 )
-def test_what_is_not_there_may_be_believed_for_a_short_time(
-    name: str, kind: str, rcode: str
-) -> None:
+def test_negative_responses_have_a_short_ttl(name: str, kind: str, rcode: str) -> None:
     answer = ask(WEB, name, kind)
     assert (answer.rcode.name, lines(answer.records)) == (rcode, [])
     names = "ns.dns.services.petcd.local. hostmaster.services.petcd.local."
@@ -156,11 +154,11 @@ BACK = pair("/skydns/arpa/in-addr/10/0/0/127", {"host": "reverse.skydns.local."}
         ("127.0.0.10.in-addr.arpa", "PTR", ["300 PTR reverse.skydns.local."]),
     ],
 )
-def test_keys_of_skydns_are_answered_as_documented(name: str, kind: str, wanted: list[str]) -> None:
+def test_skydns_keys_resolve_as_documented(name: str, kind: str, wanted: list[str]) -> None:
     assert lines(ask([*ZONE, BACK], name, kind).records) == [f"{name}. {each}" for each in wanted]
 
 
-def test_a_name_leads_to_another_and_its_address() -> None:
+def test_a_cname_is_returned_with_the_address_of_its_target() -> None:
     keys = skydns(a={"host": "b.skydns.local"}, b={"host": "c.skydns.local"}, c={"host": "1.2.3.4"})
     assert lines(ask(keys, "a.skydns.local", "A").records) == [
         "a.skydns.local. 300 CNAME b.skydns.local.",
@@ -172,7 +170,7 @@ def test_a_name_leads_to_another_and_its_address() -> None:
     )
 
 
-def test_names_in_a_circle_have_no_address() -> None:
+def test_a_cname_loop_has_no_address() -> None:
     keys = skydns(
         a={"host": "b.skydns.local"},
         b={"host": "a.skydns.local"},
@@ -185,7 +183,7 @@ def test_names_in_a_circle_have_no_address() -> None:
         assert (answer.rcode.name, lines(answer.records)) == ("NOERROR", [])
 
 
-def test_several_names_are_answered_with_the_addresses_of_all() -> None:
+def test_several_names_resolve_to_the_addresses_of_all() -> None:
     keys = skydns(
         web_a={"host": "x.skydns.local"},
         web_b={"host": "elsewhere.example.org"},
@@ -213,7 +211,7 @@ def test_only_the_group_of_the_highest_key_is_returned(
     assert found == [f"dom.skydns.local. 300 A 127.0.0.{each}" for each in wanted]
 
 
-def test_a_lease_shortens_the_time_that_answers_are_kept() -> None:
+def test_a_lease_shortens_the_record_ttl() -> None:
     keys = [pair("/skydns/local/skydns/a", {"host": "1.2.3.4"}, lease=9)]
     assert lines(ask(keys, "a.skydns.local", "A").records) == ["a.skydns.local. 30 A 1.2.3.4"]
 
@@ -235,7 +233,7 @@ def test_long_texts_are_several_strings() -> None:
 # -- keys that change ------------------------------------------------------------------------------
 
 
-def test_what_cannot_be_read_is_left_out_and_reported_once() -> None:
+def test_invalid_values_are_skipped_and_reported_once() -> None:
     told: list[str] = []
     bad = {
         "/skydns/a": b"no JSON",
@@ -259,7 +257,7 @@ def test_what_cannot_be_read_is_left_out_and_reported_once() -> None:
     assert told[-2] == "skipping 'services/a/a:b': 'b' in 'a:b' is not a port"
 
 
-def test_answers_follow_the_keys() -> None:
+def test_records_follow_the_keys() -> None:
     directory, reading = Directory(), ChangeTracker(SERVICES, print)
     name = name_of("web.services.petcd.local")
     for keys in (WEB, WEB[:1], WEB[1:], []):

@@ -36,7 +36,7 @@ def read(data: bytes, size: int = 1 << 20, bodiless: bool = False) -> tuple[Resp
         (b"HTTP/1.1 412\r\nContent-Length: 0\r\n\r\n", 412, b""),
     ],
 )
-def test_an_answer_is_read_however_it_is_cut(
+def test_a_response_is_parsed_for_any_chunking(
     answer: bytes, status: int, expected: bytes, size: int
 ) -> None:
     reader, body = read(answer, size)
@@ -60,7 +60,7 @@ def test_a_body_without_length_ends_with_its_connection() -> None:
     assert reader.done
 
 
-def test_a_head_alone_is_the_whole_answer_to_head() -> None:
+def test_a_response_to_head_has_no_body() -> None:
     reader, body = read(PLAIN.removesuffix(b"hello"), bodiless=True)
     assert reader.done and body == b"" and not reader.surplus
 
@@ -79,7 +79,7 @@ def test_a_connection_stays_open_as_the_server_says(line: bytes, kept: bool) -> 
     assert reader.head is not None and reader.head.keep_alive is kept
 
 
-def test_bytes_behind_an_answer_are_noticed() -> None:
+def test_bytes_after_a_response_are_detected() -> None:
     assert read(PLAIN + b"x")[0].surplus
     assert read(CHUNKED + b"x", 1)[0].surplus
 
@@ -88,7 +88,7 @@ def test_bytes_behind_an_answer_are_noticed() -> None:
     "data",
     [PLAIN[:-1], CHUNKED[:-1], PLAIN[:20], b"", CHUNKED[:60]],
 )
-def test_an_answer_that_is_cut_short_is_malformed(data: bytes) -> None:
+def test_a_truncated_response_is_malformed(data: bytes) -> None:
     reader, _ = read(data)
     with pytest.raises(MalformedResponse):
         reader.finish()
@@ -112,14 +112,14 @@ def test_an_answer_that_is_cut_short_is_malformed(data: bytes) -> None:
         b"x" * (70 << 10),
     ],
 )
-def test_malformed_answers_are_refused(data: bytes) -> None:
+def test_malformed_responses_are_rejected(data: bytes) -> None:
     with pytest.raises(MalformedResponse):
         read(data)
     with pytest.raises(MalformedResponse):
         read(data, 1 + len(data) // 100)
 
 
-def test_any_bytes_are_an_answer_or_malformed_and_cuts_change_nothing() -> None:
+def test_any_bytes_give_the_same_outcome_for_any_chunking() -> None:
     rng = random.Random(7)
     for _ in range(600):
         data = bytearray(rng.choice((PLAIN, CHUNKED, EMPTY, UNTIL_END)))

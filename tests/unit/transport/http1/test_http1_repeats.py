@@ -6,7 +6,7 @@ from tests.unit.transport.http1.test_http1_server import GET, POST, Site
 
 
 @pytest.mark.parametrize("bytewise", [False, True])
-def test_a_head_that_comes_again_brings_its_own_body(bytewise: bool) -> None:
+def test_requests_with_identical_headers_keep_their_own_bodies(bytewise: bool) -> None:
     site = Site()
     longer = POST.replace(b": 5", b": 50") + b"!" * 45
     site.say(POST + POST.replace(b"hello", b"world") + longer + GET + GET + POST, bytewise)
@@ -14,7 +14,7 @@ def test_a_head_that_comes_again_brings_its_own_body(bytewise: bool) -> None:
     assert [request.body for request in site.requests] == bodies
 
 
-def test_an_answer_has_its_own_status_and_headers_whatever_the_last_one_had() -> None:
+def test_a_response_has_its_own_status_and_headers_whatever_the_last_one_had() -> None:
     site = Site(wait=True)
     headers = [(b"x-count", b"1")]
     for status, count in ((200, b"1"), (404, b"1"), (404, b"2")):

@@ -74,7 +74,7 @@ def test_a_target_that_is_not_ascii_is_escaped() -> None:
 
 
 @pytest.mark.parametrize("bytewise", [False, True])
-def test_a_request_is_handed_over_whole_and_its_answer_framed(bytewise: bool) -> None:
+def test_a_request_is_handed_over_whole_and_its_response_framed(bytewise: bool) -> None:
     site = Site()
     out = site.say(POST, bytewise)
     request = site.requests[0]
@@ -97,14 +97,14 @@ def test_a_chunked_body_is_put_together(bytewise: bool) -> None:
 
 
 @pytest.mark.parametrize("bytewise", [False, True])
-def test_requests_sent_ahead_are_answered_in_order(bytewise: bool) -> None:
+def test_pipelined_requests_are_served_in_order(bytewise: bool) -> None:
     site = Site()
     out = site.say(GET + POST + CHUNKED + b"\r\n" + GET, bytewise)
     assert [r.method for r in site.requests] == ["GET", "POST", "PUT", "GET"]
     assert out.count(b"HTTP/1.1 200 OK") == 4
 
 
-def test_the_next_request_waits_for_the_answer_to_the_one_before() -> None:
+def test_a_pipelined_request_waits_for_the_previous_response() -> None:
     site = Site(wait=True)
     assert site.say(GET + POST) == b"" and len(site.requests) == 1
     site.responders[0].send(204, [], b"")
@@ -114,7 +114,7 @@ def test_the_next_request_waits_for_the_answer_to_the_one_before() -> None:
     assert site.take().endswith(b"\r\n\r\nx")
 
 
-def test_who_sends_too_far_ahead_is_not_read() -> None:
+def test_reading_pauses_at_the_pipelining_limit() -> None:
     site = Site(wait=True)
     site.say(GET)
     assert site.engine.wants_input
@@ -137,7 +137,7 @@ def turns(site: Site) -> list[int]:
         asked.clear()
 
 
-def test_many_requests_sent_ahead_leave_others_their_turn() -> None:
+def test_pipelined_requests_are_limited_per_loop_iteration() -> None:
     site = Site()
     site.engine.receive(GET * 100, site.now)
     assert len(site.requests) == HTTP_REQUESTS_PER_ITERATION
@@ -145,7 +145,7 @@ def test_many_requests_sent_ahead_leave_others_their_turn() -> None:
     assert max(served) == HTTP_REQUESTS_PER_ITERATION and len(site.requests) == 100
 
 
-def test_after_a_long_answer_the_next_request_waits_for_its_turn_and_for_the_socket() -> None:
+def test_after_a_large_response_the_next_request_yields_and_waits_for_the_socket() -> None:
     site = Site()
     site.answer = lambda request, respond: respond.send(200, [], bytes(HTTP_OUTPUT_PER_ITERATION))
     site.engine.receive(GET * 5, site.now)
@@ -160,7 +160,7 @@ def test_after_a_long_answer_the_next_request_waits_for_its_turn_and_for_the_soc
     assert turns(site) == [0, 1, 1, 1, 1, 1]
 
 
-def test_who_closed_his_half_gets_the_answer() -> None:
+def test_a_half_closed_client_gets_its_response() -> None:
     site = Site(wait=True)
     site.say(GET)
     assert site.engine.half_close()
@@ -168,7 +168,7 @@ def test_who_closed_his_half_gets_the_answer() -> None:
     assert site.engine.closed and site.take().endswith(b"\r\n\r\nx")
 
 
-def test_nothing_is_due_to_who_left_in_the_middle_or_before_or_after() -> None:
+def test_a_half_close_without_a_pending_response_closes_the_connection() -> None:
     for data in (b"", POST[:-1], GET[:20]):
         site = Site()
         site.say(data)
@@ -179,7 +179,7 @@ def test_nothing_is_due_to_who_left_in_the_middle_or_before_or_after() -> None:
     assert not site.engine.half_close()
 
 
-def test_who_closed_his_half_is_not_waited_for_without_end() -> None:
+def test_a_half_closed_connection_times_out() -> None:
     site = Site(wait=True)
     site.say(GET)
     gone: list[bool] = []
@@ -191,7 +191,7 @@ def test_who_closed_his_half_is_not_waited_for_without_end() -> None:
     assert gone and site.engine.closed
 
 
-def test_an_answer_of_unknown_length_goes_in_chunks() -> None:
+def test_a_response_of_unknown_length_is_chunked() -> None:
     site = Site(wait=True)
     site.say(GET)
     respond = site.responders[0]
@@ -207,7 +207,7 @@ def test_an_answer_of_unknown_length_goes_in_chunks() -> None:
     assert site.say(GET) == b"" and len(site.requests) == 2
 
 
-def test_head_gets_the_head_of_the_answer_only() -> None:
+def test_a_head_request_gets_only_the_headers() -> None:
     site = Site()
     site.answer = lambda request, respond: respond.send(200, [], b"12345")
     out = site.say(GET.replace(b"GET", b"HEAD"))
@@ -251,7 +251,7 @@ def test_a_client_that_waits_for_100_continue_gets_it() -> None:
     assert site.say(b"hello").startswith(b"HTTP/1.1 200 OK")
 
 
-def test_a_body_that_is_too_long_is_refused_instead_of_continued() -> None:
+def test_a_body_that_is_too_long_is_rejected_instead_of_continued() -> None:
     site = Site()
     out = site.say(
         b"PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 100001\r\nExpect: 100-continue\r\n\r\n"
@@ -305,7 +305,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("what", REFUSED)
-def test_a_bad_head_is_refused_and_the_connection_closed(what: str) -> None:
+def test_invalid_headers_are_rejected_and_the_connection_is_closed(what: str) -> None:
     data, status = REFUSED[what]
     site = Site()
     out = site.say(data)
@@ -335,7 +335,7 @@ BAD_CHUNKS = {
 
 @pytest.mark.parametrize("what", BAD_CHUNKS)
 @pytest.mark.parametrize("bytewise", [False, True])
-def test_a_bad_chunk_is_refused_and_the_connection_closed(what: str, bytewise: bool) -> None:
+def test_a_bad_chunk_is_rejected_and_the_connection_closed(what: str, bytewise: bool) -> None:
     chunks, status = BAD_CHUNKS[what]
     site = Site()
     out = site.say(_with(b"Transfer-Encoding: chunked") + chunks, bytewise and len(chunks) < 9000)
@@ -359,7 +359,7 @@ def test_targets_are_handed_over_undecoded_and_without_authority(target: bytes, 
     assert site.requests[0].target == path
 
 
-def test_options_may_ask_about_everything() -> None:
+def test_options_accepts_the_asterisk_target() -> None:
     site = Site()
     site.say(b"OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n")
     assert site.requests[0].target == "*"
@@ -385,7 +385,7 @@ def test_a_handler_that_raises_gives_500_and_the_connection_is_closed() -> None:
     assert site.failures == ["GET /health?x=1"] and site.engine.closed
 
 
-def test_a_handler_that_raises_inside_its_answer_cuts_the_connection() -> None:
+def test_a_handler_that_raises_inside_its_response_aborts_the_connection() -> None:
     def broken(request: HttpRequest, respond: HttpResponder) -> None:
         respond.start(200, [])
         respond.write(b"half")
@@ -397,7 +397,7 @@ def test_a_handler_that_raises_inside_its_answer_cuts_the_connection() -> None:
     assert site.engine.closed and site.responders[0].closed
 
 
-def test_a_client_that_goes_away_is_told_once_and_answers_are_dropped() -> None:
+def test_a_disconnect_is_reported_once_and_later_responses_are_dropped() -> None:
     site = Site(wait=True)
     site.say(GET)
     respond = site.responders[0]
@@ -412,7 +412,7 @@ def test_a_client_that_goes_away_is_told_once_and_answers_are_dropped() -> None:
     assert gone == [1] and respond.closed and site.take() == b""
 
 
-def test_an_answer_outside_receive_wakes_the_shell_once() -> None:
+def test_a_response_outside_receive_wakes_the_driver_once() -> None:
     site = Site(wait=True)
     woken: list[int] = []
     site.engine.on_output = lambda: woken.append(1)
@@ -425,7 +425,7 @@ def test_an_answer_outside_receive_wakes_the_shell_once() -> None:
     assert woken == [1, 1]
 
 
-def test_a_writer_is_told_when_the_socket_took_its_bytes() -> None:
+def test_a_writer_is_notified_when_the_socket_took_its_bytes() -> None:
     site = Site(wait=True)
     site.say(GET)
     respond = site.responders[0]
@@ -458,7 +458,7 @@ def _tick(site: Site, seconds: float) -> None:
     site.engine.tick(site.now)
 
 
-def test_a_slow_head_is_cut_off() -> None:
+def test_slow_headers_time_out() -> None:
     site = Site()
     site.say(GET[:10])
     for _ in range(10):
@@ -491,14 +491,14 @@ def test_an_idle_connection_is_closed_in_silence() -> None:
     assert site.engine.closed and site.take() == b""
 
 
-def test_a_request_that_is_being_answered_has_no_time_limit() -> None:
+def test_a_request_that_is_being_handled_has_no_time_limit() -> None:
     site = Site(wait=True)
     site.say(GET)
     _tick(site, 100_000.0)
     assert not site.engine.closed
 
 
-def test_a_client_that_never_reads_is_given_up() -> None:
+def test_a_client_that_never_reads_is_disconnected() -> None:
     site = Site(wait=True)
     site.say(GET)
     site.engine.pause_writing()
@@ -523,7 +523,7 @@ def test_a_field_of_blanks_costs_no_more_than_its_length() -> None:
     assert took_s(32_000) < 30 * took_s(4_000)
 
 
-def test_a_graceful_stop_finishes_the_answer_and_closes() -> None:
+def test_a_graceful_stop_finishes_the_response_and_closes() -> None:
     site = Site(wait=True)
     site.say(GET + GET)
     site.engine.drain()
@@ -533,7 +533,7 @@ def test_a_graceful_stop_finishes_the_answer_and_closes() -> None:
     assert site.engine.closed and len(site.requests) == 1
 
 
-def test_a_graceful_stop_closes_an_idle_connection_at_once() -> None:
+def test_a_graceful_stop_closes_an_idle_connection_immediately() -> None:
     site = Site()
     site.say(GET)
     site.engine.drain()

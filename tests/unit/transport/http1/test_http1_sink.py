@@ -120,7 +120,7 @@ def test_a_full_sink_holds_the_client_back_until_it_wants_more() -> None:
     assert site.engine.wants_input
 
 
-def test_an_answer_before_the_body_closes_the_connection() -> None:
+def test_a_response_before_the_body_closes_the_connection() -> None:
     site = Site()
     site.prepare = lambda sink: sink.respond.send(412, [], b"no")
     answer = site.say(LONG + SHORT)
@@ -129,7 +129,7 @@ def test_an_answer_before_the_body_closes_the_connection() -> None:
     assert not site.sinks[0].pieces and not site.handled
 
 
-def test_an_answer_in_the_middle_of_the_body_closes_the_connection() -> None:
+def test_a_response_in_the_middle_of_the_body_closes_the_connection() -> None:
     site = Site()
 
     def refuse(sink: Sink) -> None:
@@ -141,7 +141,7 @@ def test_an_answer_in_the_middle_of_the_body_closes_the_connection() -> None:
     assert site.engine.closed and site.engine.lingers and not site.sinks[0].ended
 
 
-def test_a_client_that_goes_away_is_told_to_the_sink_once() -> None:
+def test_a_disconnect_is_reported_to_the_sink_once() -> None:
     site = Site()
     site.say(LONG[:-3])
     site.engine.connection_lost()
@@ -159,7 +159,7 @@ def test_a_client_that_stops_sending_is_cut_off() -> None:
     assert b" 408 " in site.take()
 
 
-def test_malformed_chunks_are_refused_and_told_to_the_sink() -> None:
+def test_malformed_chunks_are_rejected_and_reported_to_the_sink() -> None:
     site = Site()
     assert b" 400 " in site.say(CHUNKED.replace(b"5\r\n5", b"x\r\n5"))
     assert site.lost == ["/big"] and site.engine.closed

@@ -11,7 +11,7 @@ GET = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"
 LIMITS = TransportLimits()
 
 
-def test_requests_that_wait_for_their_turn_are_not_late() -> None:
+def test_queued_requests_do_not_time_out() -> None:
     served = []
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
@@ -31,7 +31,7 @@ def test_requests_that_wait_for_their_turn_are_not_late() -> None:
     assert len(served) == 2 and not engine.closed
 
 
-def test_who_closed_his_half_gets_all_of_a_long_answer() -> None:
+def test_a_half_closed_client_gets_all_of_a_large_response() -> None:
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
         respond.start(200, [])
         respond.write(b"x")

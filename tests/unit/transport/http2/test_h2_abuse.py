@@ -120,7 +120,9 @@ CONNECTION_ERRORS = {
 
 
 @pytest.mark.parametrize("what", CONNECTION_ERRORS)
-def test_a_connection_error_is_told_and_ends_everything(service: Service, what: str) -> None:
+def test_a_connection_error_sends_goaway_and_closes_the_connection(
+    service: Service, what: str
+) -> None:
     data, code = CONNECTION_ERRORS[what]
     service.engine.receive(data, service.now)
     assert service.engine.closed and service.engine.error is not None
@@ -253,7 +255,7 @@ def test_a_reset_counts_only_if_the_client_cannot_have_seen_a_response(
     assert service.engine.closed != waits_for_response
 
 
-def test_calls_that_are_given_up_after_a_while_are_no_rapid_resets(service: Service) -> None:
+def test_calls_that_are_cancelled_after_a_while_are_no_rapid_resets(service: Service) -> None:
     for number in range(1, 20_001, 2):
         service.engine.receive(headers(number), service.now)
     service.now += 5.0
@@ -262,7 +264,7 @@ def test_calls_that_are_given_up_after_a_while_are_no_rapid_resets(service: Serv
     assert not service.engine.closed and not service.engine.streams
 
 
-def test_a_client_that_cancels_now_and_then_is_welcome(service: Service) -> None:
+def test_occasional_cancellations_are_allowed(service: Service) -> None:
     for number in range(1, 20_001, 2):
         service.now += 0.05
         service.engine.receive(headers(number) + f.rst_stream(sid(number), 8), service.now)
@@ -303,7 +305,7 @@ def test_a_flood_of_control_frames_ends_the_connection(service: Service, what: s
     assert service.engine.error.code == f.ENHANCE_YOUR_CALM
 
 
-def test_control_frames_between_answers_are_no_flood(service: Service) -> None:
+def test_control_frames_between_responses_are_no_flood(service: Service) -> None:
     for number in range(1, 301, 2):
         service.engine.receive(FLOODS["empty SETTINGS"] * 99, service.now)
         service.engine.receive(headers(number), service.now)
@@ -322,7 +324,7 @@ def test_the_pings_of_a_long_silence_are_no_flood(service: Service) -> None:
     assert not service.engine.closed
 
 
-def test_answers_to_control_frames_that_nobody_reads_are_bounded(service: Service) -> None:
+def test_unread_acknowledgements_of_control_frames_are_bounded(service: Service) -> None:
     service.engine.pause_writing()
     for _ in range(IDLE_FRAMES_MAX):
         service.engine.receive(FLOODS["empty SETTINGS"], service.now)
@@ -370,14 +372,14 @@ def test_pings_without_a_stream_are_allowed_every_two_hours(service: Service) ->
     assert service.engine.error.reason == "too_many_pings"
 
 
-def test_pings_that_measure_bandwidth_after_each_answer_are_welcome(service: Service) -> None:
+def test_pings_that_measure_bandwidth_after_each_response_are_welcome(service: Service) -> None:
     for _ in range(100):
         service.unary("Unary", b"x")
         _ping(service, 1, 0.001)
     assert not service.engine.closed
 
 
-def test_other_control_frames_between_an_answer_and_a_ping_do_not_count(service: Service) -> None:
+def test_other_control_frames_between_a_response_and_a_ping_do_not_count(service: Service) -> None:
     window = f.frame(f.WINDOW_UPDATE, 0, sid(0), (1).to_bytes(4, "big"))
     for number in range(100):
         service.unary("Unary", b"x")
@@ -390,14 +392,14 @@ def test_other_control_frames_between_an_answer_and_a_ping_do_not_count(service:
 @pytest.mark.parametrize(
     "first", [b"GET / HTTP/1.1\r\n\r\n" * 2, b"PRI * HTTP/2.0\r\n\r\nSX\r\n\r\n"]
 )
-def test_a_wrong_preface_is_refused(new_service: NewService, first: bytes) -> None:
+def test_a_wrong_preface_is_rejected(new_service: NewService, first: bytes) -> None:
     service = new_service()
     service.engine.receive(first, 0.0)
     assert service.engine.error is not None
     assert service.engine.error.code == f.PROTOCOL_ERROR
 
 
-def test_a_preface_without_settings_is_refused(new_service: NewService) -> None:
+def test_a_preface_without_settings_is_rejected(new_service: NewService) -> None:
     service = new_service()
     service.engine.receive(f.PREFACE + headers(1), 0.0)
     assert service.engine.closed
@@ -439,7 +441,7 @@ def test_the_fast_path_takes_whole_messages_only(
         assert service.bodies == bodies
 
 
-def test_a_header_block_in_pieces_is_put_together(service: Service) -> None:
+def test_a_fragmented_header_block_is_reassembled(service: Service) -> None:
     service.engine.receive(headers(1, 0, BLOCK[:3]), service.now)
     service.engine.receive(f.frame(f.CONTINUATION, 0, sid(1), BLOCK[3:9]), service.now)
     service.engine.receive(f.frame(f.CONTINUATION, 4, sid(1), BLOCK[9:]), service.now)

@@ -11,7 +11,7 @@ def acknowledged(service) -> list[bytes]:
     return [e.ping_data for e in service.events if isinstance(e, h2.events.PingAckReceived)]
 
 
-def test_other_pings_are_acknowledged_at_once(service) -> None:
+def test_other_pings_are_acknowledged_immediately(service) -> None:
     service.client.ping(BDP_PING)
     service.client.ping(bytes(8))
     assert acknowledged(service) == [bytes(8)]

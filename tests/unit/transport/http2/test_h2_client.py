@@ -130,7 +130,7 @@ def _answers(server: Server, sids: range) -> bytes:
     return server.h2.data_to_send()
 
 
-def test_answers_that_are_alike_are_read_in_one_step_and_mean_the_same_in_pieces(
+def test_similar_responses_take_the_fast_path_and_parse_the_same_in_chunks(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     server = Server()
@@ -164,7 +164,7 @@ def test_the_same_bytes_mean_something_else_when_the_table_has_grown() -> None:
     assert [call.status for call in calls] == [0, 0, 2, 2, 2]
 
 
-def test_callbacks_tell_of_headers_messages_and_the_end_in_order(server: Server) -> None:
+def test_callbacks_report_headers_messages_and_the_end_in_order(server: Server) -> None:
     told: list[object] = []
     call = server.client.open(b"/test.Echo/Bidi")
     call.on_headers = lambda: told.append("headers")
@@ -185,7 +185,7 @@ def test_an_error_without_headers_of_its_own_is_understood(server: Server) -> No
     assert _outcome(call) == (12, "unknown service", [])
 
 
-def test_messages_in_pieces_are_put_together(server: Server) -> None:
+def test_fragmented_messages_are_reassembled(server: Server) -> None:
     call = server.client.open(b"/test.Echo/Bidi")
     server.exchange()
     server.h2.send_headers(1, GOOD)
@@ -210,7 +210,7 @@ def test_requests_respect_the_servers_windows(window: int) -> None:
     assert call.queued_bytes == 0
 
 
-def test_a_long_answer_gets_credit_as_it_comes(server: Server) -> None:
+def test_a_large_response_gets_window_updates_as_it_arrives(server: Server) -> None:
     call = server.client.unary(PATH, b"")
     server.exchange()
     server.h2.send_headers(1, GOOD)
@@ -269,14 +269,14 @@ def test_a_reset_by_the_server_ends_the_call(
     assert call.details.startswith("stream terminated by RST_STREAM with error code: ")
 
 
-def test_a_server_that_ends_first_is_told_that_nothing_more_comes(server: Server) -> None:
+def test_the_client_resets_a_stream_that_the_server_ends_first(server: Server) -> None:
     call = server.client.open(b"/test.Echo/Bidi")
     server.exchange()
     server.answer(1, b"\0\0\0\0\1a")
     assert _outcome(call) == (0, "", [b"a"]) and server.resets == {1: 0}
 
 
-def test_goaway_spares_what_the_server_took_and_frees_the_rest() -> None:
+def test_goaway_keeps_accepted_calls_and_fails_the_rest_as_unprocessed() -> None:
     server = Server()
     calls = [server.client.unary(PATH, b"%d" % n) for n in range(3)]
     server.exchange()
@@ -319,7 +319,7 @@ def test_a_lost_connection_ends_every_call_unavailable() -> None:
         ),
     ],
 )
-def test_an_answer_that_is_not_grpc_is_told_as_such(
+def test_a_non_grpc_response_is_reported(
     server: Server, head: list[tuple[str, str]], status: int, text: str
 ) -> None:
     call = server.client.unary(PATH, b"")
@@ -330,7 +330,7 @@ def test_an_answer_that_is_not_grpc_is_told_as_such(
     assert (call.status, call.details) == (status, text)
 
 
-def test_interim_answers_are_passed_over(server: Server) -> None:
+def test_informational_responses_are_skipped(server: Server) -> None:
     call = server.client.unary(PATH, b"")
     server.exchange()
     server.h2.send_headers(1, [(":status", "103"), ("link", "x")])
@@ -383,7 +383,7 @@ CALL_ERRORS: dict[str, tuple[bytes, int, str]] = {
 
 
 @pytest.mark.parametrize("what", CALL_ERRORS)
-def test_what_breaks_grpc_ends_the_call_and_spares_the_connection(what: str) -> None:
+def test_a_grpc_violation_fails_the_call_and_keeps_the_connection(what: str) -> None:
     data, status, text = CALL_ERRORS[what]
     server = Server()
     call = server.client.unary(PATH, b"")
@@ -404,7 +404,7 @@ CONNECTION_ERRORS = {
 
 
 @pytest.mark.parametrize("what", CONNECTION_ERRORS)
-def test_what_breaks_http_2_ends_the_connection(what: str) -> None:
+def test_an_http_2_violation_closes_the_connection(what: str) -> None:
     server = Server()
     call = server.client.unary(PATH, b"")
     server.client.take_output()
@@ -428,14 +428,14 @@ def test_a_message_above_the_clients_limit_ends_the_call() -> None:
     )
 
 
-def test_pings_are_answered_and_ours_are_counted(server: Server) -> None:
+def test_server_pings_are_acknowledged_and_ping_acks_are_counted(server: Server) -> None:
     server.h2.ping(b"12345678")
     server.client.ping(b"abcdefgh")
     server.exchange()
     assert server.client.pongs == 1 and not server.client.closed
 
 
-def test_a_server_may_ping_behind_every_call() -> None:
+def test_a_server_may_ping_after_every_call() -> None:
     """grpc-go does, to measure the way; the limit is for servers that do nothing else."""
     client = Http2ClientEngine(authority=b"localhost:2379")
     ping = f.frame(f.PING, 0, f.CONNECTION, bytes(8))
@@ -449,7 +449,7 @@ def test_a_server_may_ping_behind_every_call() -> None:
     assert client.closed and "too many control frames" in str(client.error)
 
 
-def test_the_ping_that_measures_the_way_is_answered_with_a_later_call() -> None:
+def test_a_bdp_ping_is_acknowledged_with_a_later_call() -> None:
     client = Http2ClientEngine(authority=b"localhost:2379")
     client.receive(f.settings_frame([]), 1.0)
     client.take_output()
@@ -464,7 +464,7 @@ def test_the_ping_that_measures_the_way_is_answered_with_a_later_call() -> None:
     assert pong not in client.take_output()
 
 
-def test_that_ping_is_answered_at_once_while_a_request_waits_for_larger_windows() -> None:
+def test_a_bdp_ping_is_acknowledged_immediately_while_flow_control_blocks() -> None:
     ping = f.frame(f.PING, 0, f.CONNECTION, f.BDP_PING)
     pong = f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, f.BDP_PING)
     client = Http2ClientEngine(authority=b"localhost:2379")
@@ -494,7 +494,7 @@ def test_reading_can_be_paused_so_that_the_server_runs_out_of_credit(server: Ser
     assert server.h2.local_flow_control_window(1) == CLIENT_STREAM_WINDOW
 
 
-def test_saying_goodbye_ends_open_calls(server: Server) -> None:
+def test_closing_the_connection_ends_open_calls(server: Server) -> None:
     call = server.client.open(PATH)
     server.exchange()
     server.client.finish()
@@ -511,7 +511,7 @@ def test_a_long_request_head_is_split_into_continuation_frames() -> None:
 
 
 @pytest.mark.parametrize("make", [Server])
-def test_output_outside_receive_wakes_the_shell_once(make: Callable[[], Server]) -> None:
+def test_output_outside_receive_wakes_the_driver_once(make: Callable[[], Server]) -> None:
     server = make()
     woken: list[int] = []
     server.client.on_output = lambda: woken.append(1)

@@ -28,7 +28,7 @@ def small(new_service):
     return new_service(TransportLimits(max_message_bytes=1000)).start()
 
 
-def test_a_compressed_message_is_understood_and_the_answer_is_plain(service, gzip_request):
+def test_a_compressed_message_is_understood_and_the_response_is_plain(service, gzip_request):
     answer = service.request(gzip_request, compressed(b"abc" * 1000))
     assert answer.status == ("0", "") and answer.messages == [b"abc" * 1000]
     assert "grpc-encoding" not in answer.headers
@@ -46,7 +46,7 @@ def test_each_message_of_a_stream_may_be_compressed(service, gzip_request):
     assert answer.messages == [b"one", b"two", b"three" * 999]
 
 
-def test_a_few_bytes_that_become_many_are_refused(small, gzip_request):
+def test_a_message_that_decompresses_beyond_the_limit_is_rejected(small, gzip_request):
     answer = small.request(gzip_request, compressed(bytes(500_000)))
     text = "grpc: received message after decompression larger than max (1001 vs. 1000)"
     assert answer.status == ("8", text) and not small.calls
@@ -65,13 +65,13 @@ def test_a_few_bytes_that_become_many_are_refused(small, gzip_request):
     # Names of their own: gzip's head has the time in it, and all workers must name tests alike.
     ids=["empty", "no gzip", "cut short", "with more behind", "zlib"],
 )
-def test_a_damaged_message_is_refused_and_the_connection_lives(service, gzip_request, data):
+def test_a_corrupt_message_is_rejected_and_the_connection_stays_open(service, gzip_request, data):
     answer = service.request(gzip_request, b"\1" + len(data).to_bytes(4, "big") + data)
     code, text = answer.status
     assert code == "13" and text.startswith("grpc: failed to decompress the received message: ")
     assert service.unary("Unary", b"x").messages == [b"x"]
 
 
-def test_without_the_header_a_compressed_message_is_refused(service, grpc_request):
+def test_without_the_header_a_compressed_message_is_rejected(service, grpc_request):
     answer = service.request(grpc_request, compressed(b"abc"))
     assert answer.status == ("13", "grpc: compressed flag set with identity or empty encoding")

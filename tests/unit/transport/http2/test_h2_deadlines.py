@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from tests.unit.transport.conftest import Service
 
 
-def test_a_call_past_its_deadline_is_cancelled_and_answered(service: Service) -> None:
+def test_a_call_past_its_deadline_is_cancelled_with_deadline_exceeded(service: Service) -> None:
     answer = service.unary("Later", b"x", [("grpc-timeout", "2S")])
     call = service.calls[0]
     assert call.deadline == service.now + 2.0
@@ -40,7 +40,7 @@ def test_a_deadline_ends_a_stream_and_a_request_that_never_completes(service: Se
     assert not service.engine.streams
 
 
-def test_the_shell_is_asked_once_for_a_look_at_deadlines(service: Service) -> None:
+def test_the_driver_is_asked_once_to_check_deadlines(service: Service) -> None:
     asked: list[float] = []
     service.engine.on_deadline = asked.append
     service.unary("Later", b"1", [("grpc-timeout", "3S")])
@@ -51,13 +51,13 @@ def test_the_shell_is_asked_once_for_a_look_at_deadlines(service: Service) -> No
     assert asked == [service.now + 3, service.now + 2]
 
 
-def test_answered_calls_leave_no_deadline_behind(service: Service) -> None:
+def test_completed_calls_leave_no_deadline_behind(service: Service) -> None:
     for _ in range(50):
         service.unary("Unary", b"x", [("grpc-timeout", "5S")])
     assert service.engine.expire(service.now) is None
 
 
-def test_a_call_is_noted_once_however_often_deadlines_are_looked_at(service: Service) -> None:
+def test_a_call_is_tracked_once_however_often_deadlines_are_checked(service: Service) -> None:
     for _ in range(3):
         service.unary("Later", b"x", [("grpc-timeout", "5S")])
     heaps = []
@@ -67,7 +67,7 @@ def test_a_call_is_noted_once_however_often_deadlines_are_looked_at(service: Ser
     assert heaps == [3] * 5
 
 
-def test_a_call_that_is_answered_after_it_was_noted_is_forgotten(service: Service) -> None:
+def test_a_tracked_call_is_forgotten_when_it_completes(service: Service) -> None:
     service.unary("Later", b"x", [("grpc-timeout", "5S")])
     assert service.engine.expire(service.now) is not None
     service.calls[0].reply(b"y")
@@ -95,14 +95,14 @@ def test_streams_without_deadline_are_not_in_the_heap(service: Service) -> None:
 
 
 @pytest.mark.parametrize("timeout", ["0S", "0n"])
-def test_a_timeout_of_zero_is_over_at_the_next_look(service: Service, timeout: str) -> None:
+def test_a_timeout_of_zero_expires_at_the_next_check(service: Service, timeout: str) -> None:
     answer = service.unary("Later", b"x", [("grpc-timeout", timeout)])
     service.engine.expire(service.now)
     service.exchange()
     assert answer.status == ("4", "context deadline exceeded")
 
 
-def test_a_silent_client_is_pinged_and_given_up(new_service: type[Service]) -> None:
+def test_a_silent_client_is_pinged_and_disconnected(new_service: type[Service]) -> None:
     limits = TransportLimits(keepalive_interval_s=100.0, keepalive_timeout_s=20.0)
     service = new_service(limits).start()
     service.unary("Later", b"x")
@@ -117,7 +117,7 @@ def test_a_silent_client_is_pinged_and_given_up(new_service: type[Service]) -> N
     assert service.engine.closed and service.calls[0].cancelled
 
 
-def test_a_client_that_answers_the_ping_lives_on(new_service: type[Service]) -> None:
+def test_a_client_that_acknowledges_the_ping_stays_connected(new_service: type[Service]) -> None:
     service = new_service(TransportLimits(keepalive_interval_s=100.0)).start()
     service.engine.tick(service.now + 101)
     service.now += 102

@@ -70,7 +70,7 @@ def test_a_body_is_gathered(serve: Serve) -> None:
     assert site.requests[0].body == body and service.engine.kept_bytes == 0
 
 
-def test_an_answer_in_pieces_respects_the_windows(serve: Serve) -> None:
+def test_a_streamed_response_respects_the_windows(serve: Serve) -> None:
     site = Site()
     service = serve(http=site)
     answer = service.request(fields("GET", "/stream"))
@@ -83,7 +83,7 @@ def test_an_answer_in_pieces_respects_the_windows(serve: Serve) -> None:
     assert answer.data == b"".join(b"%d" % n * 30_000 for n in range(5)) and answer.ended
 
 
-def test_head_and_empty_answers_have_no_data(new_service: NewService) -> None:
+def test_head_and_empty_responses_have_no_data(new_service: NewService) -> None:
     site = Site()
     service = new_service(http=site).start()
     head = service.request(fields("HEAD", "/"))
@@ -96,7 +96,7 @@ def test_head_and_empty_answers_have_no_data(new_service: NewService) -> None:
     assert empty.ended
 
 
-def test_a_body_above_the_limit_is_refused(new_service: NewService) -> None:
+def test_a_body_above_the_limit_is_rejected(new_service: NewService) -> None:
     site = Site()
     service = new_service(TransportLimits(max_http_body_bytes=1000), http=site).start()
     sid = service.client.get_next_available_stream_id()
@@ -173,7 +173,7 @@ def test_a_client_that_resets_is_gone(new_service: NewService) -> None:
     assert service.engine.take_output() == b""
 
 
-def test_a_complete_answer_is_no_close(new_service: NewService) -> None:
+def test_a_complete_response_is_not_reported_as_a_disconnect(new_service: NewService) -> None:
     site = Site()
     service = new_service(http=site).start()
     service.request(fields("GET", "/"))
@@ -231,7 +231,7 @@ def test_grpc_and_http_share_a_connection(new_service: NewService) -> None:
     assert service.unary("Unary", b"b").messages == [b"b"]
 
 
-def test_a_long_answer_that_is_not_read_on_holds_no_other_request_up(
+def test_a_large_unread_response_blocks_no_other_request(
     new_service: NewService,
 ) -> None:
     """A client may take a listing apart and ask for each of its files meanwhile."""
@@ -246,7 +246,7 @@ def test_a_long_answer_that_is_not_read_on_holds_no_other_request_up(
     assert service.request(fields("GET", "/short")).ended
 
 
-def test_requests_that_wait_for_room_are_bounded_and_forgotten_with_their_streams(
+def test_requests_that_wait_for_buffer_space_are_bounded_and_forgotten_with_their_streams(
     new_service: NewService,
 ) -> None:
     site = Site()
@@ -270,7 +270,7 @@ def test_requests_that_wait_for_room_are_bounded_and_forgotten_with_their_stream
     assert len(site.requests) == count and service.engine.kept_bytes == 0
 
 
-def test_answers_that_are_cut_are_not_the_clients_fault(new_service: NewService) -> None:
+def test_aborted_responses_do_not_count_against_the_client(new_service: NewService) -> None:
     site = Site()
     service = new_service(http=site).start()
     for number in range(RAPID_RESETS_BURST + 1):

@@ -45,7 +45,7 @@ def _with_window(new_service: NewService, window: int) -> Service:
 
 
 @pytest.mark.parametrize("window", [1, 10, 100, 1000])
-def test_answers_pass_through_any_small_window(new_service: NewService, window: int) -> None:
+def test_responses_pass_through_any_small_window(new_service: NewService, window: int) -> None:
     service = _with_window(new_service, window)
     body = bytes(range(200))
     answers = [service.unary("Unary", body) for _ in range(3)]
@@ -53,7 +53,7 @@ def test_answers_pass_through_any_small_window(new_service: NewService, window: 
     assert all(answer.status == ("0", "") for answer in answers)
 
 
-def test_a_window_of_zero_holds_the_answer_until_credit_comes(new_service: NewService) -> None:
+def test_a_window_of_zero_holds_the_response_until_credit_comes(new_service: NewService) -> None:
     service = _with_window(new_service, 0)
     service.auto_window = False
     answer = service.unary("Unary", b"x" * 100)
@@ -68,7 +68,7 @@ def test_a_window_of_zero_holds_the_answer_until_credit_comes(new_service: NewSe
     assert service.engine.queued_bytes == 0 and not service.engine.streams
 
 
-def test_an_initial_window_that_grows_later_lets_queued_answers_go(
+def test_a_larger_initial_window_releases_queued_responses(
     new_service: NewService,
 ) -> None:
     service = _with_window(new_service, 10)
@@ -109,7 +109,7 @@ def test_a_streams_window_is_respected_by_many_small_messages(service: Service) 
     assert service.calls[0].queued_bytes == 200_000 - STREAM_WINDOW
 
 
-def test_the_connections_window_is_respected_by_many_small_answers(service: Service) -> None:
+def test_the_connections_window_is_respected_by_many_small_responses(service: Service) -> None:
     service.auto_window = False
     answers = [service.unary("Unary", b"x" * 95) for _ in range(1000)]
     assert sum(len(answer.data) for answer in answers) == STREAM_WINDOW
@@ -118,7 +118,7 @@ def test_the_connections_window_is_respected_by_many_small_answers(service: Serv
     assert all(answer.messages == [b"x" * 95] for answer in answers)
 
 
-def test_streams_take_turns_when_the_connection_is_narrow(service: Service) -> None:
+def test_streams_share_the_connection_window_fairly(service: Service) -> None:
     service.auto_window = False
     sids = [service.open("Server") for _ in range(4)]
     service.exchange()
@@ -129,7 +129,7 @@ def test_streams_take_turns_when_the_connection_is_narrow(service: Service) -> N
     assert sum(shares) == STREAM_WINDOW and max(shares) - min(shares) <= 16_384
 
 
-def test_queued_bytes_and_on_drain_tell_a_sender_when_to_go_on(service: Service) -> None:
+def test_queued_bytes_and_on_drain_signal_when_a_sender_can_resume(service: Service) -> None:
     service.auto_window = False
     sid = service.open("Server")
     service.exchange()
@@ -162,7 +162,9 @@ def test_a_full_socket_keeps_data_in_the_streams_where_it_is_counted(service: Se
     assert service.unary("Unary", b"fast again").messages == [b"fast again"]
 
 
-def test_a_sender_that_never_looks_fills_its_queue_and_not_the_output(service: Service) -> None:
+def test_a_sender_that_ignores_backpressure_fills_its_queue_and_not_the_output(
+    service: Service,
+) -> None:
     service.client.increment_flow_control_window(2**31 - 1 - STREAM_WINDOW)
     service.client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 2**31 - 1})
     service.open("Server")
@@ -194,7 +196,7 @@ def test_requests_wait_while_too_much_is_unsent(new_service: NewService) -> None
     assert [answer.messages for answer in waiting] == [[b"0"], [], [b"2"]]
 
 
-def test_requests_that_wait_for_room_are_bounded(new_service: NewService) -> None:
+def test_requests_that_wait_for_buffer_space_are_bounded(new_service: NewService) -> None:
     service = new_service(TransportLimits(output_bytes_max=1000)).start()
     service.auto_window = False
     service.unary("Unary", b"x" * 100_000)
@@ -229,7 +231,7 @@ def test_incomplete_messages_of_all_streams_are_bounded(service: Service) -> Non
     assert service.engine.kept_bytes == 0
 
 
-def test_a_client_that_reads_nothing_and_asks_on_is_stopped(service: Service) -> None:
+def test_a_client_that_reads_nothing_and_keeps_sending_is_stopped(service: Service) -> None:
     service.engine.pause_writing()
     for number in range(20_000):
         head = _request(b"/no/such", (2 * number + 1).to_bytes(4, "big"), 5)
@@ -240,7 +242,7 @@ def test_a_client_that_reads_nothing_and_asks_on_is_stopped(service: Service) ->
     assert sum(map(len, service.engine.out)) < 2_000_000
 
 
-def test_answers_that_nobody_reads_stop_the_reading_of_requests(service: Service) -> None:
+def test_unread_responses_pause_the_reading_of_requests(service: Service) -> None:
     for number in range(UNSENT_WRITES_MAX):
         sid = (2 * number + 1).to_bytes(4, "big")
         call = _request(b"/test.Echo/Later", sid) + f.frame(f.DATA, 1, sid, b"\0\0\0\0\0")
@@ -267,7 +269,7 @@ def test_a_reset_gives_back_what_was_queued(service: Service) -> None:
     assert service.engine.queued_bytes == 0 and not service.engine.streams
 
 
-def test_who_does_not_read_may_not_keep_asking(service: Service) -> None:
+def test_a_client_that_does_not_read_runs_out_of_send_credit(service: Service) -> None:
     service.auto_window = False
     sid = service.open("Bidi")
     service.exchange()
@@ -332,7 +334,7 @@ def test_a_stream_that_sends_beyond_its_credit_is_reset(service: Service) -> Non
     assert b"\0\0\4\3\0" + sid.to_bytes(4, "big") + b"\0\0\0\3" in service.engine.take_output()
 
 
-def test_held_requests_go_on_when_the_answer_before_them_is_given_up(
+def test_held_requests_resume_when_the_blocking_response_is_cancelled(
     new_service: NewService,
 ) -> None:
     """Its bytes are not sent but dropped: that makes room as well."""
@@ -347,7 +349,7 @@ def test_held_requests_go_on_when_the_answer_before_them_is_given_up(
     assert waiting.messages == [b"2"] and not service.engine.held
 
 
-def test_watches_that_nobody_reads_hold_no_request_up(new_service: NewService) -> None:
+def test_unread_watches_block_no_request(new_service: NewService) -> None:
     """A client may wait for its put before it reads on."""
     service = new_service(TransportLimits(output_bytes_max=100_000)).start()
     service.auto_window = False
@@ -366,7 +368,7 @@ def test_watches_that_nobody_reads_hold_no_request_up(new_service: NewService) -
     assert service.engine.queued_bytes == 6  # the answer to the unary call
 
 
-def test_many_plain_requests_leave_others_their_turn(new_service: NewService) -> None:
+def test_plain_http_requests_are_limited_per_loop_iteration(new_service: NewService) -> None:
     requests: list[HttpRequest] = []
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
@@ -388,7 +390,7 @@ def test_many_plain_requests_leave_others_their_turn(new_service: NewService) ->
     assert len(requests) == 50 and sum(a.ended for a in service.answers.values()) == 50
 
 
-def test_many_held_requests_go_on_at_once(new_service: NewService) -> None:
+def test_many_held_requests_resume_quickly(new_service: NewService) -> None:
     service = new_service(TransportLimits(output_bytes_max=100_000)).start()
     service.auto_window = False
     service.client.increment_flow_control_window(1 << 30)
@@ -405,7 +407,7 @@ def test_many_held_requests_go_on_at_once(new_service: NewService) -> None:
     assert not service.engine.held and process_time() - began < 0.8
 
 
-def test_a_request_that_ends_with_trailers_is_not_counted_for_ever(service: Service) -> None:
+def test_a_request_that_ends_with_trailers_releases_its_buffered_bytes(service: Service) -> None:
     for _ in range(3):
         sid = service.open("Unary")
         service.send(sid, b"\0\0\0\0\1x")

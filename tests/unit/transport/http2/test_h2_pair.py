@@ -38,7 +38,7 @@ def test_texts_of_errors_survive_the_wire(pair: Pair) -> None:
     assert (call.status, call.details) == (9, "größer als 100 %\t☃")
 
 
-def test_long_messages_pass_both_ways_at_once(pair: Pair) -> None:
+def test_long_messages_pass_both_ways_concurrently(pair: Pair) -> None:
     bodies = [bytes([n]) * 1_500_000 for n in range(40)]
     calls = [pair.client.unary(UNARY, body) for body in bodies]
     pair.exchange()
@@ -74,7 +74,7 @@ def test_a_call_sent_before_the_goaway_was_heard_is_still_served(pair: Pair) -> 
     assert pair.server.closed
 
 
-def test_a_call_after_the_goaway_ends_at_once_and_may_be_tried_elsewhere(pair: Pair) -> None:
+def test_a_call_after_the_goaway_fails_immediately_as_unprocessed(pair: Pair) -> None:
     pair.client.unary(LATER, b"x")
     pair.exchange()
     pair.server.drain(GOODBYE)
@@ -94,7 +94,7 @@ def test_streams_that_come_after_the_last_goaway_are_refused(pair: Pair) -> None
     assert call.status == 14 and call.unprocessed
 
 
-def test_a_graceful_stop_ends_streams_that_would_go_on_for_ever(pair: Pair) -> None:
+def test_a_graceful_stop_ends_long_lived_streams(pair: Pair) -> None:
     watch, snapshot = pair.client.open(BIDI), pair.client.unary(b"/test.Echo/Server", b"")
     pair.exchange()
     pair.server.drain(GOODBYE)

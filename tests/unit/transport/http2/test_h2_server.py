@@ -19,7 +19,7 @@ Fields = list[tuple[str, str]]
 _TRANSPORT = "transport: timeout"
 
 
-def test_a_unary_call_is_answered_with_its_message_and_status_0(serve: Serve) -> None:
+def test_a_unary_call_returns_its_message_and_status_0(serve: Serve) -> None:
     service = serve()
     answer = service.unary("Unary", b"hello")
     assert answer.headers == {":status": "200", "content-type": "application/grpc"}
@@ -28,7 +28,7 @@ def test_a_unary_call_is_answered_with_its_message_and_status_0(serve: Serve) ->
     assert answer.ended and answer.reset is None
 
 
-def test_a_hundred_calls_on_one_connection_give_the_same_answer(serve: Serve) -> None:
+def test_a_hundred_calls_on_one_connection_give_the_same_response(serve: Serve) -> None:
     service = serve()
     for number in range(100):
         answer = service.unary("Unary", b"%d" % number)
@@ -39,7 +39,7 @@ def test_a_hundred_calls_on_one_connection_give_the_same_answer(serve: Serve) ->
     assert not service.engine.streams
 
 
-def test_calls_in_flight_at_once_are_told_apart(serve: Serve) -> None:
+def test_concurrent_calls_get_their_own_responses(serve: Serve) -> None:
     service = serve()
     answers = [service.unary("Later", b"%d" % n) for n in range(20)]
     assert service.bodies == [b"%d" % n for n in range(20)]
@@ -87,7 +87,7 @@ def test_a_long_text_is_split_into_continuation_frames(service: Service) -> None
     assert answer.status == ("2", "x" * 40_000)
 
 
-def test_a_bidirectional_stream_answers_each_message_in_order(serve: Serve) -> None:
+def test_a_bidirectional_stream_responds_to_each_message_in_order(serve: Serve) -> None:
     service = serve()
     sid = service.open("Bidi")
     bodies = [b"a", b"", b"c" * 3000, b"d"]
@@ -155,7 +155,7 @@ def test_a_reset_by_the_client_cancels_the_call_once(serve: Serve) -> None:
         (b"\0\0\0\0\4boom", "13"),  # the handler itself fails
     ],
 )
-def test_a_handler_hears_of_an_end_that_is_not_its_own(
+def test_a_handler_is_notified_when_the_transport_ends_its_call(
     service: Service, data: bytes, code: str
 ) -> None:
     """What it holds for the call, watchers or a file, would stay for ever."""
@@ -236,7 +236,7 @@ def test_unknown_paths_are_unimplemented(
         (("trace-bin", "***"), "400", None),
     ],
 )
-def test_requests_that_break_grpcs_rules_get_grpc_gos_answer(
+def test_invalid_grpc_requests_get_the_same_response_as_from_grpc_go(
     service: Service,
     grpc_request: Fields,
     change: tuple[str, str],
@@ -266,7 +266,7 @@ def test_te_may_be_missing_as_with_grpc_go(service: Service, grpc_request: Field
     assert answer.status == ("0", "")
 
 
-def test_a_message_above_the_limit_is_refused_before_it_has_come(
+def test_an_oversized_message_is_rejected_from_its_length_prefix(
     new_service: type[Service],
 ) -> None:
     service = new_service(TransportLimits(max_message_bytes=1000)).start()
@@ -278,7 +278,7 @@ def test_a_message_above_the_limit_is_refused_before_it_has_come(
     assert service.unary("Unary", b"y" * 1000).messages == [b"y" * 1000]
 
 
-def test_a_methods_own_limit_goes_before_the_listeners(service: Service) -> None:
+def test_the_size_limit_of_a_method_overrides_the_limit_of_the_listener(service: Service) -> None:
     service.method("Unary").max_message_bytes = 3
     assert service.unary("Unary", b"four").status[0] == "8"
     assert service.unary("Unary", b"abc").status[0] == "0"
@@ -293,7 +293,7 @@ def test_a_methods_own_limit_goes_before_the_listeners(service: Service) -> None
         (b"\0\0", ("13", "unexpected EOF")),
     ],
 )
-def test_bad_message_prefixes_get_grpc_gos_answer(
+def test_bad_message_prefixes_get_the_same_status_as_from_grpc_go(
     serve: Serve, data: bytes, status: tuple[str, str]
 ) -> None:
     service = serve()
@@ -302,7 +302,7 @@ def test_bad_message_prefixes_get_grpc_gos_answer(
     assert service.answers[sid].status == status
 
 
-def test_a_unary_call_without_a_message_is_refused(serve: Serve) -> None:
+def test_a_unary_call_without_a_message_is_rejected(serve: Serve) -> None:
     service = serve()
     sid = service.open("Unary", end=True)
     service.exchange()

@@ -59,13 +59,13 @@ def test_every_symbol_decodes_after_every_other() -> None:
         huffman_encode(b"abc") + b"\xff\xff\xff\xfc",
     ],
 )
-def test_bad_padding_and_the_end_of_string_symbol_are_refused(bad: bytes) -> None:
+def test_bad_padding_and_the_end_of_string_symbol_are_rejected(bad: bytes) -> None:
     with pytest.raises(HuffmanError):
         huffman_decode(bad)
 
 
 @given(st.binary(max_size=40))
-def test_random_bits_decode_as_the_package_does_or_are_refused_by_both(data: bytes) -> None:
+def test_random_bits_decode_as_the_package_does_or_are_rejected_by_both(data: bytes) -> None:
     from hpack.huffman_table import decode_huffman
 
     try:
@@ -97,7 +97,7 @@ def test_a_sequence_of_blocks_decodes_to_the_same_fields_and_the_same_table(
 
 @settings(max_examples=500)
 @given(st.lists(st.binary(max_size=60), max_size=5))
-def test_random_blocks_decode_as_the_package_does_or_are_refused(blocks: list[bytes]) -> None:
+def test_random_blocks_decode_as_the_package_does_or_are_rejected(blocks: list[bytes]) -> None:
     theirs = hpack.Decoder()
     ours = HpackDecoder()
     for block in blocks:
@@ -113,7 +113,7 @@ def test_random_blocks_decode_as_the_package_does_or_are_refused(blocks: list[by
 
 
 @given(_FIELDS)
-def test_what_we_encode_the_package_decodes_and_no_table_changes(
+def test_encoded_blocks_decode_in_the_hpack_package_without_table_changes(
     fields: list[tuple[bytes, bytes]],
 ) -> None:
     theirs = hpack.Decoder()
@@ -157,7 +157,7 @@ def test_fields_that_enter_the_table_can_be_referred_to() -> None:
         b"\x40\x81\xff\x01x",  # bad Huffman padding
     ],
 )
-def test_malformed_blocks_are_refused(block: bytes) -> None:
+def test_malformed_blocks_are_rejected(block: bytes) -> None:
     with pytest.raises(HpackError) as caught:
         HpackDecoder().decode(block)
     assert not caught.value.too_large
@@ -179,7 +179,7 @@ def test_an_entry_larger_than_the_table_empties_it() -> None:
     assert decoder.table == [] and decoder.size == 0
 
 
-def test_a_header_list_of_exactly_the_limit_passes_and_one_byte_more_is_refused() -> None:
+def test_a_header_list_of_exactly_the_limit_passes_and_one_byte_more_is_rejected() -> None:
     value = b"v" * (HEADER_LIST_BYTES_MAX - 32 - 1)
     assert HpackDecoder().decode(encode_block([(b"a", value)])) == [(b"a", value)]
     with pytest.raises(HpackError) as caught:
@@ -187,7 +187,7 @@ def test_a_header_list_of_exactly_the_limit_passes_and_one_byte_more_is_refused(
     assert caught.value.too_large
 
 
-def test_a_hundred_fields_pass_and_one_more_is_refused() -> None:
+def test_a_hundred_fields_pass_and_one_more_is_rejected() -> None:
     assert len(HpackDecoder().decode(b"\x82" * 100)) == 100
     with pytest.raises(HpackError) as caught:
         HpackDecoder().decode(b"\x82" * 101)

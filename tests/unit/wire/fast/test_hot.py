@@ -316,7 +316,7 @@ def test_the_old_id_field_comes_before_the_headers() -> None:
     assert hot.parse_internal(both.encode()) == (5, 4, b"\x0a\x01k")
 
 
-def test_two_requests_in_one_entry_are_refused() -> None:
+def test_two_requests_in_one_entry_are_rejected() -> None:
     two = hot.internal_request(1, 4, b"\x0a\x01k") + hot.internal_request(1, 3, b"")
     with pytest.raises(hot.DecodeError, match="two requests"):
         hot.parse_internal(two)
@@ -346,7 +346,7 @@ def test_a_request_and_a_header_that_come_twice_are_merged() -> None:
     ],
     ids=lambda b: b.hex(),
 )
-def test_damaged_entries_are_refused(data: bytes) -> None:
+def test_corrupt_entries_are_rejected(data: bytes) -> None:
     with pytest.raises(hot.DecodeError):
         hot.parse_internal(data)
 

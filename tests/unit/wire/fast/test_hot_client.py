@@ -47,7 +47,7 @@ def test_ranges_are_read(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", PUTS)
-def test_answers_to_puts_are_read(name: str) -> None:
+def test_responses_to_puts_are_read(name: str) -> None:
     assert read_put(PUTS[name].encode()) == in_put(PUTS[name])
 
 
@@ -76,9 +76,7 @@ def outcome(read, body: bytes) -> object:
     ],
     ids=["range", "put with a pair", "put"],
 )
-def test_damaged_answers_are_what_the_general_codec_makes_of_them(
-    whole: Message, read, general
-) -> None:
+def test_corrupt_responses_parse_as_in_the_general_codec(whole: Message, read, general) -> None:
     rng = random.Random("damage")
     body = whole.encode()
     for _ in range(2000):

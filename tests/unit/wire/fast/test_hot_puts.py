@@ -34,7 +34,7 @@ def test_pairs_are_the_same_whatever_came_before(pairs):
 
 @given(st.lists(st.tuples(st.integers(1, 300) | NEAR_STEPS.filter(lambda n: n < 1 << 62),
                           st.integers(1, 300), st.sampled_from([2, 200]))))  # fmt: skip
-def test_answers_are_the_same_whatever_came_before(asked):
+def test_responses_are_the_same_whatever_came_before(asked):
     prefix = header_prefix(1 << 60, 1 << 61)
     fields = HeaderFields(prefix)
     for first, count, term in asked:

@@ -36,23 +36,23 @@ def as_request(puts):
     return TxnRequest(success=[RequestOp(request_put=each) for each in requests])
 
 
-def test_a_load_is_read() -> None:
+def test_a_transaction_of_plain_puts_is_parsed() -> None:
     assert as_request(parse_puts(LOAD.encode())) == LOAD
 
 
 @pytest.mark.parametrize("name", OTHERS)
-def test_what_is_no_load_is_left_to_the_general_codec(name: str) -> None:
+def test_other_transactions_are_left_to_the_general_codec(name: str) -> None:
     assert parse_puts(OTHERS[name].encode()) is None
 
 
-def test_so_are_two_requests_in_one_operation_which_are_merged() -> None:
+def test_two_requests_in_one_operation_are_left_to_the_general_codec() -> None:
     twice = b"".join(RequestOp(request_put=put).encode() for put in PUTS[:3])
     body = b"\x12" + bytes([len(twice) & 127 | 128, len(twice) >> 7 & 127 | 128, len(twice) >> 14])
     assert parse_puts(body + twice) is None
     assert len(TxnRequest.decode(body + twice).success) == 1
 
 
-def test_damaged_loads_are_what_the_general_codec_makes_of_them() -> None:
+def test_corrupt_transactions_parse_as_in_the_general_codec() -> None:
     rng = random.Random("damage")
     whole = TxnRequest(success=LOAD.success[:1] + LOAD.success[2:5]).encode()
     refused = read = 0

@@ -22,7 +22,7 @@ def test_a_plain_set_is_the_message_byte_for_byte(request_id, path, value):
     "fields",
     [{"Dir": True}, {"PrevExist": True}, {"PrevIndex": 3}, {"Expiration": 1}, {"Refresh": False}],
 )
-def test_what_has_options_is_left_to_the_message(fields):
+def test_a_set_with_options_is_left_to_the_general_codec(fields):
     body = Request(ID=1, Method="PUT", Path="/1/k", Val="v", **fields).encode()
     assert parse_plain_set(body) is None
 

@@ -6,7 +6,7 @@ from petcd.wire.watch import FilterType
 # -- history -----------------------------------------------------------------------------------
 
 
-def test_a_start_in_the_past_replays_history_after_the_created_answer(world, client, shown):
+def test_a_start_in_the_past_replays_history_after_the_created_response(world, client, shown):
     world.put(b"k")
     world.put(b"other")
     world.delete(b"k")
@@ -302,7 +302,9 @@ def test_a_watch_of_a_blocked_stream_that_missed_nothing_stays_in_sync(world, cl
     assert got == [(0, 2), (1, 3)]
 
 
-def test_a_stream_that_blocks_in_the_middle_of_a_batch_goes_on_behind_it(world, client, shown):
+def test_a_stream_that_blocks_in_the_middle_of_a_batch_resumes_where_it_stopped(
+    world, client, shown
+):
     client.created(b"a", range_end=b"b")
     client.sink.room = 1
     for _ in range(6):
@@ -317,7 +319,7 @@ def test_a_stream_that_blocks_in_the_middle_of_a_batch_goes_on_behind_it(world, 
     assert revisions == [4, 5, 6, 7]
 
 
-def test_what_is_made_for_one_stream_in_one_go_is_bounded(world, client, shown):
+def test_the_output_for_one_stream_per_step_is_bounded(world, client, shown):
     for _ in range(200):
         client.created(b"k")
     client.sink.room = 10
@@ -368,7 +370,7 @@ def test_a_stream_may_block_again_while_it_catches_up(world, client, shown):
     assert revisions == list(range(2, 3 * STEP_ROWS + 2))
 
 
-def test_answers_are_sent_to_a_blocked_stream_too(world, client):
+def test_responses_are_sent_to_a_blocked_stream_too(world, client):
     client.block()
     client.create(b"k")
     client.stream.cancel(0)
@@ -383,7 +385,7 @@ def test_answers_are_sent_to_a_blocked_stream_too(world, client):
 # -- an installed snapshot ---------------------------------------------------------------------
 
 
-def test_after_a_snapshot_watchers_go_on_from_where_they_stood(world, client, shown):
+def test_after_a_snapshot_watchers_resume_from_their_revision(world, client, shown):
     client.created(b"k")
     client.created(b"k", start_revision=5)
     world.put(b"k")
@@ -411,7 +413,7 @@ def test_after_a_snapshot_watchers_whose_history_is_missing_are_canceled(world, 
     assert (canceled.canceled, canceled.compact_revision) == (True, 4)
 
 
-def test_skipping_to_where_we_are_changes_nothing(world, client):
+def test_skipping_to_the_current_revision_changes_nothing(world, client):
     client.created(b"k")
     world.put(b"k")
     world.hub.skip_to(2)
@@ -420,7 +422,7 @@ def test_skipping_to_where_we_are_changes_nothing(world, client):
     assert world.hub.notified_revision == 2
 
 
-def test_a_synced_crowd_moves_as_a_whole_when_a_snapshot_is_installed(world, client):
+def test_a_synced_group_moves_as_a_whole_when_a_snapshot_is_installed(world, client):
     for _ in range(100):
         client.created(b"k")
     world.store.apply((b"k", b"v"))
@@ -433,7 +435,7 @@ def test_a_synced_crowd_moves_as_a_whole_when_a_snapshot_is_installed(world, cli
 # -- figures -----------------------------------------------------------------------------------
 
 
-def test_figures_count_streams_watchers_and_events(world, client):
+def test_metrics_count_streams_watchers_and_events(world, client):
     other = world.client()
     client.created(b"k")
     client.created(b"k", filters=[FilterType.NOPUT])

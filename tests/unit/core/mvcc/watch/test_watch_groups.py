@@ -13,7 +13,7 @@ def new_watcher(client):
     return new
 
 
-def test_a_group_forgets_keys_and_ranges_that_nobody_watches_any_more(new_watcher):
+def test_a_group_forgets_keys_and_ranges_without_watchers(new_watcher):
     group = WatcherGroup(1)
     watchers = [new_watcher(b"k%d" % n) for n in range(5)]
     watchers += [new_watcher(b"k", b"l"), new_watcher(b"k", b"l", 1), new_watcher(b"k", b"")]

@@ -62,7 +62,7 @@ def test_a_change_reaches_everyone_who_watches_it_by_key_prefix_or_range(world):
     assert [sorted(a.watch_id for a in c.take()) for c in clients] == [[0], [0], [0, 1]]
 
 
-def test_nobody_else_is_told(world, client):
+def test_watchers_of_other_keys_get_no_event(world, client):
     client.created(b"k")
     client.created(b"k/", range_end=b"k0")
     world.put(b"kk")
@@ -108,7 +108,7 @@ def test_a_watch_created_between_apply_and_notification_gets_nothing_older(world
     assert [shown(a) for a in client.take()] == [[("PUT", b"k", 3)]]
 
 
-def test_a_gap_in_the_changes_is_our_own_mistake(world):
+def test_a_gap_in_the_changes_fails_an_assertion(world):
     world.put(b"k")
     world.store.apply((b"k", b"lost"))
     world.store.take_changes()
@@ -138,7 +138,7 @@ def test_filters_apply_within_a_revision(world, client, shown):
     assert [shown(a) for a in client.take()] == [[("DELETE", b"b", 3)]]
 
 
-def test_the_pair_before_comes_with_puts_and_deletes_that_have_one(world, client):
+def test_prev_kv_comes_with_puts_and_deletes_that_have_one(world, client):
     client.created(b"k", prev_kv=True)
     world.put(b"k", b"one")
     world.put(b"k", b"two")
@@ -149,7 +149,7 @@ def test_the_pair_before_comes_with_puts_and_deletes_that_have_one(world, client
     assert [e.prev_kv and e.prev_kv.mod_revision for e in events] == [None, 2, 3, None]
 
 
-def test_the_pair_before_is_read_from_history_too(world, client):
+def test_prev_kv_is_read_from_history_too(world, client):
     world.put(b"k", b"one")
     world.put(b"k", b"two")
     client.created(b"k", prev_kv=True, start_revision=3)
@@ -158,7 +158,7 @@ def test_the_pair_before_is_read_from_history_too(world, client):
     assert answer.events[0].prev_kv.value == b"one"
 
 
-def test_the_pair_before_is_missing_when_it_is_compacted(world, client):
+def test_prev_kv_is_missing_when_it_is_compacted(world, client):
     world.put(b"k", b"one")
     world.put(b"k", b"two")
     world.store.compact_revision = 3
@@ -168,7 +168,7 @@ def test_the_pair_before_is_missing_when_it_is_compacted(world, client):
     assert answer.events[0].prev_kv is None
 
 
-def test_the_pair_before_is_read_once_and_only_when_somebody_wants_it(world, client):
+def test_prev_kv_is_read_once_and_only_when_a_watcher_requests_it(world, client):
     world.put(b"k")
     for _ in range(5):
         client.created(b"k")
@@ -181,7 +181,7 @@ def test_the_pair_before_is_read_once_and_only_when_somebody_wants_it(world, cli
     assert world.store.prev_reads == 1
 
 
-def test_history_is_read_without_pairs_before_when_nobody_wants_them_any_more(world, client):
+def test_history_is_read_without_prev_kv_once_no_watcher_requests_it(world, client):
     for _ in range(STEP_ROWS + 1):
         world.put(b"k")
     client.created(b"k", start_revision=1)

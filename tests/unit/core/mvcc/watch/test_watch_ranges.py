@@ -122,7 +122,7 @@ class CountedKey(bytes):
         return bytes(self) >= other
 
 
-def test_a_question_costs_the_depth_of_the_tree_and_the_hits_not_the_number_of_ranges():
+def test_a_lookup_costs_the_depth_of_the_tree_and_the_hits_not_the_number_of_ranges():
     index = RangeIndex()
     for n in range(10_000):
         start = n.to_bytes(2, "big")

@@ -28,7 +28,7 @@ def test_the_server_counts_ids_up_from_zero(client):
     assert [client.create() for _ in range(3)] == [0, 1, 2]
 
 
-def test_the_server_passes_over_ids_that_the_client_took(client):
+def test_the_server_skips_ids_that_the_client_took(client):
     assert client.create(watch_id=1) == 1
     assert [client.create() for _ in range(3)] == [0, 2, 3]
 
@@ -48,7 +48,7 @@ def test_an_id_chosen_by_the_client_is_taken_as_it_is(world, client, watch_id):
     assert answer.watch_id == watch_id
 
 
-def test_an_id_in_use_is_refused(client):
+def test_an_id_in_use_is_rejected(client):
     client.created(b"k", watch_id=5)
     assert client.create(b"other", watch_id=5) == -1
     (answer,) = client.take()
@@ -63,7 +63,7 @@ def test_an_id_in_use_is_refused(client):
 
 
 @pytest.mark.parametrize("range_end", [b"k", b"a"])
-def test_an_empty_range_is_refused(client, range_end):
+def test_an_empty_range_is_rejected(client, range_end):
     assert client.create(b"k", range_end=range_end) == -1
     (answer,) = client.take()
     assert (answer.watch_id, answer.created, answer.canceled) == (-1, True, True)
@@ -71,7 +71,7 @@ def test_an_empty_range_is_refused(client, range_end):
     assert answer.compact_revision == 0
 
 
-def test_a_negative_start_revision_is_refused_as_compacted(client):
+def test_a_negative_start_revision_is_rejected_as_compacted(client):
     assert client.create(b"k", start_revision=-1) == -1
     (answer,) = client.take()
     assert (answer.watch_id, answer.created, answer.canceled) == (-1, True, True)
@@ -80,7 +80,7 @@ def test_a_negative_start_revision_is_refused_as_compacted(client):
     assert answer.header.revision == 1
 
 
-def test_a_refusal_by_permission_carries_the_reason_it_was_given(client):
+def test_a_permission_denial_carries_the_given_reason(client):
     reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
     request = WatchCreateRequest(key=b"k")
     assert client.stream.create(request, refusal=reason) == -1
@@ -89,7 +89,7 @@ def test_a_refusal_by_permission_carries_the_reason_it_was_given(client):
     assert answer.cancel_reason == reason
 
 
-def test_a_negative_start_is_judged_before_the_permission_and_that_before_the_range(client):
+def test_the_start_revision_is_checked_first_then_the_permission_then_the_range(client):
     request = WatchCreateRequest(key=b"k", range_end=b"a", start_revision=-1)
     client.stream.create(request, refusal="not permitted")
     request.start_revision = 0
@@ -102,7 +102,7 @@ def test_a_negative_start_is_judged_before_the_permission_and_that_before_the_ra
     ]
 
 
-def test_a_refused_watch_takes_no_id_and_gets_no_events(world, client):
+def test_a_rejected_watch_takes_no_id_and_gets_no_events(world, client):
     client.create(b"k", range_end=b"a")
     client.create(b"k", start_revision=-1)
     assert len(client.stream) == 0
@@ -138,7 +138,7 @@ def test_a_watch_gets_the_events_of_its_keys(world, client, key, range_end, watc
 # -- cancelling --------------------------------------------------------------------------------
 
 
-def test_cancel_is_answered_with_the_stores_revision_and_no_event_follows(world, client):
+def test_a_cancel_response_has_the_store_revision_and_no_event_follows(world, client):
     client.created(b"k", watch_id=9)
     world.put(b"k")
     client.take()
@@ -149,7 +149,7 @@ def test_cancel_is_answered_with_the_stores_revision_and_no_event_follows(world,
     assert answer.header.revision == 2
 
 
-def test_cancelling_an_unknown_id_is_not_answered(client):
+def test_cancelling_an_unknown_id_gets_no_response(client):
     client.created()
     client.stream.cancel(77)
     client.stream.cancel(0)
@@ -166,7 +166,7 @@ def test_cancel_leaves_the_other_watches_of_the_stream(world, client):
     assert [a.watch_id for a in client.take()] == [1]
 
 
-def test_a_watch_can_be_cancelled_wherever_it_stands(world, client):
+def test_a_watch_can_be_cancelled_in_any_state(world, client):
     world.put(b"k")
     world.put(b"k")
     future = client.created(b"k", start_revision=50)
@@ -189,7 +189,7 @@ def test_a_watch_can_be_cancelled_wherever_it_stands(world, client):
     assert world.hub.slow_watcher_count == 0
 
 
-def test_closing_a_stream_ends_its_watches_without_an_answer(world, client):
+def test_closing_a_stream_ends_its_watches_without_a_response(world, client):
     world.put(b"k")
     client.created(b"k")
     client.created(b"k", start_revision=2)
@@ -214,7 +214,7 @@ def test_a_request_that_arrives_after_the_end_of_the_stream_is_ignored(world, cl
 # -- requests as they come ---------------------------------------------------------------------
 
 
-def test_requests_are_told_apart_by_their_content(world, client):
+def test_requests_are_dispatched_by_type(world, client):
     client.stream.receive(WatchRequest(create_request=WatchCreateRequest(key=b"k")))
     client.stream.receive(WatchRequest(progress_request=WatchProgressRequest()))
     client.stream.receive(WatchRequest())
@@ -231,7 +231,7 @@ def test_requests_are_told_apart_by_their_content(world, client):
 # -- progress on request -----------------------------------------------------------------------
 
 
-def test_progress_on_request_is_one_answer_for_all_watches(world, client):
+def test_a_progress_request_gets_one_response_for_all_watches(world, client):
     for _ in range(3):
         client.created()
     world.put(b"other")
@@ -241,12 +241,12 @@ def test_progress_on_request_is_one_answer_for_all_watches(world, client):
     assert answer.header.revision == 2
 
 
-def test_progress_on_request_of_a_stream_without_watches_is_not_answered(client):
+def test_a_progress_request_on_a_stream_without_watches_is_ignored(client):
     client.stream.progress()
     assert client.take() == []
 
 
-def test_progress_on_request_is_not_answered_while_a_watch_catches_up(world, client):
+def test_a_progress_request_is_ignored_while_a_watch_catches_up(world, client):
     world.put(b"k")
     client.created(b"other")
     client.created(b"k", start_revision=1)
@@ -259,7 +259,7 @@ def test_progress_on_request_is_not_answered_while_a_watch_catches_up(world, cli
     assert (progress.watch_id, progress.header.revision) == (-1, 2)
 
 
-def test_progress_never_says_a_revision_that_a_future_watch_has_not_reached(world, client):
+def test_progress_never_reports_a_revision_that_a_future_watch_has_not_reached(world, client):
     client.created(b"k", start_revision=3)
     client.stream.progress()
     world.hub.progress_tick()
@@ -272,7 +272,7 @@ def test_progress_never_says_a_revision_that_a_future_watch_has_not_reached(worl
     assert answer.header.revision == 3
 
 
-def test_progress_is_not_told_to_a_watch_that_starts_at_the_next_revision(world, client):
+def test_progress_is_not_sent_to_a_watch_that_starts_at_the_next_revision(world, client):
     client.created(b"k", start_revision=2, progress_notify=True)
     client.stream.progress()
     world.hub.progress_tick()
@@ -283,7 +283,7 @@ def test_progress_is_not_told_to_a_watch_that_starts_at_the_next_revision(world,
     assert [a.header.revision for a in client.take()] == [2, 2]
 
 
-def test_progress_on_request_is_not_answered_when_the_sink_takes_no_more(world, client):
+def test_a_progress_request_is_ignored_while_the_sink_is_blocked(world, client):
     client.created()
     client.block()
     client.stream.progress()
@@ -308,7 +308,7 @@ def test_a_watch_that_ended_by_compaction_does_not_hold_up_progress(world, clien
 # -- progress by interval ----------------------------------------------------------------------
 
 
-def test_each_tick_tells_quiet_watches_that_asked_for_it_how_far_they_are(world, client):
+def test_each_tick_sends_progress_to_idle_watches_that_requested_it(world, client):
     asked = client.created(b"k", progress_notify=True)
     client.created(b"k")
     for revision in (1, 2):
@@ -319,7 +319,7 @@ def test_each_tick_tells_quiet_watches_that_asked_for_it_how_far_they_are(world,
         world.put(b"other")
 
 
-def test_a_tick_passes_over_a_watch_that_was_sent_an_event_since_the_last_one(world, client):
+def test_a_tick_skips_a_watch_that_was_sent_an_event_since_the_last_one(world, client):
     client.created(b"k", progress_notify=True)
     world.put(b"k")
     client.take()
@@ -329,7 +329,7 @@ def test_a_tick_passes_over_a_watch_that_was_sent_an_event_since_the_last_one(wo
     assert len(client.take()) == 1
 
 
-def test_a_tick_passes_over_a_watch_that_was_sent_fragments(world, client):
+def test_a_tick_skips_a_watch_that_was_sent_fragments(world, client):
     client.created(b"k", progress_notify=True, fragment=True)
     world.put(b"k")
     client.take()
@@ -344,7 +344,7 @@ def test_events_that_were_filtered_out_do_not_silence_progress(world, client):
     assert [a.header.revision for a in client.take()] == [2]
 
 
-def test_a_tick_passes_over_a_watch_that_is_behind(world, client):
+def test_a_tick_skips_a_watch_that_is_behind(world, client):
     world.put(b"k")
     client.created(b"k", progress_notify=True, start_revision=1)
     world.hub.progress_tick()
@@ -356,7 +356,7 @@ def test_a_tick_passes_over_a_watch_that_is_behind(world, client):
     assert len(client.take()) == 1
 
 
-def test_a_tick_passes_over_a_parked_watch_and_one_that_was_cancelled(world, client):
+def test_a_tick_skips_a_parked_watch_and_one_that_was_cancelled(world, client):
     client.created(b"k", progress_notify=True)
     client.created(b"x", progress_notify=True)
     client.stream.cancel(1)

@@ -39,18 +39,20 @@ def test_members_of_neighbouring_versions_work_together(version: bytes, minimum:
     ("version", "minimum"),
     [(b"2.3.8", b"2.1.0"), (b"3.6.0", b"3.6.0"), (b"x", b"3.0.0"), (b"3.5", b"3.0.0"), (b"", b"")],
 )
-def test_a_version_that_is_too_old_or_too_new_does_not_fit(version: bytes, minimum: bytes) -> None:
+def test_a_version_that_is_too_old_or_too_new_is_incompatible(
+    version: bytes, minimum: bytes
+) -> None:
     with pytest.raises(IncompatibleVersion):
         US.check(said(version, minimum))
 
 
-def test_a_peer_that_says_no_version_is_of_before_2_1() -> None:
+def test_a_peer_without_a_version_counts_as_older_than_2_1() -> None:
     with pytest.raises(IncompatibleVersion):
         US.check(Said(x_etcd_cluster_id=CLUSTER))
 
 
 @pytest.mark.parametrize("cluster", [b"1", b"0" + CLUSTER, CLUSTER.upper(), b""])
-def test_another_cluster_does_not_fit(cluster: bytes) -> None:
+def test_another_cluster_is_rejected(cluster: bytes) -> None:
     with pytest.raises(ClusterIdMismatch):
         US.check(said(b"3.5.0", b"3.0.0", cluster))
 

@@ -15,7 +15,7 @@ ROUTE = Route(LOCAL_ID, REMOTE_ID)
 ROUNDS = 1500
 
 
-def test_what_is_written_is_what_the_general_codec_writes() -> None:
+def test_encoding_matches_the_general_codec() -> None:
     rng = random.Random(1)
     for _ in range(ROUNDS):
         message = random_message(rng)
@@ -23,7 +23,7 @@ def test_what_is_written_is_what_the_general_codec_writes() -> None:
 
 
 @pytest.mark.parametrize("route", [None, ROUTE, Route(1, 2)])
-def test_what_is_written_reads_back_whatever_ids_are_expected(route: Route | None) -> None:
+def test_messages_round_trip_for_any_expected_ids(route: Route | None) -> None:
     rng = random.Random(2)
     for _ in range(ROUNDS):
         message = random_message(rng)
@@ -54,7 +54,7 @@ def test_fields_in_another_order_and_unknown_ones_are_read() -> None:
 
 
 @pytest.mark.parametrize("kind", [0, 1, 10, 11, 12, 19, 20, 21, 22, 24, 127, 128, 1 << 31])
-def test_messages_that_pass_only_inside_a_member_are_refused(kind: int) -> None:
+def test_local_message_types_are_rejected(kind: int) -> None:
     body = raftpb.Message(type=0, to=LOCAL_ID, from_=REMOTE_ID).encode()
     forged = b"\x08" + messages.uvarint(kind) + body[2:]
     for route in (None, ROUTE):

@@ -53,7 +53,7 @@ def test_each_message_is_one_request(bench: Bench) -> None:
     run(bench, scenario)
 
 
-def test_few_are_under_way_and_few_wait(bench: Bench) -> None:
+def test_in_flight_and_queued_messages_are_bounded(bench: Bench) -> None:
     async def scenario(rig: Rig) -> None:
         bench.client.gate = asyncio.Event()
         for n in range(IN_FLIGHT_MAX):
@@ -74,7 +74,7 @@ def test_few_are_under_way_and_few_wait(bench: Bench) -> None:
     [(403, [OF_MEMBER], 1), (403, [], 0), (410, [OF_MEMBER], 0)]
     + [(status, [OF_MEMBER], 0) for status in (412, 500, 200)],
 )
-def test_what_is_not_taken_makes_the_peer_unreachable(
+def test_a_rejected_message_marks_the_peer_unreachable(
     bench: Bench, status: int, headers: list[Header], removed: int
 ) -> None:
     """A proxy between the members may answer, too: it cannot say that we are removed."""

@@ -110,19 +110,19 @@ def test_a_removed_member_gets_no_stream(rig: Rig) -> None:
     assert (respond.status, respond.body) == (410, b"removed member\n")
 
 
-def test_a_stranger_gets_no_stream_but_is_remembered(rig: Rig) -> None:
+def test_an_unknown_member_gets_no_stream_but_is_remembered(rig: Rig) -> None:
     respond = rig.ask("GET", "/raft/stream/msgapp/77", sender=0x77)
     assert (respond.status, respond.body) == (404, b"error sender not found\n")
     assert rig.network.remotes == [(0x77, ["http://a:1", "http://b:2"])]
 
 
-def test_a_message_is_taken(rig: Rig) -> None:
+def test_a_message_is_delivered(rig: Rig) -> None:
     message = Message(MessageType.PROP, LOCAL_ID, REMOTE_ID)
     respond = rig.ask("POST", "/raft", encode_message(message))
     assert respond.status == 204 and rig.bench.news.messages == [message]
 
 
-def test_a_message_of_a_removed_member_is_refused(rig: Rig) -> None:
+def test_a_message_of_a_removed_member_is_rejected(rig: Rig) -> None:
     rig.bench.news.removed.add(REMOTE_ID)
     message = Message(MessageType.PROP, LOCAL_ID, REMOTE_ID)
     respond = rig.ask("POST", "/raft", encode_message(message))
@@ -140,7 +140,7 @@ def test_a_removed_member_is_not_remembered(rig: Rig) -> None:
     assert rig.network.remotes == []
 
 
-def test_the_probe_tells_the_time(rig: Rig) -> None:
+def test_the_probe_returns_the_time(rig: Rig) -> None:
     respond = rig.ask("GET", "/raft/probing")
     assert respond.body == b'{"OK":true,"Now":"2023-11-14T22:13:20.250000Z"}\n'
 
@@ -159,7 +159,7 @@ def test_members_are_listed_by_their_peer_urls(rig: Rig) -> None:
     assert respond.headers[b"x-etcd-cluster-id"] == f"{CLUSTER_ID:x}".encode()
 
 
-def test_a_question_of_another_cluster_is_refused(rig: Rig) -> None:
+def test_a_request_from_another_cluster_is_rejected(rig: Rig) -> None:
     """Members of etcd do not name their cluster in most questions, and are answered."""
     routes = rig.port_handler.routes
     routes["/members/hashkv"] = lambda request, respond: respond.send(200, [], b"{}")
@@ -241,7 +241,7 @@ def test_a_snapshot_is_saved_however_it_comes(rig: Rig, size: int) -> None:
     run(scenario)
 
 
-def test_a_snapshot_for_another_member_is_refused(rig: Rig) -> None:
+def test_a_snapshot_for_another_member_is_rejected(rig: Rig) -> None:
     """Its sender takes our address for that member's."""
 
     async def scenario() -> None:
@@ -329,7 +329,7 @@ def test_a_sender_that_is_lost_while_the_disk_syncs_leaves_no_file(
     run(scenario)
 
 
-def test_a_snapshot_that_the_disk_has_no_room_for_is_refused_before_it_comes(
+def test_a_snapshot_that_does_not_fit_on_disk_is_rejected_before_its_body(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(incoming_file, "COPIES_ON_DISK", 1 << 60)
@@ -346,7 +346,7 @@ def test_a_snapshot_that_the_disk_has_no_room_for_is_refused_before_it_comes(
     run(scenario)
 
 
-def test_a_snapshot_of_a_size_that_nobody_announced_ends_before_the_disk_is_full(
+def test_a_snapshot_of_unknown_size_is_aborted_before_the_disk_is_full(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Members of etcd send theirs so."""
@@ -363,7 +363,7 @@ def test_a_snapshot_of_a_size_that_nobody_announced_ends_before_the_disk_is_full
     run(scenario)
 
 
-def test_a_disk_that_cannot_be_written_is_told_to_the_sender(rig: Rig) -> None:
+def test_a_disk_that_cannot_be_written_is_reported_to_the_sender(rig: Rig) -> None:
     async def scenario() -> None:
         rig.port_handler = PortHandler(cast(Any, rig.network), rig.directory / "absent")
         sink, respond = rig.open()
@@ -376,7 +376,7 @@ def test_a_disk_that_cannot_be_written_is_told_to_the_sender(rig: Rig) -> None:
     run(scenario)
 
 
-def test_a_file_that_is_there_already_stays(rig: Rig) -> None:
+def test_an_existing_snapshot_file_is_not_overwritten(rig: Rig) -> None:
     (rig.directory / "000000000000002a.snap.db").write_bytes(b"first")
 
     async def scenario() -> None:
@@ -399,7 +399,7 @@ def test_a_file_that_is_there_already_stays(rig: Rig) -> None:
         (frame(Message(MessageType.APP, LOCAL_ID, REMOTE_ID)), 400, b"wrong raft message type"),
     ],
 )
-def test_what_is_no_snapshot_is_refused_at_its_head(
+def test_an_invalid_snapshot_header_is_rejected(
     rig: Rig, head: bytes, status: int, text: bytes
 ) -> None:
     sink, respond = rig.open()
@@ -407,14 +407,14 @@ def test_what_is_no_snapshot_is_refused_at_its_head(
     assert respond.status == status and text in respond.body
 
 
-def test_a_body_that_ends_inside_its_head_is_refused(rig: Rig) -> None:
+def test_a_body_that_ends_inside_the_snapshot_header_is_rejected(rig: Rig) -> None:
     sink, respond = rig.open()
     sink.write(snapshot()[:-1])
     sink.end()
     assert respond.status == 400
 
 
-def test_only_so_many_snapshots_are_received_at_a_time(rig: Rig) -> None:
+def test_concurrent_incoming_snapshots_are_limited(rig: Rig) -> None:
     opened = [rig.open() for _ in range(SNAPSHOTS_MAX)]
     assert rig.open()[1].status == 503
     opened[0][1].lose()
@@ -422,7 +422,7 @@ def test_only_so_many_snapshots_are_received_at_a_time(rig: Rig) -> None:
     assert rig.open()[1].status == 503
 
 
-def test_no_memory_is_filled_with_what_only_names_a_lease() -> None:
+def test_only_raft_messages_get_the_large_body_limit() -> None:
     limits = peer_limits()
     assert limits.body_bytes_max("/raft") == MESSAGE_BYTES_MAX
     for target in ("/leases", "/leases/internal", "/members/promote/1", "/raft/snapshot"):

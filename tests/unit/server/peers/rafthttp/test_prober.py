@@ -36,7 +36,7 @@ def test_times_as_go_writes_them_are_read(now: str, unix_s: float) -> None:
         (200, b'{"OK":true,"Now":7}'),
     ],
 )
-def test_anything_else_is_no_healthy_answer(status: int, body: bytes) -> None:
+def test_an_invalid_probe_response_is_rejected(status: int, body: bytes) -> None:
     with pytest.raises(ValueError):
         parse_probe(status, body)
 
@@ -67,7 +67,7 @@ def test_round_trips_are_averaged_and_counted(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("second", [18, 22])
-def test_a_clock_that_is_off_is_told(bench: Bench, second: int) -> None:
+def test_clock_drift_is_logged(bench: Bench, second: int) -> None:
     async def scenario(prober: Prober) -> None:
         bench.client.answer = lambda *_: response(200, at(second))
         await prober.probe()
@@ -77,7 +77,7 @@ def test_a_clock_that_is_off_is_told(bench: Bench, second: int) -> None:
     run(bench, scenario)
 
 
-def test_a_peer_that_does_not_answer_is_told(bench: Bench) -> None:
+def test_an_unreachable_peer_is_logged_as_unhealthy(bench: Bench) -> None:
     async def scenario(prober: Prober) -> None:
         bench.client.answer = lambda *_: Unreachable("down")
         await prober.probe()

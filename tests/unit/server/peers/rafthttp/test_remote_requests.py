@@ -28,7 +28,7 @@ def client(answers: dict[str, Response]) -> Any:
     return cast(Any, fake)
 
 
-def test_the_first_url_that_answers_describes_the_cluster() -> None:
+def test_the_first_url_that_responds_describes_the_cluster() -> None:
     peers = client({"http://b/members": response(200, MEMBERS, ID)})
     found = asyncio.run(get_cluster_from_remote_peers(peers, ["http://a", "http://b", "http://c"]))
     assert found.cluster_id == 0xCDF8
@@ -53,13 +53,13 @@ def test_the_first_url_that_answers_describes_the_cluster() -> None:
         response(200, b"<html>", ID),
     ],
 )
-def test_an_answer_that_describes_no_cluster_is_passed_over(answer: Response) -> None:
+def test_an_invalid_cluster_description_is_skipped(answer: Response) -> None:
     peers = client({"http://a/members": answer})
     with pytest.raises(ClusterUnknown):
         asyncio.run(get_cluster_from_remote_peers(peers, ["http://a"]))
 
 
-def test_a_member_that_joins_hears_when_nobody_trusts_it() -> None:
+def test_a_joining_member_reports_a_tls_rejection() -> None:
     reason = TlsFailed("the server ended the handshake: certificate required")
     peers = client({"https://a/members": cast(Any, reason)})
     with pytest.raises(ClusterUnknown, match="from the given URLs: the server ended the handshake"):
@@ -92,7 +92,7 @@ HASH = b'{"header":{"revision":9},"hash":77,"compact_revision":4}'
     ],
     ids=["names another cluster", "names none", "refuses", "refuses, and is ours"],
 )
-def test_a_hash_of_another_cluster_is_none(other: Response) -> None:
+def test_a_hash_of_another_cluster_is_not_accepted(other: Response) -> None:
     peers = client({})
     peers.answer = lambda url, *_: response(200, HASH, ID) if url == "http://c" else other
     members = [MemberInfo(1, ("http://a",)), MemberInfo(2, ("http://b", "http://c"))]

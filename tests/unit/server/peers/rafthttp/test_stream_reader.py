@@ -50,7 +50,7 @@ def rig(bench: Bench) -> Rig:
     return Rig(bench)
 
 
-def test_the_dial_introduces_us_and_says_whom_we_mean(rig: Rig) -> None:
+def test_the_dial_identifies_the_local_member_and_the_target(rig: Rig) -> None:
     (stream,) = rig.streams
     assert (stream.url, stream.target) == (
         "http://one:2380",
@@ -88,7 +88,7 @@ def test_a_stream_that_ends_is_dialled_again_and_the_peer_stays_active(rig: Rig)
     assert rig.streams[1].url == "http://one:2380"
 
 
-def test_a_failed_dial_is_repeated_at_the_next_url_and_not_at_once(rig: Rig) -> None:
+def test_a_failed_dial_is_repeated_at_the_next_url_after_a_delay(rig: Rig) -> None:
     for attempt in range(4):
         assert len(rig.streams) == attempt + 1
         rig.streams[-1].sink.failed(Unreachable("refused"))
@@ -110,7 +110,7 @@ def test_a_silent_stream_is_cut_and_one_with_heartbeats_is_not(rig: Rig) -> None
     assert stream.closed and not rig.status.active and len(rig.streams) == 2
 
 
-def test_a_dial_without_an_answer_is_given_up(rig: Rig) -> None:
+def test_a_dial_without_a_response_times_out(rig: Rig) -> None:
     rig.wait(SILENCE_MAX_S + 1)
     assert rig.streams[0].closed and len(rig.streams) == 2
 
@@ -145,7 +145,7 @@ def test_half_a_message_of_a_lost_stream_is_forgotten(rig: Rig) -> None:
         (503, [], b"", "unexpected http status 503", 0),
     ],
 )
-def test_a_refusal_is_told_and_the_dial_repeated(
+def test_a_rejected_dial_is_logged_and_retried(
     rig: Rig, status: int, headers: list[Header], text: bytes, told: str, removed: int
 ) -> None:
     """A proxy between the members may answer, too: it cannot say that we are removed."""
@@ -156,7 +156,7 @@ def test_a_refusal_is_told_and_the_dial_repeated(
     assert len(rig.streams) == 2
 
 
-def test_a_removal_is_logged_once_though_every_dial_hears_of_it(bench: Bench) -> None:
+def test_a_removal_is_logged_once_though_every_dial_reports_it(bench: Bench) -> None:
     rigs = [Rig(bench), Rig(bench)]
     for _ in range(5):
         for stream in bench.client.streams[-len(rigs) :]:

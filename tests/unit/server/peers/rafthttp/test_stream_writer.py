@@ -37,7 +37,7 @@ def read(respond: FakeResponder) -> list[Message]:
     return AppendReader(REMOTE_ID, LOCAL_ID).feed(respond.body)
 
 
-def test_what_was_taken_leaves_in_one_write(rig: Rig) -> None:
+def test_queued_messages_are_sent_in_one_write(rig: Rig) -> None:
     messages = [app(n) for n in range(5, 15)]
     assert all(rig.writer.send(message) for message in messages)
     assert rig.respond.writes == 0
@@ -59,7 +59,7 @@ def test_a_silent_stream_gets_heartbeats_and_a_busy_one_does_not(rig: Rig) -> No
     assert rig.respond.writes == 5 and rig.respond.body.endswith(b"\0")
 
 
-def test_what_the_peer_does_not_take_is_not_taken_from_raft(rig: Rig) -> None:
+def test_messages_are_dropped_while_the_send_buffer_is_full(rig: Rig) -> None:
     rig.respond.queued_bytes = STREAM_BYTES_MAX
     assert rig.writer.send(app(5)), "the bound itself is allowed"
     assert not rig.writer.send(app(6))
@@ -70,7 +70,7 @@ def test_what_the_peer_does_not_take_is_not_taken_from_raft(rig: Rig) -> None:
     assert [m.index for m in read(rig.respond)] == [5, 7]
 
 
-def test_a_lost_connection_is_told_and_no_more_written(rig: Rig) -> None:
+def test_a_lost_connection_is_reported_and_gets_no_more_writes(rig: Rig) -> None:
     rig.writer.send(app(5))
     rig.respond.lose()
     assert not rig.writer.working and not rig.status.active
@@ -80,7 +80,7 @@ def test_a_lost_connection_is_told_and_no_more_written(rig: Rig) -> None:
     assert rig.respond.writes == 0
 
 
-def test_a_second_connection_replaces_the_first_and_starts_anew(rig: Rig) -> None:
+def test_a_second_connection_replaces_the_first_and_resets_the_encoder(rig: Rig) -> None:
     rig.writer.send(app(5))
     rig.writer.flush()
     second = FakeResponder()

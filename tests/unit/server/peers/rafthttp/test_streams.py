@@ -95,7 +95,7 @@ def test_messages_read_back_however_they_are_cut(cut: bool) -> None:
         assert fed(message_reader(), stream, rng if cut else None) == messages
 
 
-def test_a_written_stream_starts_anew_with_each_connection() -> None:
+def test_the_first_append_on_each_connection_is_written_in_full() -> None:
     AppendWriter().encode(app(5))
     assert AppendWriter().encode(app(6))[0] == 2
 
