@@ -137,6 +137,11 @@ def sim(arguments: list[str]) -> int:
     exec_command([str(PYTHON), "-P", "-m", "sim", *arguments], env)
 
 
+def mutate(arguments: list[str]) -> int:
+    ensure("runtime", "dev")
+    exec_command([str(PYTHON), "-P", "-m", "tools.mutation", *arguments], with_checkout_on_path())
+
+
 def render(arguments: list[str]) -> int:
     ensure("runtime")
     exec_command([str(PYTHON), "-m", "petcd.cli.petcd", "render", *arguments], activated())
@@ -214,6 +219,9 @@ COMMANDS = {
     ),
     "traces": Command(traces, "traces DIR", "replay Raft traces in DIR", "sim/traces/__main__.py"),
     "sim": Command(sim, "sim [SUITE] [OPTIONS]", "run seeded simulations", "sim/__main__.py"),
+    "mutate": Command(
+        mutate, "mutate [PATCH ...]", "check that the tests and the simulator catch injected bugs"
+    ),
     "render": Command(render, "render DIR [...]", "write a systemd unit and its configuration"),
     "cluster": Command(
         cluster, "cluster [N]", "start a local cluster of N members (default 3)", "faults/local.py"

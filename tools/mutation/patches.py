@@ -1,0 +1,124 @@
+"""Applies a unified diff that may have been written for an earlier commit.
+
+Line numbers are ignored. The lines that a hunk removes must exist unchanged. If they occur more
+than once, or the hunk only adds lines, one place must match more context than every other place.
+`patch --fuzz` does not fit, because it chooses the nearest of several equally good places.
+"""
+
+import itertools
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from tools.mutation.mutant import Mutant, MutationError
+
+CAUGHT_BY = re.compile(r"(?m)^Caught by: (.*)\n")
+HUNK_HEADER = re.compile(r"@@ -(\d+)(?:,(\d+))? \+\d+(?:,(\d+))? @@")
+
+
+class Change(NamedTuple):
+    """Adjacent changed lines, with the old lines of the hunk that are `above` and `below` them."""
+
+    line: int
+    above: list[str]
+    removed: list[str]
+    added: list[str]
+    below: list[str]
+
+
+def read_patch(patch: Path, root: Path) -> Mutant:
+    """Returns the result of applying `patch` to the checkout `root`, or raises `MutationError`."""
+    try:
+        text = patch.read_text()
+    except (OSError, UnicodeDecodeError) as error:
+        raise MutationError(f"cannot read the patch: {error}") from None
+    sources = {}
+    for path, changes in parse(text).items():
+        if not (root / path).resolve().is_relative_to(root.resolve() / "src"):
+            raise MutationError(f"a patch may change only existing files in src/, not {path}")
+        if not (root / path).is_file():
+            raise MutationError(f"the patch is stale: {path} does not exist")
+        sources[path] = apply(changes, (root / path).read_text(), path)
+    if all(source == (root / path).read_text() for path, source in sources.items()):
+        raise MutationError("the file has no changes in the unified diff format of `git diff`")
+    return Mutant(str(patch), sources, tuple(CAUGHT_BY.findall(text)))
+
+
+def record(patch: Path, runs: list[str]) -> None:
+    """Replaces the `Caught by:` lines, which directly precede the diff."""
+    lines = "".join(f"Caught by: {run}\n" for run in dict.fromkeys(runs))
+    text = CAUGHT_BY.sub("", patch.read_text())
+    patch.write_text(re.sub(r"(?m)^(?=diff |--- )", lines, text, count=1))
+
+
+def parse(text: str) -> dict[str, list[Change]]:
+    """Returns the changes by file. Text outside the hunks is a comment."""
+    files: dict[str, list[Change]] = {}
+    lines, path = iter(text.splitlines()), ""
+    for line in lines:
+        if line.startswith("+++ "):
+            path = line[4:].split("\t")[0].removeprefix("b/")
+        elif path and (header := HUNK_HEADER.match(line)):
+            start, old_left, new_left = (int(number) for number in header.groups("1"))
+            hunk = []
+            while old_left > 0 or new_left > 0:
+                body = next(lines, "@") or " "  # editors strip the space of an empty line
+                if body[0] in " -+":
+                    old_left, new_left = old_left - (body[0] != "+"), new_left - (body[0] != "-")
+                    hunk.append(body)
+                elif body[0] != "\\":
+                    raise MutationError(f"the hunk {header[0]} is shorter than its header says")
+            files.setdefault(path, []).extend(changes_of(hunk, start))
+    return files
+
+
+def changes_of(hunk: list[str], start: int) -> list[Change]:
+    old = [line[1:] for line in hunk if line[0] != "+"]
+    changes, position = [], 0
+    for is_context, group in itertools.groupby(hunk, key=lambda line: line[0] == " "):
+        lines = list(group)
+        added = [line[1:] for line in lines if line[0] == "+"]
+        end = position + len(lines) - len(added)
+        if not is_context:
+            removed = old[position:end]
+            changes.append(Change(start + position, old[:position], removed, added, old[end:]))
+        position = end
+    return changes
+
+
+def apply(changes: list[Change], source: str, path: str) -> str:
+    lines = source.splitlines()
+    limit = len(lines)
+    for start, change in sorted([(locate(each, lines, path), each) for each in changes])[::-1]:
+        if start + len(change.removed) > limit:
+            raise MutationError(f"the patch is stale: two changes match {path}:{start + 1}")
+        lines[start : start + len(change.removed)] = change.added
+        limit = start
+    return "".join(f"{line}\n" for line in lines)
+
+
+def locate(change: Change, lines: list[str], path: str) -> int:
+    """Returns the index in `lines` at which `change` applies."""
+    size = len(change.removed)
+    scores = {
+        start: matching(change.above[::-1], lines[:start][::-1])
+        + matching(change.below, lines[start + size :])
+        for start in range(len(lines) - size + 1)
+        if lines[start : start + size] == change.removed
+    }
+    highest = max(scores.values(), default=0)
+    best = [start for start, score in scores.items() if score == highest and (size or score)]
+    if len(best) == 1:
+        return best[0]
+    problem = f"matches {len(best)} places in" if best else "matches nothing in"
+    quoted = "".join(f"\n{line}" for line in change.removed or change.above)
+    raise MutationError(
+        f"the patch is stale: its change of line {change.line} {problem} {path}. "
+        f"Rewrite the patch for the current code. It expects:{quoted}"
+    )
+
+
+def matching(context: list[str], lines: list[str]) -> int:
+    """Counts the lines before the first difference, without the blank ones."""
+    equal = itertools.takewhile(lambda pair: pair[0] == pair[1], zip(context, lines, strict=False))
+    return sum(1 for line, _ in equal if line.strip())

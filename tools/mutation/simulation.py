@@ -1,0 +1,89 @@
+"""Finds runs of `./dev sim ci` that fail with a mutant, and pass without it.
+
+The simulator itself fails a run that exceeds its CPU limit.
+"""
+
+import contextlib
+import json
+from collections.abc import Generator, Sequence
+from typing import NamedTuple
+
+from sim.campaign import Run
+from sim.campaign_report import command_of
+from sim.suites import SUITES
+from tools.mutation import sim_process
+from tools.mutation.mutant import Mutant, MutationError
+from tools.mutation.workspace import Workspace, last_lines
+
+
+class Result(NamedTuple):
+    """`violation` is empty if the run passed."""
+
+    run: Run
+    violation: str
+    cpu_s: float
+
+
+def name_of(run: Run) -> str:
+    return f"{run.suite} {run.options.seed}"
+
+
+def replay_command(run: Run) -> str:
+    return command_of(run.options, run.suite)
+
+
+class Simulator:
+    """Runs the simulator in a workspace, and remembers the results on the unmutated code."""
+
+    def __init__(self, workspace: Workspace, jobs: int) -> None:
+        self._workspace = workspace
+        self._jobs = jobs
+        self._runs = sim_process.all_runs()
+        self._passing: set[Run] = set()
+        self.unreliable: set[Run] = set()
+
+    def find_catches(self, mutant: Mutant, count: int, budget_s: float) -> list[Result]:
+        """Returns up to `count` runs that catch `mutant`, within `budget_s` of CPU time."""
+        left = [run for run in self._runs if run not in self.unreliable]
+        catches: list[Result] = []
+        while left and len(catches) < count and budget_s > 0:
+            hinted = [run for run in left if name_of(run) in mutant.caught_by]
+            failures = []
+            results = self._execute(hinted or left, 1 if hinted else self._jobs)
+            with self._workspace.mutated(mutant), contextlib.closing(results):
+                for result in results:
+                    left.remove(result.run)
+                    budget_s -= result.cpu_s
+                    if result.violation:
+                        failures.append(result)
+                    if len(catches) + len(failures) == count or budget_s <= 0:
+                        break
+            catches += [each for each in failures if self._is_caused_by(mutant, each.run)]
+        return catches
+
+    def _is_caused_by(self, mutant: Mutant, run: Run) -> bool:
+        if SUITES[run.suite].has_real_timeouts:  # it can fail by chance, so it must fail twice
+            with self._workspace.mutated(mutant):
+                if self._passes(run):
+                    return False
+        if run not in self._passing:
+            (self._passing if self._passes(run) else self.unreliable).add(run)
+        return run in self._passing
+
+    def _passes(self, run: Run) -> bool:
+        (result,) = self._execute([run], 1)
+        return not result.violation
+
+    def _execute(self, runs: Sequence[Run], jobs: int) -> Generator[Result, None, None]:
+        positions = [str(self._runs.index(run)) for run in runs]
+        output, finished = "", 0
+        with self._workspace.start("-m", sim_process.__name__, str(jobs), *positions) as process:
+            for line in process.stdout or ():
+                if line.startswith(sim_process.MARKER):
+                    position, violation, cpu_s = json.loads(line.removeprefix(sim_process.MARKER))
+                    finished += 1
+                    yield Result(self._runs[position], violation, cpu_s)
+                elif line.strip():
+                    output = last_lines(f"{output}\n{line}")
+            if finished < len(positions):
+                raise MutationError(f"the simulator exited with code {process.wait()}:\n{output}")
