@@ -18,7 +18,7 @@ _IN_A_RUN = ("revision", "applied_index", "compact_revision")
 
 
 def check_hashes(samples: Iterable[HashSample]) -> list[Violation]:
-    """Equal data at equal revisions."""
+    """Check that the hashes are equal at equal revisions."""
     first: dict[tuple[int, int], HashSample] = {}
     violations = []
     for sample in samples:
@@ -29,7 +29,7 @@ def check_hashes(samples: Iterable[HashSample]) -> list[Violation]:
 
 
 def check_monotone(samples: Iterable[MemberSample]) -> list[Violation]:
-    """Samples of each member in order of time."""
+    """Check that each member's counters never decrease over time."""
     violations = []
     before: dict[int, MemberSample] = {}
     for sample in sorted(samples, key=lambda sample: sample.time_s):

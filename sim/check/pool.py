@@ -46,18 +46,18 @@ class Pool:
 
     @property
     def size(self) -> int:
-        """How many have to be looked at in every gap."""
+        """The number of operations that must be examined for every gap."""
         return len(self._others) + len(self._by_key)
 
     def use(self, index: int) -> None:
-        """One fills a gap."""
+        """Mark an operation as filling a gap."""
         self._is_used[index] = 1
         kind = self._kinds[index]
         self._used[kind] += 1
         self.fingerprint ^= hash((kind, self._used[kind]))
 
     def give_back(self, index: int) -> None:
-        """It does not any more."""
+        """Undo `use`."""
         self._is_used[index] = 0
         kind = self._kinds[index]
         self.fingerprint ^= hash((kind, self._used[kind]))
@@ -66,8 +66,7 @@ class Pool:
     def unused(
         self, revision: int, model: Model, due: Collection[bytes] = frozenset()
     ) -> Iterator[int]:
-        """Those that may write at `revision`, after what `model` holds, as far as indexes tell,
-        and may write all keys that are `due`."""
+        """The unused operations that may write all `due` keys at `revision`, given `model`."""
         for found in self._lists(revision, model):
             for index in found:
                 if not self._is_used[index]:

@@ -60,8 +60,11 @@ def check(
     changes: Changes | None,
     record: UsersRecord | None,
 ) -> list[Violation]:
-    """Judge a history. `changes`: the truth by revision, None when it is not known; `record`: None
-    for a world without users."""
+    """Check a history's permissions.
+
+    `changes` has the replayed events by revision, or is None if they are unknown. `record` is None
+    for a run without authentication.
+    """
     if record is None:
         return []
     judge = _Judge(record)
@@ -84,7 +87,7 @@ class _Judge:
     # -- watches ------------------------------------------------------------------------------
 
     def watch(self, watcher: Watcher) -> Violation | None:
-        """Events come only while the whole range may be read."""
+        """Check that events arrive only while the user may read the whole range."""
         request, user = watcher.request, self._user_of[watcher.client]
         needs = (Need(READ, request.key, request.end),)
         for message in watcher.messages:
@@ -96,10 +99,10 @@ class _Judge:
                 return _broken("a watch went on without its right", user, f"{watcher}: {message}")
         return None
 
-    # -- what needs no truth ------------------------------------------------------------------
+    # -- checks that need no replay ------------------------------------------------------------
 
     def call(self, op: Operation) -> Violation | None:
-        """Reads, requests that are not for keys, and refusals."""
+        """Check reads, requests that do not concern keys, and denials."""
         kind, response, user = type(op.request), op.response, self._user_of[op.client]
         if response is None:
             return None
@@ -116,11 +119,11 @@ class _Judge:
         return None
 
     def _during(self, op: Operation) -> list[Users]:
-        """What the member went by that was asked, while it was."""
+        """The auth states of the serving member during the call."""
         return self._record.known_to(op.member, op.call_s, op.return_s or inf)
 
     def _read_in(self, op: Operation) -> list[Moment]:
-        """The moments in which an answer with this revision can have been given."""
+        """The auth states in which a response with this revision is possible."""
         first = bisect_left(self._revisions, op.revision) - 1
         last = bisect_right(self._revisions, op.revision)
         found = self._moments[max(0, first) : last]
@@ -145,7 +148,7 @@ class _Judge:
     # -- writes -------------------------------------------------------------------------------
 
     def writes(self, operations: Sequence[Operation], changes: Changes) -> Iterator[Violation]:
-        """Go through all revisions, with the leases that keys have."""
+        """Check the writes of all revisions, tracking the lease of each key."""
         by_revision: dict[int, list[Operation]] = {}
         for op in operations:
             if type(op.request) is Revoke or has_written(op.response):
@@ -162,7 +165,7 @@ class _Judge:
                 user = self._user_of[op.client]
                 if type(op.request) is Revoke:
                     keys = _deleted(changes[revision], keys_of(op.request.id))
-                    # It may have found no keys, and tell the revision that somebody else made.
+                    # It may have found no keys, and report a revision that another request created.
                     rivals = [*by_revision[revision], *unanswered]
                     is_known = not any(_may_have_deleted(one, keys, op) for one in rivals)
                     needs = [Need(WRITE, key) for key in keys if is_known]
@@ -171,7 +174,7 @@ class _Judge:
                 if needs and not users.allow(user, needs):
                     yield _broken("somebody wrote what he may not", user, f"{op}\n  under {users}")
             for event in changes[revision]:
-                # Values tell who wrote them, also where no answer came.
+                # A value identifies its writer, even if the write got no response.
                 if event.kind == "put":
                     user = self._user_of[int(event.kv.value.partition(b"-")[0])]
                     if not users.allow(user, (Need(WRITE, event.kv.key),)):
@@ -180,7 +183,7 @@ class _Judge:
 
 
 def _other_needs(op: Operation) -> Iterator[Need]:
-    """Of requests that are not for keys, though answers may show some."""
+    """The permissions for a request that is not a KV request, but may return keys."""
     if type(op.request) is TimeToLive:
         yield from (Need(READ, key) for key in op.response.keys)
     else:
@@ -202,7 +205,7 @@ def _deleted(events: Iterable[Event], keys: Sequence[bytes]) -> list[bytes]:
 
 
 def _may_have_deleted(op: Operation, keys: Sequence[bytes], revoke: Operation) -> bool:
-    """Whether a request may have taken such a key before a lease was ended."""
+    """Whether a request may have deleted such a key before a lease was revoked."""
     if type(op.request) not in (Delete, Txn) or op.call_s > (revoke.return_s or inf):
         return False
     written = written_keys(op.request)
@@ -217,7 +220,7 @@ def _broken(law: str, user: str, detail: str) -> Violation:
 
 
 def _unexplained(asked: Sequence[Operation], moments: Sequence[Moment]) -> list[Violation]:
-    """Each moment follows from the one before by a request, and each answered request did it."""
+    """Check that a request explains each auth change, and each acknowledged request took effect."""
     left = [op for op in asked if type(op.response) is not Refused]
     for before, after in pairwise(moments):
         fitting = [op for op in left if _may_have_made(op, before.users, after)]
@@ -242,7 +245,7 @@ def _answered_first(op: Operation) -> tuple[bool, float]:
 
 
 def _was_idle(op: Operation, moments: Sequence[Moment]) -> bool:
-    """Whether it asked for what there was already, at some time of its call."""
+    """Whether the requested change was a no-op at some time during its call."""
     ends_s: list[float] = [moment.began_s for moment in moments[1:]] + [inf]
     return any(
         moment.users.after(op.request) == moment.users

@@ -90,7 +90,7 @@ def _may_be_next(ordered: Sequence[Call], done: int) -> list[int]:
 
 
 def check_registers(operations: Sequence[Operation]) -> list[Violation]:
-    """Judge operations on single keys by values and versions, whatever their revisions.
+    """Check operations on single keys by values and versions, whatever their revisions.
 
     Requests: Put (without ignore flags), Range and Delete of one key, Txn that compares values and
     versions of one key and touches no other. Raises `ValueError` for any other request.

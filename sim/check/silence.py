@@ -22,7 +22,7 @@ from sim.check.watching import begins_at
 
 
 class _Span(NamedTuple):
-    """Of these revisions, both ends included, a watcher was told everything."""
+    """An inclusive range of revisions for which a watcher received every event."""
 
     first: int
     last: int
@@ -40,7 +40,7 @@ class _Span(NamedTuple):
 
 
 class Silence:
-    """All watchers' silence. `alive` and `final_revision` are explained in `watching`."""
+    """The evidence from all watchers. `watching` explains `alive` and `final_revision`."""
 
     def __init__(
         self,
@@ -63,8 +63,7 @@ class Silence:
             self._written[prev.mod_revision].add((prev.key, prev.value))
 
     def denies(self, revision: int, changes: Sequence[Event]) -> bool:
-        """Whether somebody would have been told of one of the changes, and was not, or was told
-        of another."""
+        """Whether a watcher should have received one of the changes, but got none or another."""
         written = self._written.get(revision)
         if written is not None:
             puts = {(event.kv.key, event.kv.value) for event in changes if event.kind == "put"}
@@ -78,7 +77,7 @@ class Silence:
 
 
 def _span(watcher: Watcher, rested_at: int) -> _Span:
-    """`rested_at`: the revision up to which everything has come, because there was time."""
+    """`rested_at` is the revision up to which all events had time to arrive."""
     last = 0
     told: set[tuple[int, bytes]] = set()
     for message in watcher.messages:
@@ -87,7 +86,7 @@ def _span(watcher: Watcher, rested_at: int) -> _Span:
         for event in message.events:
             revision = event.kv.mod_revision
             told.add((revision, event.kv.key))
-            last = max(last, revision - 1)  # of the last revision a part may be still to come
+            last = max(last, revision - 1)  # part of the last revision may still be in flight
     if not watcher.messages or watcher.messages[-1].kind not in ("compacted", "cancelled"):
         last = max(last, rested_at)
     return _Span(begins_at(watcher), last, watcher.request, told)

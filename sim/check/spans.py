@@ -14,12 +14,12 @@ class Spans:
         self._merged: dict[bytes, list[tuple[float, float]]] = {}
 
     def add(self, key: bytes, after: float, before: float) -> None:
-        """One more; only until the first question."""
+        """Add an interval. Only allowed before the first query."""
         ends = self._ends[key]
         ends[after] = max(before, ends.get(after, 0))
 
     def cover(self, key: bytes, revision: int) -> bool:
-        """Whether one of them holds a revision."""
+        """Whether an interval of the key contains the revision."""
         merged = self._merged.get(key)
         if merged is None:
             merged = self._merged[key] = _merged(self._ends.get(key, {}))

@@ -30,17 +30,17 @@ def unseen_values(
 
 
 def kinds_of(opened: Sequence[Operation], unseen: frozenset[bytes]) -> list[Hashable]:
-    """By operation: equal for those that are as good as each other."""
+    """The equivalence class of each operation."""
     kinds: list[Hashable] = []
     for index, op in enumerate(opened):
-        # A revoke that was answered has a date by which it must be placed.
+        # An acknowledged revoke has a deadline by which it must be placed.
         is_due = type(op.request) is Revoke and op.return_s is not None
         kinds.append(index if is_due else _blind(op.request, unseen))
     return kinds
 
 
 def _blind(request: Any, unseen: frozenset[bytes]) -> Any:
-    """A request without what makes no difference."""
+    """The request without the details that no client can observe."""
     kind: Any = request
     if type(request) is Txn:
         then = tuple([_blind(one, unseen) for one in request.then])

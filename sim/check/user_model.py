@@ -18,7 +18,7 @@ from sim.check.user_records import READ, READWRITE, WRITE, UserChange
 
 ROOT = "root"
 NOBODY = ""
-# Behind all keys.
+# Sorts after all keys.
 _END = b"\xff" * 16
 
 Roles = Mapping[str, frozenset[str]]
@@ -37,14 +37,14 @@ NEEDS_ROOT = Need(ROOT)
 
 
 class Users(NamedTuple):
-    """`roles_of` by user, `ranges_of` by role. While not `is_on`, everybody may do everything."""
+    """`roles_of` is by user, and `ranges_of` by role. Unless `is_on`, everything is allowed."""
 
     is_on: bool
     roles_of: Roles
     ranges_of: Mapping[str, Ranges]
 
     def allow(self, user: str, needs: Iterable[Need] = ()) -> bool:
-        """Whether this user may have all of it; of nothing, whether there is such a user."""
+        """Whether the user has all these permissions. With none, whether the user exists."""
         if not self.is_on:
             return True
         roles = self.roles_of.get(user)
@@ -72,7 +72,7 @@ class Users(NamedTuple):
     # -- changes ------------------------------------------------------------------------------
 
     def after(self, change: UserChange) -> Users | None:
-        """What there is after a change; None when it is refused."""
+        """The state after a change, or None if the change is rejected."""
         if change.what in ("enable", "disable"):
             return self._replace(is_on=change.what == "enable")
         if change.user:

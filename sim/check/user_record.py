@@ -25,13 +25,13 @@ _ACCESS = {
     PermissionType.WRITE: WRITE,
     PermissionType.READWRITE: READWRITE,
 }
-# Revision of users and roles, which stays when they are turned on; and whether they are.
+# The auth revision, which enabling auth does not change, and whether auth is enabled.
 Place = tuple[int, bool]
 FIRST: Place = (1, False)
 
 
 class Moment(NamedTuple):
-    """`revision`: the newest of the keys when it began. `began_s`: at the first member."""
+    """An auth state. It began at key revision `revision`, and at `began_s` on the first member."""
 
     revision: int
     began_s: float
@@ -39,7 +39,7 @@ class Moment(NamedTuple):
 
 
 class UsersRecord:
-    """Told by each run of a member; see the module."""
+    """Collects the auth states that each member process reports."""
 
     def __init__(self) -> None:
         self.user_of: dict[int, str] = {}
@@ -54,12 +54,12 @@ class UsersRecord:
         if (known.revision, known.users) != (revision, users):
             detail = f"{member} has {users} since revision {revision} at {place}, others {known}"
             raise Broken("members have different users", detail)
-        if now_s < known.began_s:  # a member that is held up tells first, and has it later
+        if now_s < known.began_s:  # a delayed member can report first, with a later time
             self._moments[place] = known._replace(began_s=now_s)
         self._seen[member].append((now_s, place))
 
     def look(self, member: int, now_s: float, store: AuthStore) -> None:
-        """A member has taken a step, or started: it may have read what it has from somewhere."""
+        """Record a member's state after a step or a start, since it may have loaded that state."""
         place, seen = (store.revision, store.enabled), self._seen[member]
         if seen and seen[-1][1] == place:
             return
@@ -70,11 +70,11 @@ class UsersRecord:
         seen.append((now_s, place))
 
     def moments(self) -> list[Moment]:
-        """All, in their order."""
+        """All auth states, in order."""
         return [self._moments[place] for place in sorted(self._moments)]
 
     def known_to(self, member: int, since_s: float, until_s: float) -> list[Users]:
-        """What a member went by at any time between these two."""
+        """The auth states that a member had between the two times."""
         seen = self._seen[member]
         first = max(0, bisect_right(seen, since_s, key=lambda each: each[0]) - 1)
         last = bisect_right(seen, until_s, key=lambda each: each[0])
@@ -82,7 +82,7 @@ class UsersRecord:
 
 
 def users_of(store: AuthStore) -> Users:
-    """The records of a member, in the judge's words."""
+    """Convert a member's users and roles to the checker's model."""
     return Users(
         store.enabled,
         {name: frozenset(store.user_roles(name)) for name in store.user_names()},

@@ -11,14 +11,14 @@ READ, WRITE, READWRITE = "read", "write", "readwrite"
 
 
 class LogIn(NamedTuple):
-    """A password for a token."""
+    """Exchanges a password for a token."""
 
     user: str
     password: str
 
 
 class LoggedIn(NamedTuple):
-    """Of a login."""
+    """The response to a login."""
 
     token: str
 

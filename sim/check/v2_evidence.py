@@ -26,9 +26,9 @@ GONE = ("delete", "compareAndDelete", "expire")
 
 
 class V2Evidence:
-    """`events` that watches were told, and `nodes` that somebody was shown, by revision and key.
+    """The `events` that watches received and the `nodes` in responses, by revision and key.
 
-    `resting`: ids of watches that have been told everything there is.
+    `resting` has the IDs of the watches that have caught up.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class V2Evidence:
             self.nodes[node.modified][node.key] = node
 
     def contradicts(self, revision: int, done: Sequence[V2Response]) -> bool:
-        """Whether watches were told that something else was done. `done`: `v2_model.events_of`."""
+        """Whether watches received other events than `done`, from `v2_model.events_of`."""
         told = self.events.get(revision)
         if told is None:
             return False
@@ -81,7 +81,7 @@ class V2Evidence:
         )
 
     def denies(self, revision: int, request: Any, done: Sequence[V2Response]) -> bool:
-        """Whether a request of unknown outcome can hardly have done this."""
+        """Whether the evidence speaks against this effect of a request of unknown outcome."""
         is_refresh = type(request) is V2Set and request.refresh
         return self.disputes(revision, done) or any(
             self._alone.cover(event.node.key, revision)
@@ -90,7 +90,7 @@ class V2Evidence:
         )
 
     def disputes(self, revision: int, done: Sequence[V2Response]) -> bool:
-        """Whether what was told or shown differs in anything."""
+        """Whether any received event or returned node differs."""
         told, shown = self.events.get(revision), self.nodes.get(revision)
         if told is None and shown is None:
             return False

@@ -33,14 +33,14 @@ from sim.check.v2_records import (
 )
 
 V2Done = tuple[Any, V2Response]
-# An election, and the leader's next look at the time.
+# Allows for an election and the leader's next expiry check.
 LATE_S = 8.0
 
 
 def happenings(
     changes: Mapping[int, Sequence[Event]], v2: Mapping[int, V2Done]
 ) -> dict[int, list[V2Response]]:
-    """What watches of API 2 are to be told of each revision."""
+    """The events that v2 watches must receive for each revision."""
     created: dict[int, int] = {}
     found: dict[int, list[V2Response]] = {}
 
@@ -68,8 +68,11 @@ def check_watches(
     compacted: int,
     resting: Collection[int] = (),
 ) -> list[Violation]:
-    """`compacted`: as in `watching.check`. `resting`: ids of watches that have waited since the
-    store came to rest, and must have been told everything."""
+    """Check the v2 watches. `compacted` is as in `watching.check`.
+
+    `resting` has the IDs of the watches that waited after the last write, and so must have received
+    every event.
+    """
     by_key: dict[bytes, list[V2Response]] = defaultdict(list)
     for revision in sorted(happened):
         for event in happened[revision]:
@@ -138,7 +141,7 @@ class _Clocks:
             self._spans += [(one.time_s, end, one.offset_s) for one, end in spans]
 
     def latest_s(self, first_s: float, last_s: float) -> float:
-        """The latest time that any of them showed between two times of the world."""
+        """The latest time that any clock showed between two simulation times."""
         return max(
             min(end, last_s) + offset
             for begin, end, offset in self._spans
@@ -154,8 +157,11 @@ def check_times(
     seen: Mapping[int, Iterable[Event]],
     calm_since_s: float = inf,
 ) -> list[Violation]:
-    """`seen_s`: when each revision was first seen, `seen`: what of it. `calm_since_s`: from then
-    on nothing disturbs the members, and their clocks are right."""
+    """Check the expiry times of v2 nodes.
+
+    `seen_s` has the time at which each revision was first seen, and `seen` its observed events.
+    After `calm_since_s` there are no faults, and all clocks are correct.
+    """
     ends: dict[tuple[bytes, int], V2Expiration] = {}
     for told in history.expirations:
         known = ends.setdefault((told.key, told.modified), told)
@@ -173,7 +179,7 @@ def _early(
     seen_s: Mapping[int, float],
     seen: Mapping[int, Iterable[Event]],
 ) -> list[Violation]:
-    """Of the ends that are certain: who filled a gap that nobody saw is only a guess."""
+    """Find early expiries. Only observed expiries count, because the others are guesses."""
     clocks = _Clocks(history.clocks)
     heard = V2Evidence(history.v2_watches).events
     unknown = [op for op in history.operations if op.response is None]
@@ -200,7 +206,7 @@ def _early(
 
 
 def _may_have_deleted(unknown: Iterable[Operation], key: bytes, until_s: float) -> bool:
-    """Whether somebody may have deleted a key, and `linear` has guessed otherwise."""
+    """Whether a client may have deleted a key, and `linear` has guessed otherwise."""
     return any(op.call_s < until_s and _deletes(op.request, key) for op in unknown)
 
 
@@ -217,7 +223,7 @@ def _late(
     ends: Mapping[tuple[bytes, int], V2Expiration],
     calm_since_s: float,
 ) -> list[Violation]:
-    """Linearizable reads in calm times that show nodes which must have ended."""
+    """Find linearizable reads after the faults that return nodes which must have expired."""
     for op in operations:
         if op.call_s < calm_since_s + LATE_S:
             continue

@@ -45,7 +45,7 @@ class Keys(Protocol):
 
 
 def run(model: Keys, request: Any) -> V2Response | V2Error | None:
-    """Carry out a request; None when the time of nothing was over."""
+    """Apply a request. Return None for an expiry that has no node to expire."""
     kv = model.kvs.get(request.key)
     if type(request) is V2Set:
         return _set(model, request, kv)
@@ -61,19 +61,19 @@ def run(model: Keys, request: Any) -> V2Response | V2Error | None:
 
 
 def has_time(kv: KeyValue) -> bool:
-    """Whether a pair hangs on a lease of API 2."""
+    """Whether a key is attached to the lease of a v2 TTL."""
     return kv.lease >> 48 == LEASE_BASE >> 48
 
 
 def node_of(model: Keys, kv: KeyValue) -> V2Node:
-    """A pair as API 2 shows it."""
+    """Convert a key-value pair to a v2 node."""
     return V2Node(kv.key, kv.value, kv.mod_revision, model.created_of(kv))
 
 
 def events_of(
     response: Any, changes: Iterable[Event], created_of: Callable[[KeyValue], int]
 ) -> list[V2Response]:
-    """A write as watches of API 2 are told of it, were it no refresh."""
+    """The v2 watch events of a write, treating a refresh like any other write."""
     if type(response) is V2Response:
         return [response]
     return [_of_api_3(event, created_of) for event in changes if event.kv.key.startswith(b"/")]

@@ -21,7 +21,7 @@ CLEARED: Final = 401
 
 
 class V2Set(NamedTuple):
-    """`prev_exist` is "true", "false" or not given; `ttl_s` 0 is for ever."""
+    """`prev_exist` is "true", "false" or not given; `ttl_s` 0 means no expiry."""
 
     key: bytes
     value: bytes
@@ -33,7 +33,7 @@ class V2Set(NamedTuple):
 
 
 class V2Delete(NamedTuple):
-    """Of a file."""
+    """Deletes a file node."""
 
     key: bytes
     prev_index: int = 0
@@ -41,20 +41,20 @@ class V2Delete(NamedTuple):
 
 
 class V2Get(NamedTuple):
-    """Of a file."""
+    """Reads a file node."""
 
     key: bytes
     quorum: bool = False
 
 
 class V2Expire(NamedTuple):
-    """Nobody's request: the time of the node is over."""
+    """The expiry of a node, which no client requests."""
 
     key: bytes
 
 
 class V2Node(NamedTuple):
-    """A file; the value is empty when it went away."""
+    """A file node. The value is empty if the node was deleted."""
 
     key: bytes
     value: bytes
@@ -63,7 +63,7 @@ class V2Node(NamedTuple):
 
 
 class V2Response(NamedTuple):
-    """What was done, or, of a watch, what has happened."""
+    """The result of a request, or a watch event."""
 
     action: str
     node: V2Node
@@ -71,15 +71,15 @@ class V2Response(NamedTuple):
 
 
 class V2Error(NamedTuple):
-    """An answer that depends on the data alone: 100, 101, 105."""
+    """An error that depends only on the data: 100, 101 or 105."""
 
     number: int
 
 
 class V2Expiration(NamedTuple):
-    """Somebody was told that the node of this modified index ends at `at_s`.
+    """A response reported that the node with this modified index expires at `at_s`.
 
-    By the time of day, counted from the beginning of the world.
+    `at_s` is wall-clock time, counted from the start of the run.
     """
 
     key: bytes
@@ -88,7 +88,7 @@ class V2Expiration(NamedTuple):
 
 
 class ClockSet(NamedTuple):
-    """From `time_s` on a member's time of day is off by `offset_s`."""
+    """From `time_s` on a member's wall clock is off by `offset_s`."""
 
     member: int
     time_s: float
@@ -96,10 +96,10 @@ class ClockSet(NamedTuple):
 
 
 class V2Watch(NamedTuple):
-    """A GET with wait=true and all it was told.
+    """A GET with wait=true and its events.
 
-    `key` b"/" is everything below the root. `wait_index` 0: what comes next, after `began_at`,
-    the index of the answer's head, which is 0 when none came. `is_cleared`: error 401.
+    `key` b"/" is everything below the root. `wait_index` 0: what comes next, after `began_at`, the
+    index in the response headers, or 0 if none arrived. `is_cleared`: error 401.
     """
 
     id: int

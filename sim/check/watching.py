@@ -29,9 +29,10 @@ from sim.check.model import within
 def seen_events(
     watchers: Iterable[Watcher], answered: Collection[int] = ()
 ) -> dict[int, list[Event]]:
-    """What watchers were told, by revision, each change once: evidence for `linear.check`.
+    """The distinct events that watchers received, by revision, as evidence for `linear.check`.
 
-    A previous key-value tells of the write that made it, when that was not `answered` itself.
+    A previous key-value also reveals the write that created it, unless its revision is in
+    `answered`.
     """
     found: dict[int, dict[tuple[str, bytes], Event]] = defaultdict(dict)
     for watcher in watchers:
@@ -39,7 +40,7 @@ def seen_events(
             for event in message.events:
                 told = found[event.kv.mod_revision]
                 prev = event.prev
-                if prev is None:  # who asked for it may have told more
+                if prev is None:  # a watcher that requested it may have recorded it
                     told.setdefault((event.kind, event.kv.key), event)
                     continue
                 told[event.kind, event.kv.key] = event
@@ -56,11 +57,11 @@ def check(
     alive: Collection[int] = (),
     final_revision: int = 0,
 ) -> list[Violation]:
-    """Judge all watchers.
+    """Check all watchers.
 
-    `compacted`: the highest revision anybody asked to compact to (previous key-values below it may
-    be gone). `alive`: ids of watchers that were connected while the store rested at
-    `final_revision` for long enough; they must have been told everything up to there.
+    `compacted` is the highest requested compaction revision; previous key-values below it may be
+    missing. `alive` has the IDs of the watchers that stayed connected long enough while the store
+    was idle at `final_revision`. They must have received every event up to that revision.
     """
     violations: list[Violation] = []
     for watcher in watchers:
@@ -73,7 +74,7 @@ def check(
 
 
 def begins_at(watcher: Watcher) -> int:
-    """The first revision a watcher is to be told of; 0 while it was not created."""
+    """The first revision that a watcher must receive, or 0 if it was not created."""
     if watcher.request.start_revision:
         return watcher.request.start_revision
     for message in watcher.messages:
@@ -83,7 +84,7 @@ def begins_at(watcher: Watcher) -> int:
 
 
 class _Tape:
-    """What a watcher should be told, in order, and how much of it has come."""
+    """The events that a watcher must receive, in order, and how many have arrived."""
 
     def __init__(self, watcher: Watcher, changes: Mapping[int, Sequence[Event]]) -> None:
         request = watcher.request
@@ -107,7 +108,7 @@ class _Tape:
 
 
 class _Judge:
-    """One watcher."""
+    """Checks one watcher."""
 
     def __init__(self, watcher: Watcher, tape: _Tape | None, compacted: int) -> None:
         self.watcher = watcher
@@ -214,7 +215,7 @@ class _Judge:
         return None
 
     def _take_compacted(self, message: Message) -> Violation | None:
-        """Only who still needs something that is compacted may be ended so."""
+        """Only a watcher that still needs a compacted revision may be canceled as compacted."""
         needs = max(begins_at(self.watcher), self.last_revision + 1)
         if not message.compact_revision:
             return self._broken("an end by compaction without its revision", str(message))

@@ -20,7 +20,7 @@ class CommandError(Exception):
 
 
 def parse_uint(text: str) -> int:
-    """An unsigned 64-bit decimal; raises `CommandError` with Go's words."""
+    """Parse an unsigned 64-bit decimal. Raises `CommandError` with Go's message."""
     if not (text.isascii() and text.isdigit()):
         raise CommandError(f'strconv.ParseUint: parsing "{text}": invalid syntax')
     number = int(text)
@@ -30,7 +30,7 @@ def parse_uint(text: str) -> int:
 
 
 def parse_bool(text: str) -> bool:
-    """A truth value as Go spells it; raises `CommandError` with Go's words."""
+    """Parse a boolean as Go does. Raises `CommandError` with Go's message."""
     if text in _TRUE:
         return True
     if text in _FALSE:

@@ -44,7 +44,7 @@ class HistoryStorage(MemoryStorage):
         self.history = history
 
     def snapshot(self) -> Snapshot:
-        """See `Storage`."""
+        """Return the latest snapshot of the state machine."""
         return self.history[-1]
 
 
@@ -142,7 +142,7 @@ class Group:
             step_down_on_removal=flags.get("step-down-on-removal", False),
         )
 
-    # ---- moving on, by one step ----
+    # ---- single steps ----
 
     def indented(self, action: Callable[[], None]) -> None:
         """Run `action` with its output indented by two blanks."""
@@ -227,7 +227,7 @@ class Group:
         return len(taken)
 
     def drop(self, to: int, kind: int | None = None) -> int:
-        """Lose all messages for `to`, who need not exist yet; returns how many."""
+        """Drop all messages for `to`, which need not exist yet. Return their number."""
         taken = self.take_messages(to, kind, drop=True)
         for m in taken:
             self.output.write(f"dropped: {describe_message(m)}\n")
@@ -245,10 +245,10 @@ class Group:
         self.messages.append(m)
         self.output.write(describe_message(m))
 
-    # ---- moving on until nothing moves ----
+    # ---- running until stable ----
 
     def stabilize(self, nodes: list[Node]) -> None:
-        """Ready handling, delivery and storage work for these nodes, in turns, until all rest."""
+        """Process Readies, messages and storage work of these nodes until none is left."""
         moved = True
         while moved:
             moved = False
@@ -294,5 +294,5 @@ def is_local(m: Message) -> bool:
 
 
 def _longest_timeout(count: int) -> int:
-    """Chance, without the chance: scripts that need another timeout set it."""
+    """A deterministic stand-in for the random timeout. Scripts can set another timeout."""
     return count - 1

@@ -156,7 +156,7 @@ class InteractionScript:
             )
 
     def status(self, directive: Directive) -> None:
-        """`status 5`: the progress of all nodes in the eyes of this one, if it leads."""
+        """`status 5`: the progress of all nodes as this leader tracks it."""
         progress = self._first_node(directive).raw.raft.tracker.progress
         self.group.output.write(describe_progress(progress))
 
@@ -208,7 +208,7 @@ class InteractionScript:
         self._first_node(directive).raw.forget_leader()
 
     def report_unreachable(self, directive: Directive) -> None:
-        """`report-unreachable 1 2`: node 1 hears that node 2 cannot be reached."""
+        """`report-unreachable 1 2`: report to node 1 that node 2 is unreachable."""
         numbers = bare_numbers(directive)
         if len(numbers) != 2:
             raise CommandError(
@@ -281,7 +281,7 @@ class InteractionScript:
         finally:
             self.group.output.level = level
 
-    # ---- time and words ----
+    # ---- time and logging ----
 
     def tick_election(self, directive: Directive) -> None:
         """`tick-election 3`: one (unrandomized) election timeout passes."""

@@ -31,7 +31,7 @@ class Output:
             self._parts.append(text)
 
     def take(self) -> str:
-        """The text so far; afterwards there is none."""
+        """Return the collected text and clear it."""
         return "".join(self.swap([]))
 
     def swap(self, parts: list[str]) -> list[str]:

@@ -59,7 +59,7 @@ class _Case:
             raise ScriptError(f"unknown arg {key}")
 
     def known(self) -> dict[int, int]:
-        """Value by voter, without those of whom nothing is known."""
+        """The value of each voter that has one."""
         order = list(dict.fromkeys(self.ids + self.joint_ids))
         return {voter: value for voter, value in zip(order, self.values, strict=False) if value}
 
@@ -144,7 +144,7 @@ def slow_majority_committed(group: set[int], acked: dict[int, int]) -> int:
 
 
 def describe(group: set[int], acked: dict[int, int]) -> str:
-    """A picture of who is how far: the longer the bar, the more voters are behind."""
+    """Draw each voter's progress: the longer the bar, the more voters are behind it."""
     if not group:
         return "<empty majority quorum>"
     order = sorted(group, key=lambda one: (acked.get(one, 0), one))

@@ -58,7 +58,7 @@ def _may_be_trace(path: Path) -> bool:
 
 
 def make_player(path: Path, script: Script) -> Player:
-    """The player for a script: known by its commands, else by the folders it lies in."""
+    """Choose a script's player by its commands, or else by its directories."""
     commands = script.commands()
     folders = path.resolve().parts[:-1]
     if commands & quorum.COMMANDS or (
@@ -90,7 +90,7 @@ def replay(path: Path) -> Failure | None:
 
 
 def rewrite(path: Path) -> bool:
-    """Put what happens into the script; True if that changed it. Raises `ScriptError`."""
+    """Write the actual output into the script. True if it changed. Raises `ScriptError`."""
     before = path.read_text(encoding="utf-8")
     script = parse_script(before)
     player = make_player(path, script)

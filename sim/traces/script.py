@@ -42,7 +42,7 @@ class Argument:
 
 @dataclass(frozen=True)
 class Directive:
-    """One command: where it stands, what it is given, and what it must print."""
+    """One command with its position, arguments, input and expected output."""
 
     line: int
     command: str
@@ -55,7 +55,7 @@ class Directive:
 
 @dataclass
 class Script:
-    """All directives of a file, and the lines behind the last of them."""
+    """All directives of a file, and the lines after the last of them."""
 
     directives: list[Directive] = field(default_factory=list)
     tail: str = ""
@@ -85,7 +85,7 @@ def parse_line(line: str) -> tuple[str, tuple[Argument, ...]]:
 
 
 def _parse_values(rest: str, line: str) -> tuple[tuple[str, ...], str]:
-    """What follows the `=`, and what remains of the line behind it."""
+    """Parse the values after the `=`, and return them with the rest of the line."""
     if not rest.startswith("("):
         value, _, rest = rest.partition(" ")
         return (value,), rest
@@ -191,7 +191,7 @@ def _read_expected(reader: _Lines) -> str:
 
 
 def format_output(output: str) -> str:
-    """Separator and output as they stand in a script, with the blank line behind."""
+    """Format the separator, the output and the trailing blank line for a script."""
     if _BLANK_LINE.search(output):
         return f"{SEPARATOR}\n{SEPARATOR}\n{output}{SEPARATOR}\n{SEPARATOR}\n\n"
     return f"{SEPARATOR}\n{output}\n"
