@@ -27,7 +27,7 @@ class CommandFailed(Exception):
 
 
 async def obey(cluster: ProxiedCluster, words: list[str]) -> str:
-    """Carries out one command and returns what there is to say."""
+    """Run one command and return its output."""
     name, targets = words[0], words[1:]
     if name == "help":
         return HELP

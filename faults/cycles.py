@@ -29,12 +29,12 @@ from testkit.servers import Server, ServerFailed
 
 FLOOR_PER_SECOND = 50
 FLOOR_DURING = 5  # operations in a fault of a minority that lasts longer than a fail-over
-FAIL_OVER_S = 4.5  # a deaf leader is heard until it notices, and the others wait from then on
+FAIL_OVER_S = 4.5  # elections start only after a leader that receives nothing steps down
 ALONE_S = 0.5  # of traffic before and after a fault
 ALONE_WINDOWS_MAX = 8  # of that length, until the floor is reached
 HEAL_TIMEOUT_S = 30.0
 HASH_TIMEOUT_S = 20.0
-FLAGS = ("--snapshot-count", "200")  # entries: the log is cut back all the time
+FLAGS = ("--snapshot-count", "200")  # entries, so that the log is truncated constantly
 
 Say = Callable[[str], None]
 
@@ -60,7 +60,7 @@ class Cycle(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """A whole run. It passes when there are no violations and nothing was void."""
+    """A whole run. It passes if there are no violations and no invalid cycles."""
 
     cycles: list[Cycle]
     verdict: Verdict
@@ -84,14 +84,14 @@ class Run:
         self.violations: list[Violation] = []
 
     async def traffic(self, seconds: float) -> float:
-        """Lets the load go on for so long; returns operations a second."""
+        """Run the load for the given time, and return the operations per second."""
         answered, begin = self.recorder.answered, time.monotonic()
         await asyncio.sleep(seconds)
         self.load.check_clients()
         return (self.recorder.answered - answered) / (time.monotonic() - begin)
 
     async def traffic_alone(self) -> float:
-        """Waits a little for enough of it: leaders settle, and the machine may be busy."""
+        """Measure fault-free traffic, retrying while leaders settle or the machine is busy."""
         for _ in range(ALONE_WINDOWS_MAX):
             per_second = await self.traffic(ALONE_S)
             if per_second >= FLOOR_PER_SECOND:
@@ -145,13 +145,13 @@ class Run:
                     if len({one.compact_revision for one in hashes.values()}) == 1:
                         return
             except UNREACHABLE:
-                pass  # compacted meanwhile, or busy: ask anew
+                pass  # compacted meanwhile, or busy: retry
             if time.monotonic() - begin > HASH_TIMEOUT_S:
                 raise ServerFailed(f"no comparable hashes within {HASH_TIMEOUT_S:.0f} s")
             await asyncio.sleep(0.1)
 
     async def finish(self) -> Outcome:
-        """Ends the load, reads everything once more, and judges what was written down."""
+        """Stop the load, read all keys once more, and check the recorded history."""
         revision = await self.load.settle()
         alive = [watcher.before for watcher in self.load.watchers]
         await self.load.end()
@@ -168,7 +168,7 @@ class Run:
 async def loaded(
     members: list[Server], seed: int, per_second: int = PER_SECOND, go: GoClient | None = None
 ) -> AsyncIterator[Run]:
-    """A run on a cluster of these members, which begins here, with its load on."""
+    """Start a cluster of these members and its load, and yield the run."""
     cluster = ProxiedCluster(members, free_ports(len(members)), seed)
     run = Run(cluster, seed, per_second)
     try:
@@ -183,14 +183,14 @@ async def loaded(
 
 
 def short_memories(kinds: Sequence[str]) -> list[Server]:
-    """Members of these kinds whose logs are short, so that who was away needs a snapshot."""
+    """Members of these kinds with short logs, so that a lagging member needs a snapshot."""
     return [Member(kind, *FLAGS, name=f"m{number}") for number, kind in enumerate(kinds, 1)]
 
 
 async def harmed(
     kinds: Sequence[str], faults: Sequence[Fault], seed: int, say: Say, go: GoClient | None = None
 ) -> Outcome:
-    """All the faults on one cluster, and the verdict."""
+    """Inject all the faults into one cluster, and return the outcome."""
     async with loaded(short_memories(kinds), seed, go=go) as run:
         for number, fault in enumerate(faults, 1):
             say(f"{number}/{len(faults)} {await run.cycle(fault)}")
@@ -198,7 +198,7 @@ async def harmed(
 
 
 def drawn(count: int, seed: int, faults: Sequence[Fault] = FAULTS) -> list[Fault]:
-    """Every fault once, in an order of the seed's, then again."""
+    """Draw faults in rounds, each of which has every fault once in a seeded order."""
     chance = random.Random(seed)
     found: list[Fault] = []
     while len(found) < count:

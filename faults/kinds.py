@@ -31,7 +31,7 @@ DIED_WHILE_APPLYING = "died-while-applying"  # the file that `shim` creates
 class Fault(NamedTuple):
     name: str
     harm: Callable[[ProxiedCluster], Awaitable[str]]
-    seconds: tuple[float, float]  # it lasts so long, at least and at most
+    seconds: tuple[float, float]  # the minimum and maximum duration
     majority: bool = True  # whether a connected majority is left
     large_entry: bool = False  # whether it starts while the members apply a large entry
     elections_max: int | None = None  # the most elections that the fault may cause, if limited
@@ -46,7 +46,7 @@ def anyone(cluster: ProxiedCluster) -> Server:
 
 
 async def someone(cluster: ProxiedCluster) -> Server:
-    """The leader every other time."""
+    """Pick a member: the leader about half of the time."""
     return await leader_or_any(cluster) if cluster.random.random() < 0.5 else anyone(cluster)
 
 
@@ -103,7 +103,7 @@ async def kill_while_applying(cluster: ProxiedCluster) -> str:
 
 
 async def vanish(cluster: ProxiedCluster) -> str:
-    """As a machine without power: its connections stay half open, and it comes back."""
+    """Simulate a power loss: the member's connections stay half open, and it restarts later."""
     member = await someone(cluster)
     cluster.network.lose(member.name)
     cluster.kill(member)
@@ -111,7 +111,7 @@ async def vanish(cluster: ProxiedCluster) -> str:
 
 
 async def kill_while_starting(cluster: ProxiedCluster) -> str:
-    """A start that does not get far, and one more."""
+    """Kill a member during its startup, so that it must start again."""
     member = await someone(cluster)
     cluster.kill(member)
     for _ in range(2):
@@ -135,7 +135,7 @@ async def pause_follower(cluster: ProxiedCluster) -> str:
 
 
 async def stutter(cluster: ProxiedCluster) -> str:
-    """Many short pauses of one after another."""
+    """Pause members briefly, one after another."""
     names = []
     for _ in range(8):
         member = await someone(cluster)
@@ -147,14 +147,14 @@ async def stutter(cluster: ProxiedCluster) -> str:
 
 
 async def restart(cluster: ProxiedCluster) -> str:
-    """A clean stop; the leader hands over first."""
+    """Stop a member gracefully. A leader transfers leadership first."""
     member = await someone(cluster)
     await cluster.restart(member)
     return member.name
 
 
 async def replace(cluster: ProxiedCluster) -> str:
-    """For good: the newcomer has an empty disk and another id."""
+    """Replace a member with a new one that has an empty disk and another ID."""
     member = await someone(cluster)
     await cluster.replace(member)
     return member.name
@@ -181,7 +181,7 @@ def with_shim(cluster: ProxiedCluster) -> list[Member]:
 
 
 async def leader_with_shim(cluster: ProxiedCluster) -> Member | None:
-    """The leader if its disk and clock are in our hands, else anybody whose are."""
+    """The leader if it runs with the fault shim, else any member that does."""
     leader, members = await cluster.current_leader(), with_shim(cluster)
     if leader in members:
         return members[members.index(leader)]
@@ -189,7 +189,7 @@ async def leader_with_shim(cluster: ProxiedCluster) -> Member | None:
 
 
 async def hang_disk(cluster: ProxiedCluster) -> str:
-    """No sync returns: who leads so must not keep the lead."""
+    """Block all syncs. A leader in this state must lose its leadership."""
     member = await leader_with_shim(cluster)
     if member is None:
         return "no member"
@@ -243,7 +243,7 @@ async def transferred(cluster: ProxiedCluster, is_wanted: Callable[[Server], boo
 
 
 async def fail_sync(cluster: ProxiedCluster) -> str:
-    """The next sync returns an error, and the process has to end by itself."""
+    """Fail the next sync, after which the process must exit by itself."""
     member = await leader_with_shim(cluster)
     if member is None:
         return "no member"
@@ -254,7 +254,7 @@ async def fail_sync(cluster: ProxiedCluster) -> str:
 
 
 async def set_clocks(cluster: ProxiedCluster) -> str:
-    """Each member's time of day is another one."""
+    """Give each member a different wall-clock time."""
     for member in with_shim(cluster):
         member.set_faults(clock_s=cluster.random.randint(-86_400, 86_400))
     return "all"
@@ -264,7 +264,7 @@ async def set_clocks(cluster: ProxiedCluster) -> str:
 
 
 async def hold_leader(cluster: ProxiedCluster) -> str:
-    """A black hole around the leader, in both directions."""
+    """Block the leader's peer traffic in both directions without closing its connections."""
     leader = await leader_or_any(cluster)
     return hold_around(cluster, leader)
 
@@ -289,7 +289,7 @@ async def hold_everything(cluster: ProxiedCluster) -> str:
 
 
 async def cut_leader(cluster: ProxiedCluster) -> str:
-    """Its connections break, and every new one too."""
+    """Close the leader's peer connections, and every new one."""
     leader = await leader_or_any(cluster)
     for other in others(cluster, leader):
         for link in cluster.network.both(leader.name, other.name):
@@ -351,7 +351,7 @@ async def reset_connections(cluster: ProxiedCluster) -> str:
 
 
 async def deaf(cluster: ProxiedCluster) -> str:
-    """One hears nobody, and is heard."""
+    """Block a member's incoming peer traffic only."""
     member = await someone(cluster)
     for other in others(cluster, member):
         cluster.network.link(other.name, member.name).held = True
@@ -359,7 +359,7 @@ async def deaf(cluster: ProxiedCluster) -> str:
 
 
 async def mute(cluster: ProxiedCluster) -> str:
-    """One hears all, and is not heard."""
+    """Block a member's outgoing peer traffic only."""
     member = await someone(cluster)
     for other in others(cluster, member):
         cluster.network.link(member.name, other.name).held = True

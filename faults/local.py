@@ -39,7 +39,7 @@ ANSWER_TIMEOUT_S = 60.0
 
 
 def ports(number: int) -> tuple[int, int]:
-    """Of member `number`, for clients and for other members: as etcd's own examples choose them."""
+    """The client and peer ports of member `number`, as in etcd's examples."""
     first = 2379 if number == 1 else 10_000 * number + 2379
     if number > 6:  # 72379 is no port
         first = 2379 + 100 * number
@@ -98,8 +98,7 @@ def make_cluster(
 
 
 def ports_of(count: int, folder: Path) -> list[tuple[int, int]]:
-    """Free ports; those of the first start on a data directory, since its members know each other
-    by them."""
+    """Choose free ports on the first start, and reuse them later: they are in the peer URLs."""
     kept = folder / "ports"
     if not kept.exists():
         found = free_ports(2 * count)
@@ -127,7 +126,7 @@ def is_free(port: int) -> bool:
 
 
 class Local:
-    """The running cluster: its logs on the screen, its commands from anywhere."""
+    """The running cluster. Prints its logs, and takes commands from stdin and the socket."""
 
     def __init__(self, cluster: ProxiedCluster, folder: Path) -> None:
         self.cluster = cluster
@@ -235,11 +234,11 @@ class Local:
 
 
 async def asked(line: str) -> str | None:
-    """The answer of the cluster that runs on this directory; None when there is none."""
+    """The response of the cluster that runs on this directory, or None if there is none."""
     try:
         reader, writer = await asyncio.open_unix_connection(CONTROL)
     except ConnectionRefusedError:
-        return None  # left behind by one that was killed
+        return None  # the stale socket of a killed process
     writer.write(line.encode() + b"\n")
     async with asyncio.timeout(ANSWER_TIMEOUT_S):
         answer = await reader.read()

@@ -74,7 +74,7 @@ class Recorder:
         hashes: dict[str, HashKVResponse],
         revision: int,
     ) -> None:
-        """How members are, and the hashes that they gave for a revision."""
+        """Record the members' status, and their hashes at a revision."""
         now, history = self.now(), self.history
         for name, number in cluster.ids.items():
             status, hashed = statuses[name], hashes[name]
@@ -106,7 +106,7 @@ class Session:
         self.wire = wire
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
-        """The response, or `Refused`. Raises GrpcError or TimeoutError when nobody knows."""
+        """The response, or `Refused`. An unknown outcome raises GrpcError or TimeoutError."""
         recorder = self.recorder
         path, body, decode = encoded(request)
         operation = recorder.history.begin(
@@ -134,7 +134,7 @@ class Session:
 
 
 def encoded(request: Any) -> tuple[str, bytes, Callable[[bytes], Any]]:
-    """Path, message, and how to decode the answer."""
+    """Path, message, and how to decode the response."""
     if isinstance(request, h.Grant):
         grant = LeaseGrantRequest(ID=request.id, TTL=request.ttl_s)
         return LEASE_GRANT, grant.encode(), LeaseGrantResponse.decode
@@ -195,7 +195,7 @@ def branch_request(request: Any) -> wire.RequestOp:
 
 
 def understood(answer: Any) -> Any:
-    """An answer from the wire in the history's words."""
+    """Convert a wire response to a history record."""
     if isinstance(answer, wire.PutResponse):
         return h.PutResponse(pair(answer.prev_kv) if answer.prev_kv else None)
     if isinstance(answer, wire.RangeResponse):

@@ -51,7 +51,7 @@ class Report(NamedTuple):
 
 
 class Watch:
-    """Looks at the members from outside while they run."""
+    """Samples the running members from outside their processes."""
 
     def __init__(self, run: Run) -> None:
         self.run = run
@@ -122,7 +122,7 @@ async def all_lines(process: asyncio.subprocess.Process) -> list[bytes]:
 
 
 def slope_per_hour(samples: Sequence[Sample]) -> float:
-    """Bytes an hour, of the straight line with the least squares."""
+    """The slope of the least-squares fit, in bytes per hour."""
     count = len(samples)
     mean_s = sum(one.at_s for one in samples) / count
     mean_bytes = sum(one.rss_bytes for one in samples) / count

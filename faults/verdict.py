@@ -12,18 +12,18 @@ from sim.check.judge import judge as judged
 from testkit.servers import ROOT
 
 CLOCK_DRIFT = 0.01  # all processes share one clock; timers have a tick
-PATIENCE = 30  # no run of real processes can be repeated, so that each is worth a minute
+PATIENCE = 30  # a run of real processes is not reproducible, so search for up to a minute
 
 
 class Verdict(NamedTuple):
     operations: int
-    unknown: int  # operations whose outcome nobody knows
+    unknown: int  # operations of unknown outcome
     events: int
     violations: list[Violation]
 
 
 def judge(history: History, alive: Collection[int] = (), final_revision: int = 0) -> Verdict:
-    """`alive`: the watchers that must have been told of everything up to `final_revision`."""
+    """Check a history. The `alive` watchers must have every event up to `final_revision`."""
     events = sum(len(m.events) for watcher in history.watchers for m in watcher.messages)
     unknown = sum(operation.response is None for operation in history.operations)
     if duplicates := duplicate_writes(history):
@@ -40,7 +40,7 @@ def judge(history: History, alive: Collection[int] = (), final_revision: int = 0
 
 
 def kept(history: History, seed: int) -> Path:
-    """The history in a file, for the checkers of `sim.check`."""
+    """Save the history to a file, for the checkers of `sim.check`."""
     path = ROOT / ".cache" / "faults" / f"seed-{seed}.jsonl"
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("".join(f"{line}\n" for line in history.lines()))

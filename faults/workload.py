@@ -42,7 +42,7 @@ EXPIRING = 0.3
 COMPACT_PERIOD_S = 4.0
 KEPT_REVISIONS = 1_000
 PROGRESS_PERIOD_S = 0.5
-SILENCE_S = 5.0  # a watcher that hears nothing for so long tries another member
+SILENCE_S = 5.0  # a watcher that receives nothing for this long tries another member
 SETTLE_TIMEOUT_S = 30.0
 POLL_S = 0.02
 FAILURES = (OSError, GrpcError, TimeoutError)
@@ -64,9 +64,9 @@ class Workload:
         self.recorder = recorder
         self.seed = seed
         self.enough = asyncio.Event()  # nothing more is written
-        self.going = asyncio.Event()  # cleared: everybody rests
+        self.going = asyncio.Event()  # all clients pause while this is cleared
         self.going.set()
-        self.stopping = asyncio.Event()  # nobody watches any more
+        self.stopping = asyncio.Event()  # the watchers stop
         self.writers: list[asyncio.Task[None]] = []
         self.listeners: list[asyncio.Task[None]] = []
         self.values = 0
@@ -103,11 +103,11 @@ class Workload:
             self.writers.append(asyncio.ensure_future(client.ask_all(requests)))
 
     async def end(self) -> None:
-        """Raises what ended a client before its time."""
+        """Stop the clients. Raises the exception of any client that failed."""
         await asyncio.gather(*self.stopped())
 
     def stopped(self) -> list[asyncio.Task[None]]:
-        """Tells everybody to stop; what they do until they have."""
+        """Signal all clients to stop, and return their tasks."""
         self.enough.set()
         self.going.set()
         self.stopping.set()
@@ -133,7 +133,7 @@ class Workload:
         return revision
 
     def check_clients(self) -> None:
-        """Raises at once what a client died of; it would be missing from the load."""
+        """Raise the exception of any failed client, because the load would lack that client."""
         for task in (*self.writers, *self.listeners):
             if task.done():
                 task.result()
@@ -216,7 +216,7 @@ async def keys(client: Client) -> None:
 
 
 async def guards(client: Client) -> None:
-    """Optimistic locking, on few keys so that clients meet."""
+    """Optimistic locking, on few keys so that clients conflict."""
     key = client.chance.choice(KEYS[:4])
     found = await client.ask(h.Range(key))
     revision = found.kvs[0].mod_revision if found.kvs else 0
@@ -250,14 +250,14 @@ async def compaction(client: Client) -> None:
 
 
 class Watching:
-    """A watcher that survives its connections: each goes on behind the last event it got."""
+    """A watcher that reconnects, and resumes after the last event that it received."""
 
     def __init__(self, workload: Workload, client: int) -> None:
         self.workload = workload
         self.client = client
         self.chance = random.Random(f"{workload.seed} {client}")
         self.next_revision = 1
-        self.before = 0  # id of the watcher that the next one goes on for: the present one's
+        self.before = 0  # the current watcher's ID, which the next one resumes
 
     async def run(self) -> None:
         while not self.workload.stopping.is_set():
@@ -272,7 +272,7 @@ class Watching:
                 connection.close()
 
     async def watch(self, member: int, connection: Connection) -> None:
-        """Until the connection is lost, the member is silent for long, or all is over."""
+        """Watch until the connection is lost, the member stays silent, or the run ends."""
         recorder = self.workload.recorder
         request = h.Watch(*EVERYTHING, start_revision=self.next_revision, prev_kv=False)
         session = next(recorder.sessions)
@@ -293,7 +293,7 @@ class Watching:
             key=request.key, range_end=request.end, start_revision=request.start_revision
         )
         stream.send(WatchRequest(create_request=create).encode())
-        # etcd 3.5.1 answers these before events that came earlier
+        # etcd 3.5.1 can send these ahead of earlier events
         asks = self.workload.members[member - 1].kind == "petcd"
         await self.listen(stream, heard, ended, asks)
 
