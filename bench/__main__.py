@@ -129,7 +129,7 @@ class Screen:
 
 @contextmanager
 def alone(screen: Screen) -> Iterator[None]:
-    """Two benches at once would measure each other."""
+    """Allow only one benchmark at a time, because concurrent runs distort each other."""
     SCRATCH.mkdir(parents=True, exist_ok=True)
     with open(SCRATCH / "lock", "w") as lock:
         try:

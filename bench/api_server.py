@@ -143,7 +143,7 @@ class ApiServer:
             await created.wait()
 
     def write(self, script: Script) -> asyncio.Future[None]:
-        """Sends the script's transactions, each when the one before was answered."""
+        """Send the script's transactions, each after the response to the previous one."""
         ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
         def send(revision: bytes | None) -> None:
@@ -173,7 +173,7 @@ class ApiServer:
         return ended
 
     async def has_seen(self, objects: int) -> None:
-        """Waits until the watch events brought so many objects."""
+        """Wait until the watch events have delivered the given number of objects."""
         begin = time.perf_counter()
         while self.objects_seen < objects and time.perf_counter() - begin < STALL_S:
             await asyncio.sleep(POLL_S)
@@ -224,7 +224,7 @@ def last_pod(reply: bytes) -> bytes:
 
 
 def without_objects(reply: bytes) -> RangeResponse:
-    """The rest of a page, which may stand before its objects, behind them, or both."""
+    """The other fields of a page, which may come before its objects, after them, or both."""
     first = reply.index(PODS) - 5  # an object begins with a tag, its length in two bytes,
     behind = reply.rindex(OBJECT) + len(OBJECT)  # the key's tag and length; it ends with the value
     return RangeResponse.decode(reply[:first] + reply[behind:])

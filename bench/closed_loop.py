@@ -44,7 +44,7 @@ class Drive(NamedTuple):
 
 
 async def drive(server: Server, sources: list[Iterator[Request]], drive: Drive) -> Figures:
-    """Sends requests from each connection's own source; every answer must have status 0."""
+    """Sends requests from each connection's own source; every response must have status 0."""
     connections = [await server.connect() for _ in sources]
     await asyncio.sleep(0.05)  # the servers' settings are in
     cpu_before = server.usage().cpu_s

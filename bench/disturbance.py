@@ -24,13 +24,13 @@ class Disturbance:
         self.own_s = own_seconds()
 
     def share(self) -> float:
-        """CPU of others per second; 0 where the system does not tell."""
+        """The CPU seconds per second of other processes, or 0 if the system does not report it."""
         busy_s, own_s = busy_seconds() - self.busy_s, own_seconds() - self.own_s
         return max(0.0, busy_s - own_s) / (time.monotonic() - self.begin)
 
 
 def busy_seconds() -> float:
-    """CPU time of all, with what a virtual machine's host took for others, since the boot."""
+    """The machine's total CPU time since boot, including steal time."""
     try:
         first = Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:]
     except OSError:

@@ -15,7 +15,7 @@ CLEARED = 200
 
 
 def first_put_s() -> float:
-    """From `petcd.Server()` to the answer."""
+    """The seconds from `petcd.Server()` to the response of the first put."""
     begin = perf_counter()
     with petcd.Server() as server, server.client() as client:
         client.put("a", "1")
@@ -23,7 +23,7 @@ def first_put_s() -> float:
 
 
 def cleared_s() -> float:
-    """For as many tests as that, each of which leaves a key."""
+    """The total seconds of `CLEARED` calls to `clear`, each after one put."""
     took_s = 0.0
     with petcd.Server() as server, server.client() as client:
         for number in range(CLEARED):

@@ -202,7 +202,7 @@ async def ctl(kind: str, sizes: Sizes, say: Say) -> Values:
 
 
 async def gateway(kind: str, sizes: Sizes, say: Say) -> Values:
-    """API 3 as JSON."""
+    """The v3 API through the JSON gateway."""
     if not available():
         raise LoadFailed("h2load is not installed (Debian: nghttp2-client)")
     async with running(kind) as server:

@@ -22,7 +22,7 @@ LOAD_TIMEOUT_S = 300
 
 
 class LoadFailed(Exception):
-    """A load whose answers were not what they must be; its figures would be worthless."""
+    """A load got unexpected responses, so its figures are invalid."""
 
 
 class Shape(NamedTuple):
@@ -37,7 +37,7 @@ class Shape(NamedTuple):
 
 
 class Figures(NamedTuple):
-    """One load. Latencies are of single requests, from sending to the end of the answer."""
+    """One load. Latencies are of single requests, from sending to the end of the response."""
 
     per_second: float
     p50_ms: float
@@ -50,7 +50,7 @@ def available() -> bool:
 
 
 async def put_load(server: Server, shape: Shape, url: str = "") -> Figures:
-    """`url` is another one of the server than its plain one."""
+    """Run the put load. `url` overrides the server's plaintext URL."""
     before = await current_revision(server)
     figures, _ = await run(server, PUT, one_put(), shape, url)
     written = await current_revision(server) - before

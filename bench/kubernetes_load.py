@@ -169,7 +169,7 @@ async def grant(api_server: ApiServer) -> int:
 
 
 async def check_leases(api_server: ApiServer, events: int, leases: list[int]) -> None:
-    """Every event is there, and goes with its lease."""
+    """Check that every event exists, and is deleted with its lease."""
     there = await count_events(api_server)
     for lease in leases:
         request = LeaseRevokeRequest(ID=lease)

@@ -28,7 +28,7 @@ from testkit.servers import Server
 
 CLIENTS = 1_000
 TURNS = 5
-TURN = b"\n"  # the crowd begins to log in, or pauses
+TURN = b"\n"  # starts or pauses the logins
 WARM_UP_S = 1
 USERS = 10
 PUT_PAUSE_S = 0.002
@@ -38,7 +38,7 @@ AUTHENTICATE = f"{AUTH}Authenticate"
 
 
 async def puts_beside_logins(server: Server, seconds: float) -> dict[str, float]:
-    """Seconds, and answered logins a second."""
+    """Return the put latencies in seconds, and the completed logins per second."""
     token = await turn_on(server)
     connection = await server.connect()
     busy, answered = [], []
@@ -71,7 +71,7 @@ async def puts_beside_logins(server: Server, seconds: float) -> dict[str, float]
 
 
 async def turn_on(server: Server) -> bytes:
-    """Users and authentication; root's token."""
+    """Create the users, enable authentication, and return root's token."""
     connection = await server.connect()
     for name in ("root", *user_names()):
         await connection.call(
@@ -114,7 +114,7 @@ async def put(connection: Connection, block: bytes) -> None:
 
 
 class Crowd:
-    """Each client logs in once a second, unless it still waits for the last answer."""
+    """Each client logs in once a second, unless it still waits for the last response."""
 
     def __init__(self, clients: list[Connection]) -> None:
         self._clients = clients
@@ -124,8 +124,10 @@ class Crowd:
         self._block = static_block(AUTHENTICATE)
 
     async def run(self, turn: Callable[[], Awaitable[bytes]]) -> None:
-        """A line tells that it is ready, then in each of its turns that it has warmed up, and how
-        many logins a second were answered since."""
+        """Print a line when ready.
+
+        In each round, print one after the warm-up, and then the logins per second.
+        """
         print("ready", flush=True)
         while await turn():
             logging_in = asyncio.create_task(self._log_in())
@@ -159,7 +161,7 @@ class Crowd:
 
 
 async def take_turns(port: int) -> None:
-    """Each line of standard input begins or ends a turn."""
+    """Each line of standard input begins or ends a round."""
     lines = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(lines), sys.stdin

@@ -31,7 +31,7 @@ Work = Callable[[Connection], Awaitable[object]]
 
 
 async def long_values(kind: str, total_bytes: int, say: Say) -> Values:
-    """All lengths, about so many bytes of each."""
+    """Measure each value size, with about the given total number of bytes."""
     values: Values = {}
     for name, length in LENGTHS.items():
         puts = min(total_bytes // length, PUTS_MAX) // 8 * 8

@@ -59,26 +59,26 @@ def size(name: str, title: str, must: float | None = None, aim: float | None = N
 
 
 def stall(name: str, title: str) -> Measure:
-    """An event loop may be blocked by one request for 50 ms at most, better 5."""
+    """A measure of how long one request blocks the event loop: at most 50 ms, ideally 5 ms."""
     return Measure(name, title, Unit.SECONDS, Better.LESS, 0.050, 0.005, Bound.OWN)
 
 
 def start(name: str, title: str) -> Measure:
-    """A command of ours may take 0.08 s from its start to its exit, better 0.04."""
+    """A measure of a command's run time: at most 0.08 s, ideally 0.04 s."""
     return Measure(name, title, Unit.SECONDS, Better.LESS, 0.08, 0.04, Bound.OWN)
 
 
 def within(name: str, title: str, most_s: float) -> Measure:
-    """Something of ours that may take so long."""
+    """A measure with an absolute time limit for petcd."""
     return Measure(name, title, Unit.SECONDS, Better.LESS, most_s, None, Bound.OWN)
 
 
 def times(name: str, title: str, must: float) -> Measure:
-    """How many times another Python client's calls a second ours has, on the same server."""
+    """A measure of the throughput of petcd's client relative to another Python client."""
     return Measure(name, title, Unit.TIMES, Better.MORE, must, None, Bound.OWN)
 
 
-# What goes on with long values while others wait.
+# The operations on large values during which stalls are measured.
 LONG_WORK = {
     "idle": "nothing",
     "range": "a range of all",
@@ -227,7 +227,7 @@ BY_NAME = {measure.name: measure for measure in MEASURES}
 
 
 def judged(measure: Measure, petcd: float | None, etcd: float | None) -> float | None:
-    """The number that must and aim speak of."""
+    """The number that `must` and `aim` apply to."""
     if measure.bound is Bound.OWN:
         return petcd
     return petcd / etcd if petcd is not None and etcd else None

@@ -124,7 +124,7 @@ async def search(server: Server, keys: int) -> float:
 
 
 def find(port: int, request: str) -> float:
-    """The same, waiting."""
+    """The blocking part of `search`."""
     connection, seconds = HTTPConnection("127.0.0.1", port), []
     for _ in range(PAGE_REPEATS):
         begin = time.perf_counter()
@@ -138,7 +138,7 @@ def find(port: int, request: str) -> float:
 
 
 async def stall(server: Server, action: Callable[[Connection], Awaitable[object]]) -> float:
-    """The longest that a small request waited while `action` went on, in seconds."""
+    """The longest that a small request waited while `action` ran, in seconds."""
     connection = await server.connect()
     async with probing(server.port) as result:
         await action(connection)

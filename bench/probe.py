@@ -26,7 +26,7 @@ class Probe:
     def __init__(self) -> None:
         self.latencies_ms: list[float] = []
         self.waiting = 0
-        self.late_ms = 0.0  # the probe's own worst delay in sending: what it cannot tell apart
+        self.late_ms = 0.0  # the probe's own worst send delay, which limits its resolution
 
     async def run(self, port: int, stop: asyncio.Event) -> None:
         connection = await connect(port)

@@ -32,7 +32,7 @@ Say = Callable[[str], None]
 
 
 async def python_clients(kind: str, calls: int, say: Say) -> dict[str, float]:
-    """Calls a second of each client, and how many times those of the other petcd's are."""
+    """Each client's calls per second, and the ratio of petcd's clients to the others."""
     say("installing etcd3 and aetcd")
     missing = await install()
     if missing:
@@ -58,7 +58,7 @@ async def python_clients(kind: str, calls: int, say: Say) -> dict[str, float]:
 
 
 async def in_turn(clients: list[Process], call: str) -> list[list[float]]:
-    """Calls a second of each client in each turn but the first, which warms up."""
+    """Each client's calls per second in each round, except the warm-up round."""
     return [[await turn(each, call) for each in clients] for _ in range(1 + TURNS)][1:]
 
 
@@ -73,7 +73,7 @@ async def turn(process: Process, call: str) -> float:
 
 @asynccontextmanager
 async def client(name: str, port: int, calls: int) -> AsyncIterator[Process]:
-    """One that makes so many calls in each turn."""
+    """Start a client process that makes the given number of calls per round."""
     words = (str(HERE / "client_calls.py"), name, str(port), str(calls))
     process = await python(*words, with_others=not name.startswith("petcd"))
     try:
@@ -85,7 +85,7 @@ async def client(name: str, port: int, calls: int) -> AsyncIterator[Process]:
 
 
 async def install() -> str:
-    """Why the other clients cannot be had; empty when they are there."""
+    """Install the other clients. Return the error, or an empty string on success."""
     stamp = OTHERS / "installed"
     wanted = " ".join((*REQUIREMENTS, sys.version.split()[0]))
     if stamp.exists() and stamp.read_text() == wanted:

@@ -112,7 +112,7 @@ def rows(runs: Runs) -> list[tuple[str, ...]]:
 def text(report: Report) -> str:
     table = [headings(report), *rows(report.runs)]
     widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    widths[0] = -widths[0]  # the names stand to the left
+    widths[0] = -widths[0]  # the names are left-aligned
 
     def laid_out(line: tuple[str, ...]) -> str:
         cells = zip(line, widths, strict=True)

@@ -44,7 +44,7 @@ async def v2_get(server: Server, requests: int) -> Figures:
 async def v2_list(server: Server, keys: int, requests: int, churn: bool) -> Figures:
     """A directory of `keys` files listed recursively, one request after the other.
 
-    With `churn` a file in it is written before each, so that no answer can be a remembered one.
+    With `churn` a file in it is written before each, so that no response comes from a cache.
     """
     if churn:
         return await asyncio.to_thread(list_with_churn, server, keys, requests)
@@ -68,7 +68,7 @@ def fill(server: Server, keys: int) -> None:
 
 
 def list_with_churn(server: Server, keys: int, requests: int) -> Figures:
-    """See `v2_list`; the writes are not part of the time."""
+    """Time listings with a write before each. The writes are not timed."""
     connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=30)
     took_ms = []
     cpu_s = 0.0

@@ -74,7 +74,7 @@ async def one_kill(cluster: Cluster) -> float:
 
 
 async def first_answer(connections: list[Connection]) -> float:
-    """When the first put that is sent from now on is answered."""
+    """Return when the first put that is sent from now on succeeds."""
     answered: asyncio.Future[float] = asyncio.get_running_loop().create_future()
     block, body = static_block(PUT), one_put()
 
@@ -95,7 +95,7 @@ async def first_answer(connections: list[Connection]) -> float:
 
 
 async def write(member: Server) -> None:
-    """Puts one after the other, for ever; the member may come and go."""
+    """Send puts in sequence until cancelled, tolerating restarts of the member."""
     while True:
         with contextlib.suppress(*UNREACHABLE):
             connection = await member.connect()
