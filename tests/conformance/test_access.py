@@ -1,9 +1,8 @@
-"""Users, roles and what they allow, on petcd and on the real etcd: the same random changes and
-requests of several users, equal answers and refusals.
+"""Random auth changes and requests of several users get the same responses on petcd and etcd.
 
     PETCD_DIFF_SEED=7 PETCD_DIFF_OPERATIONS=20000 ./dev test tests/conformance/test_access.py
 
-`HOLES` is what etcd 3.5.1 lets users do without the rights to it.
+`HOLES` lists the requests that etcd 3.5.1 allows without the required permission.
 """
 
 import contextlib
@@ -43,7 +42,7 @@ def start_pair() -> Iterator[Callable[..., PairWithUsers]]:
 
 
 def compare(pair: PairWithUsers, operations: int) -> None:
-    """Users change while they are off; then they are turned on, and there are `operations`."""
+    """Change users while auth is disabled, then enable it and compare `operations` requests."""
     print(f"PETCD_DIFF_SEED={SEED}")
     history = AccessHistory(random.Random(int(SEED)), users_are_on=False)
     again = f"PETCD_DIFF_SEED={SEED} repeats it"
@@ -114,7 +113,7 @@ HOLES = {
 
 @pytest.fixture(scope="module")
 def with_ann(start_pair) -> PairWithUsers:
-    """ann writes `a` and reads `b`. `z` hangs on lease 11."""
+    """ann writes `a` and reads `b`. `z` is attached to lease 11."""
     pair = start_pair()
     add = auth_step("UserAdd", a.AuthUserAddRequest(name="ann", password=PASSWORD))
     assert pair.both(add)[0][0] == 0
@@ -152,8 +151,7 @@ def test_petcd_enforces_the_permission_checks_that_etcd_3_5_1_lacks(
 
 
 def test_a_revoked_permission_denies_later_writes_under_load(with_ann: PairWithUsers) -> None:
-    """Writes go on meanwhile: those that are acknowledged are done, those that are refused are
-    not, and of those that begin later all are refused."""
+    """Acknowledged writes are applied and denied ones are not. All later writes are denied."""
     put = step("KV/Put", PutRequest(key=b"a", value=b"2"))
     revoke = auth_step(
         "RoleRevokePermission", a.AuthRoleRevokePermissionRequest(role="r1", key=b"a")

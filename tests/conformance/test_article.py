@@ -43,7 +43,7 @@ from testkit.servers import Server, command_of
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
 
 STEP_TIMEOUT_S = 30
-# Members must have been connected so long before one of them may go.
+# Members must have been connected this long before one can be removed.
 CONNECTED_S = 6
 FILES = ("Documentation", "config", "etcd", "etcdctl")
 

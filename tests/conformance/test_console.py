@@ -29,7 +29,7 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 
 
 def open_console(browser: Browser, endpoint: str) -> None:
-    """In a tab that knows nothing of the test before."""
+    """Open the console in a tab without state from earlier tests."""
     if browser.text("nav"):
         browser.run("sessionStorage.clear(); onbeforeunload = null")
     browser.go("about:blank")

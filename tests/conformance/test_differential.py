@@ -1,9 +1,9 @@
-"""The same random history on petcd and on the real etcd: answers, errors and hashes must be equal.
+"""A random history gives the same responses, errors and hashes on petcd and on etcd.
 
     PETCD_DIFF_SEED=7 PETCD_DIFF_OPERATIONS=20000 ./dev test tests/conformance/test_differential.py
 
-runs one long history from a seed of your choice (`random` explores; without it each run is the
-same). What fails prints its seed and the last requests.
+This runs one long history from the given seed. The default seed is fixed, and `random` picks a new
+one. A failure prints its seed and the last requests.
 """
 
 import contextlib
@@ -69,7 +69,7 @@ def test_a_long_random_history_gets_the_same_responses_as_on_etcd(pair: Pair) ->
 
 
 class Pairs:
-    """One pair for many short histories, made anew after a difference."""
+    """One pair for many short histories, recreated after a difference."""
 
     def __init__(self) -> None:
         self.pair: Pair | None = None
@@ -140,7 +140,7 @@ def test_compaction_without_waiting_leaves_equal_hashes(pair: Pair) -> None:
 
 
 def test_the_comparison_can_fail(pair: Pair) -> None:
-    """A put on one side only must be seen at once."""
+    """A put on one side only must be seen immediately."""
     put = Step("/etcdserverpb.KV/Put", PutRequest(key=b"k", value=b"v"), PutResponse)
     pair.petcd.call(put.path, put.request, put.response)
     petcd, etcd = hashes_at(pair, [0])[0]

@@ -1,4 +1,4 @@
-"""`petcd dns` answers the same from the real etcd and from petcd, and goes on without them."""
+"""`petcd dns` serves the same records from etcd and from petcd, and continues during an outage."""
 
 import socket
 import subprocess
@@ -77,14 +77,14 @@ def test_names_follow_the_keys_and_outlive_the_cluster(
             assert found(resolver, WEB, "A") == ["10.0.0.7"]
             process.terminate()
             _, err = process.communicate(timeout=30)
-            client.close()  # nobody is there to end the registration
+            client.close()  # no server is left to revoke the registration
     first, *others = err.splitlines()
     assert first == "skipping '/skydns/local/cluster/svc/db/b': host is not a string"
     assert (process.returncode, len(others) <= 1) == (0, True), err
 
 
 def answers_in_pieces(port: int) -> None:
-    """Over TCP questions may come together and cut anywhere; what is no question ends nothing."""
+    """Over TCP, queries may be pipelined and split anywhere. An invalid query closes nothing."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.sendto(b"\xff" * 40, ("127.0.0.1", port))
     question = dns.message.make_query(WEB, "A").to_wire()
@@ -98,4 +98,4 @@ def answers_in_pieces(port: int) -> None:
         sock.sendall(b"\0\0")
         assert sock.recv(1) == b""
     with socket.create_connection(("127.0.0.1", port), timeout=10) as sock:
-        sock.sendall(framed * 500)  # and gone: stderr would tell of a mistake
+        sock.sendall(framed * 500)  # then disconnect: an error would show on stderr

@@ -1,4 +1,4 @@
-"""The real etcd is added to a cluster of petcd while API 2 is written to."""
+"""An etcd member joins a petcd cluster during v2 writes."""
 
 import os
 import socket
@@ -59,7 +59,7 @@ def start_etcd(program, cluster, directory) -> tuple[subprocess.Popen, int]:
 
 
 def hash_of(port: int) -> HashKVResponse:
-    """What a member answers once it serves."""
+    """The member's hash, once the member serves requests."""
     until_s = time.monotonic() + 60
     while True:
         try:
@@ -86,7 +86,7 @@ def test_a_joining_etcd_member_gets_the_keys_and_v2_writes_are_then_rejected(
     answers = []
 
     def write() -> None:
-        # Two members decide nothing before both run: a write may time out, as one of API 3.
+        # Two members have no quorum until both run, so a write may time out, as in the v3 API.
         while not answers or answers[-1][0] in (201, 500):
             answers.append(cluster.http("a", f"/v2/keys/late/{len(answers)}", "value=1"))
 
@@ -113,7 +113,7 @@ def test_a_joining_etcd_member_gets_the_keys_and_v2_writes_are_then_rejected(
 
 
 def test_an_outdated_etcd_member_is_removed_while_auth_is_enabled(program, cluster, tmp_path):
-    """3.5.1 would apply what others refuse."""
+    """3.5.1 would apply writes that the other members deny."""
 
     def call(method: bytes, request, token: str = "") -> bytes:
         with socket.create_connection(cluster.servers["a"].client_addresses[0]) as sock:
@@ -131,7 +131,7 @@ def test_an_outdated_etcd_member_is_removed_while_auth_is_enabled(program, clust
     call(b"Cluster/MemberAdd", new, token)
     process, _ = start_etcd(program, cluster, tmp_path / "data")
     try:
-        process.wait(40)  # it ends when it hears of that
+        process.wait(40)  # it exits when it learns of its removal
         assert len(cluster.engine("a").member.membership.members()) == 1
         assert "runs etcd 3.5.1" in cluster.log_of("a")
         call(b"KV/Put", PutRequest(key=b"k"), token)

@@ -30,7 +30,7 @@ class RunHere(Run):
         return code, out.getvalue(), err.getvalue()
 
 
-# etcd 3.5.1 grants a range that ends before it begins; later versions refuse it, as petcd does.
+# etcd 3.5.1 grants a range that ends before it begins; later versions reject it, as petcd does.
 GRANTED_BY_OLD_ONES = "role grant-permission r1 read k5 k1"
 
 

@@ -1,5 +1,4 @@
-"""Three members of petcd are managed with etcdctl, the real one and ours: the same is printed as by
-the real one with three members of etcd."""
+"""Both etcdctl implementations print for a petcd cluster what etcd's prints for an etcd cluster."""
 
 import contextlib
 import time
@@ -14,7 +13,7 @@ pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 
 
 def look_around(manager: Manager) -> None:
-    """What the commands say of a cluster at rest that `m1` leads."""
+    """Run the read-only commands on an idle cluster that `m1` leads."""
     manager.lead("m1")
     manager.do("put a 1")
     for where in ("{m1}", "{m2}", "{m3}", "{all}"):
@@ -32,7 +31,7 @@ def look_around(manager: Manager) -> None:
 
 
 def hand_over(manager: Manager) -> None:
-    """`m1` leads; the lead goes to m2, and to nobody who cannot have it."""
+    """Transfer leadership from m1 to m2, and try invalid transferees."""
     manager.do("move-leader {m2-id} --endpoints {m3}")
     manager.do("move-leader {m2-id} --endpoints {all}")
     manager.do("endpoint status --cluster -w table")
@@ -44,7 +43,7 @@ def hand_over(manager: Manager) -> None:
 
 
 def change_members(manager: Manager) -> None:
-    """A fourth comes as a learner, becomes a voter, moves and goes."""
+    """Add a fourth member as a learner, then promote, update and remove it."""
     manager.do("member add")
     manager.do("member add m4")
     manager.do("member add m4 --peer-urls=http://127.0.0.1:1:2")
@@ -55,7 +54,7 @@ def change_members(manager: Manager) -> None:
     manager.learn_ids()
     manager.do("member list")
     manager.do("member list -w table")
-    time.sleep(1.1)  # in the second of the first time it would be the same id
+    time.sleep(1.1)  # within the same second, the member would get the same ID
     manager.do(added)
     manager.do("member add m5 --peer-urls=http://127.0.0.1:1 --learner")
     manager.do("member promote {m4-id}")
@@ -86,7 +85,7 @@ def change_members(manager: Manager) -> None:
 
 
 def lose_members(manager: Manager) -> None:
-    """Changes that would cost the majority are refused; what is left says what it can."""
+    """Changes that would break the quorum are rejected. Then query the remaining members."""
     manager.cluster.members[2].kill()
     manager.do("member add m5 --peer-urls=http://127.0.0.1:1")
     manager.do("member remove {m1-id}")
@@ -102,7 +101,7 @@ CHAPTERS = (look_around, hand_over, change_members, lose_members)
 
 
 def told(ctl: str, kind: str) -> list[Seen]:
-    """What an etcdctl says in the course of a cluster's life."""
+    """The output of an etcdctl over the whole scenario."""
     with contextlib.closing(Manager(ctl, kind)) as manager:
         for chapter in CHAPTERS:
             chapter(manager)

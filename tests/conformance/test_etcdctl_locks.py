@@ -38,7 +38,7 @@ class Players:
         return Channel(endpoints=[parse_endpoint(self._endpoint)])
 
     def queue(self, count: int, ctl: str, *words: str) -> subprocess.Popen[str]:
-        """Start one who waits, and wait until it is the last of `count` in the queue."""
+        """Start a waiter, and wait until it is the last of `count` in the queue."""
         player = self.start(ctl, *words)
         request = RangeRequest(key=b"name/", range_end=b"name0", count_only=True).encode()
         with contextlib.closing(self.channel()) as channel:
@@ -59,7 +59,7 @@ def players(request, start_server: StartServer) -> Iterator[Players]:
 
 
 def end(player: subprocess.Popen[str], number: int = signal.SIGINT) -> tuple[int, str]:
-    """Exit code and complaint after a signal."""
+    """Exit code and stderr after a signal."""
     player.send_signal(number)
     _, complaint = player.communicate(timeout=20)
     return player.returncode, complaint
@@ -92,7 +92,7 @@ def test_an_interrupted_waiter_leaves_the_queue(players: Players) -> None:
 
 
 def test_a_command_keeps_the_lock_until_it_ends(players: Players) -> None:
-    """Whatever signals we get; the next one to have it is a client of the Lock service."""
+    """This holds despite signals. The next holder is a client of the Lock service."""
     script = "trap '' TERM; echo begun; sleep 2; exit 7"
     player = players.start("petcd", "lock", "name", "--ttl", "1", "--", "sh", "-c", script)
     assert player.stdout is not None and player.stdout.readline() == "begun\n"

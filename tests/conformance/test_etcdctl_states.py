@@ -87,7 +87,7 @@ def test_etcdctl_reports_disabled_authentication_as_on_etcd(start_server: StartS
     assert_same(told("etcd"), told("petcd"))
 
 
-# -- a watch goes on ------------------------------------------------------------------------------
+# -- a watch resumes ------------------------------------------------------------------------------
 
 
 class Watching:
@@ -133,7 +133,7 @@ def test_a_watch_resumes_after_a_server_restart(
 
 
 def test_a_rolling_restart_is_not_noticed_by_watches_and_writers() -> None:
-    """Neither ends nor fails anything, though each member goes in turn."""
+    """No watch closes and no write fails while each member restarts in turn."""
     members = fresh_members(["petcd"] * 3)
     with contextlib.ExitStack() as stack:
         for member in members:
@@ -195,9 +195,9 @@ SLOW = {
 
 
 def verdict_of(text: str) -> list[str]:
-    """The lines without the progress, which the real program goes on drawing between them.
+    """The output without the progress bar, which etcdctl keeps drawing between the lines.
 
-    Verdicts about the speed are all taken for good: how busy the machine is decides them.
+    All speed verdicts are normalized to a pass, because they depend on the machine's load.
     """
     text = re.sub(r"\r? \d+ / 60 +\d+\.\d+%( \w+)?", "\n", text)
     for slow, well in SLOW.items():

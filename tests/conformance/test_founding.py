@@ -1,5 +1,4 @@
-"""Mistakes in how a cluster is founded or joined end the start as they do with the real etcd: the
-same exit code, the same reason, before anything is served."""
+"""Invalid bootstrap and join settings fail with etcd's exit code and reason, before serving."""
 
 import json
 import os
@@ -16,7 +15,7 @@ pytestmark = pytest.mark.real_etcd
 
 SILENCE_S = 60.0  # far more than the end of a start takes
 ADVERTISED = "--initial-advertise-peer-urls {peer} --initial-cluster "
-# Flags that no cluster can be founded with, or none be joined; a variable may stand before them.
+# Invalid bootstrap or join flags, optionally preceded by an environment variable.
 MISTAKES = {
     "the member itself is missing": ADVERTISED + "b={peer}",
     "nobody is there": ADVERTISED + "''",

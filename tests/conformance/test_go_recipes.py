@@ -63,7 +63,7 @@ def client(endpoint: str) -> Iterator[petcd.Client]:
 
 @contextlib.contextmanager
 def turn(client: petcd.Client, kind: str) -> Iterator[None]:
-    """Something that one program has at a time."""
+    """A context that only one client can hold at a time."""
     if kind == "election":
         with client.election("door") as election:
             election.campaign("python")
@@ -79,7 +79,7 @@ def turn(client: petcd.Client, kind: str) -> Iterator[None]:
 
 
 def write(client: petcd.Client) -> None:
-    """Loses what others write meanwhile."""
+    """An unguarded read-modify-write, which would lose concurrent updates."""
     log = client["log"]
     time.sleep(WRITE_S)
     client["log"] = log + "p"

@@ -1,8 +1,7 @@
-"""`etcd grpc-proxy` beside the real one, each in front of a real etcd of its own: the same lines of
-etcdctl give the same.
+"""The same etcdctl commands give the same results through petcd's and etcd's gRPC proxy.
 
-On purpose different: errors keep the code that the member gave them (etcd's proxy makes it
-Unknown).
+Each proxy has its own etcd member. One difference is intentional: errors keep the member's status
+code, whereas etcd's proxy changes it to Unknown.
 """
 
 import contextlib

@@ -1,5 +1,4 @@
-"""`petcd init` on a running cluster: its files are renewed and its authority changes, while clients
-go on and no member restarts."""
+"""`petcd init` renews certificates and rotates the CA under load, without member restarts."""
 
 import contextlib
 import functools
@@ -47,7 +46,7 @@ class Deployment:
         assert self.servers[name].stop() != -signal.SIGKILL, f"{name} ignored SIGTERM"
 
     def channel(self, files: Path, *endpoints: str) -> Channel:
-        """A client with the authority and certificate in `files`."""
+        """A client with the CA and certificate in `files`."""
         pair = str(files / "clients/root.pem")
         tls = ClientTls("h2", ca_file=str(files / "ca.pem"), cert_file=pair, key_file=pair)
         found = [parse_endpoint(each) for each in endpoints or self.endpoints]
@@ -135,7 +134,7 @@ def test_certificate_and_ca_rotation_does_not_disrupt_clients(
         assert run([str(folder), "--end-old-ca"]) == 0
         clients.all_put()
         assert cluster.show_their_files()
-    # This one trusts only the new authority, and the others must have read their files for it.
+    # This client trusts only the new CA, so the members must have reloaded their files.
     cluster.stop("m1")
     cluster.start("m1")
     with contextlib.closing(cluster.channel(folder, cluster.endpoints[0])) as channel:

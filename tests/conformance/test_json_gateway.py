@@ -1,4 +1,4 @@
-"""The same random JSON requests to the gateways of petcd and of the real etcd, answers compared.
+"""The same random JSON requests to the gateways of petcd and of etcd get the same responses.
 
     PETCD_DIFF_SEED=7 PETCD_DIFF_OPERATIONS=20000 ./dev test tests/conformance/test_json_gateway.py
 
@@ -25,7 +25,7 @@ SHOWN = 6
 CHOSEN = re.compile(
     rb'"(cluster_id|member_id|raft_term|TTL|ID|clientURLs|peerURLs)":("\d*"|\[.*?\]),?'
 )
-# Differences that are meant: what is in both answers, or in the request, and why.
+# Intentional differences: a text in both responses or in the request, and the reason.
 EXCUSES = {
     rb"for enum|looking for beginning of value": "escapes in names and numbers are undone first",
 }
@@ -42,7 +42,7 @@ class Gateway:
         self._connection = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
 
     def ask(self, path: str, body: bytes) -> tuple[int, str | None, bytes]:
-        """Status, type and text of an answer, which are to agree."""
+        """The status, content type and body of the response, which must match."""
         self._connection.request("POST", path, body)
         answer = self._connection.getresponse()
         return answer.status, answer.getheader("Content-Type"), CHOSEN.sub(b"", answer.read())

@@ -1,4 +1,4 @@
-"""The Lock and Election services of petcd and of the real etcd: the same calls, equal answers."""
+"""The Lock and Election services of petcd and etcd return the same responses."""
 
 import time
 from collections.abc import Iterator
@@ -41,7 +41,7 @@ ANSWERS = {
     RangeRequest: ("etcdserverpb.KV/Range", RangeResponse),
 }
 LEADER = e.LeaderKey(name=b"e", key=b"e/5", rev=7, lease=5)
-# In order; the first of two in brackets is answered only after the second one.
+# In order; the first of two in brackets completes only after the second one.
 CALLS: list[Message | tuple[Message, ...]] = [
     LeaseGrantRequest(ID=5, TTL=600),
     LeaseGrantRequest(ID=6, TTL=600),
@@ -84,7 +84,7 @@ def pair() -> Iterator[Pair]:
 
 
 def plain(answer: tuple[int, str, Message | None]) -> object:
-    """An answer without what differs between two clusters."""
+    """A response without what differs between two clusters."""
     code, text, message = answer
     if message is not None and message.header is not None:
         message.header.cluster_id = message.header.member_id = 0

@@ -65,7 +65,7 @@ def put_v2(port: int) -> tuple[int, str]:
 
 
 async def ask(server: Server, method: str, request: Message) -> str:
-    """Of the Auth service; the text of its refusal, "" when there is none."""
+    """Call the Auth service. Return the error text, or "" on success."""
     try:
         await call(server, f"/etcdserverpb.Auth/{method}", request.encode(), 10.0)
     except GrpcError as error:
@@ -99,7 +99,7 @@ def test_odd_names_of_users_and_roles_are_the_same_everywhere() -> None:
 
 
 def test_auth_cannot_be_enabled_while_an_etcd_member_lacks_permission_checks() -> None:
-    """3.5.1 does not ask for rights inside nested transactions: its data would come to differ."""
+    """3.5.1 checks no permissions in nested transactions, so its data would diverge."""
 
     async def turn_on() -> tuple[str, str]:
         async with running_cluster(["petcd", "etcd"], "--bcrypt-cost=4") as cluster:

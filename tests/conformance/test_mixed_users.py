@@ -1,7 +1,9 @@
-"""Users in clusters of both kinds, with TLS between members. With an etcd that checks less when it
-applies writes (3.5.1 does), a member of petcd neither stays nor starts; with a current 3.5,
-all have the same data. Other ways into such a cluster are tried in
-`test_mixed_cluster` (turning users on) and `test_etcd_joins`."""
+"""Authentication in mixed clusters with peer TLS.
+
+A petcd member exits, and does not start, if an etcd member skips permission checks on apply, as
+3.5.1 does. With a current 3.5, all members have the same data. `test_mixed_cluster` (enabling auth)
+and `test_etcd_joins` cover the other ways to get such a cluster.
+"""
 
 import asyncio
 import io
@@ -38,7 +40,7 @@ def ctl(server: Server, line: str, user: str = "root:p", stdin: str = "") -> str
 
 
 class World:
-    """Two members of etcd with users, and one of petcd that is to join."""
+    """Two etcd members with authentication, and a petcd member that will join."""
 
     def __init__(self, folder: Path) -> None:
         self._peers = Authority(folder)
@@ -50,7 +52,7 @@ class World:
         member.peer_url = f"https://127.0.0.1:{member.peer_port}"
         member.flags = (
             *("--listen-peer-urls", member.peer_url, "--log-level", "warn", "--bcrypt-cost=4"),
-            "--strict-reconfig-check=false",  # else etcd adds nobody in its first five seconds
+            "--strict-reconfig-check=false",  # else etcd adds no member in its first 5 s
             *("--peer-cert-file", pair.cert, "--peer-key-file", pair.key),
             *("--peer-trusted-ca-file", self._peers.ca, "--peer-client-cert-auth"),
         )

@@ -1,4 +1,4 @@
-"""A cluster of petcd is watched with what was made for etcd: its alert rules and dashboards.
+"""etcd's alert rules and dashboards work with a petcd cluster.
 
 The same traffic goes to three members of each, and then their /metrics are compared: names, types,
 help texts, labels, bucket bounds, and the values that the traffic decides.
@@ -50,7 +50,7 @@ WATCHED = {
     "process_resident_memory_bytes": "gauge",  # D
 }
 
-# What petcd does not tell of, and why.
+# The metrics that petcd does not export, and why.
 LEFT_OUT = {
     "go_": "there is no Go run time",
     "etcd_server_go_version": "there is no Go run time",
@@ -224,7 +224,7 @@ def test_equal_traffic_gives_equal_metrics(watched) -> None:
 
 
 def test_lost_members_show_in_the_metrics_that_alerts_use(watched) -> None:
-    """etcdMembersDown, etcdNoLeader and etcdHighNumberOfFailedProposals have their reasons."""
+    """Covers etcdMembersDown, etcdNoLeader and etcdHighNumberOfFailedProposals."""
     cluster = watched["petcd"]
     leader = asyncio.run(cluster.leader())
     others = [member for member in cluster.members if member is not leader]

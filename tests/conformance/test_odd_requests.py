@@ -1,11 +1,10 @@
-"""Requests that no client of good manners sends: petcd answers them with etcd's codes and texts.
+"""petcd returns etcd's status codes and messages for unusual requests.
 
-What they are about is a limit or a corner: ids and times to live at the ends of their ranges,
-revisions below and above what there is, comparisons that do not exist, transactions in
-transactions at the limit of operations, alarms, members that are none.
+The requests cover limits and edge cases: extreme IDs and TTLs, revisions outside the history,
+unknown comparisons, nested transactions at the operation limit, alarms, and unknown members.
 
-Left out is what etcd 3.5.1 dies of (sort orders, alarms and alarm actions that do not exist), and
-the alarm NOSPACE, which petcd takes back by itself.
+Excluded are requests that crash etcd 3.5.1 (unknown sort orders, alarms and alarm actions), and the
+NOSPACE alarm, which petcd clears automatically.
 """
 
 import contextlib
@@ -305,7 +304,7 @@ def test_a_member_may_be_added_with_the_urls_that_etcd_takes(
 
 
 def remove_learners(peer: Peer) -> None:
-    """etcd forgets a change that is asked for right after another one, and so is asked again."""
+    """Retries, because etcd drops a membership change that immediately follows another."""
     for _ in range(REMOVALS_MAX):
         answer = peer.call(
             "/etcdserverpb.Cluster/MemberList", MemberListRequest(), MemberListResponse

@@ -1,4 +1,4 @@
-"""What a member tells others over its peer port, beside raft: the same as a real etcd member."""
+"""The non-Raft routes of the peer port respond as those of an etcd member do."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def ask(server: Server, method: str, target: str, body: bytes) -> Response
 
 
 def told(answer: Response) -> tuple[int, object]:
-    """Status and body; JSON as what it says."""
+    """The status and the body, which is parsed if it is JSON."""
     if answer.header(b"content-type") == b"application/json":
         return answer.status, json.loads(answer.body)
     return answer.status, answer.body

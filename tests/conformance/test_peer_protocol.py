@@ -1,7 +1,7 @@
 """The peer protocol with real etcd members: petcd's peer port is the third member of their cluster.
 
-Behind it stands no raft but a follower of a few lines, which acknowledges what it is sent. That is
-enough for etcd's leader to replicate to it, and to commit with it alone when the other one is down.
+Instead of Raft, it runs a minimal follower that acknowledges what it is sent. That is enough for
+etcd's leader to replicate to it, and to commit with it alone when the other one is down.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Follower:
         self.kinds: set[int] = set()
 
     def step(self, message: Message) -> None:
-        """Answer one message."""
+        """Respond to one message."""
         self.kinds.add(message.type)
         if message.type in (MessageType.VOTE, MessageType.PRE_VOTE):
             self._vote(message)
@@ -121,8 +121,7 @@ class MixedCluster:
         self.endpoint.news.messages.append(message)
 
     def _record_streams(self) -> None:
-        """Keep what each stream brings, from its first byte; a stream that begins anew begins
-        anew here."""
+        """Record each stream from its first byte. A reconnect restarts the recording."""
         client = self.endpoint.network.client
         opened = client.open
 

@@ -1,4 +1,4 @@
-"""Clusters whose members speak TLS to each other: three of petcd, and one beside two of etcd."""
+"""Clusters with peer TLS: three petcd members, and one petcd member with two etcd members."""
 
 import asyncio
 import ssl
@@ -51,7 +51,7 @@ def self_made(kinds: list[str]) -> Cluster:
 
 
 async def write_and_read_everywhere(members: list[Server]) -> None:
-    """What each member takes, every other one has."""
+    """Check that a write at each member is readable at all others."""
     for member in members:
         name = member.name.encode()
         connection = await member.connect()
@@ -66,7 +66,7 @@ async def write_and_read_everywhere(members: list[Server]) -> None:
 
 
 def knock(url: str, authority: Authority, *pair: str) -> str:
-    """What somebody with this certificate hears at a peer port."""
+    """The response of a peer port to a client with this certificate."""
     context = ssl.create_default_context(cafile=authority.ca)
     if pair:
         context.load_cert_chain(*pair)

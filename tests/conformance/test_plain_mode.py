@@ -1,5 +1,4 @@
-"""Plain mode in front of any cluster: a member of petcd serves it, for etcd `petcd console` does.
-The same requests get equal answers."""
+"""Plain mode gives the same responses from a petcd member and from `petcd console` with etcd."""
 
 import asyncio
 import json

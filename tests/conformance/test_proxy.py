@@ -1,7 +1,7 @@
-"""Proxy mode beside the real etcd's: both stand before the same real member, and answer alike.
+"""petcd's and etcd's proxy modes respond alike in front of the same etcd member.
 
-On purpose different: headers for browsers come once (etcd adds its own to the member's), and gRPC
-passes (etcd's proxy answers it with the member's HTTP error).
+Two differences are intentional: CORS headers appear once (etcd adds its own to the member's), and
+gRPC is forwarded (etcd's proxy returns the member's HTTP error).
 """
 
 import json
@@ -92,7 +92,7 @@ COMPARED = ("content-type", "x-etcd-cluster-id", "allow", "access-control-allow-
 
 
 def outcome(proxy, who, method, path, body):
-    """What matters of an answer; WHO in a path is a directory for each proxy."""
+    """The comparable part of a response. WHO in a path becomes a directory per proxy."""
     status, headers, answer = proxy.ask(method, path.replace("WHO", who), body)
     kept = {name: headers[name] for name in COMPARED if name in headers}
     return status, kept, VOLATILE.sub(rb"\g<1>0", answer.replace(who.encode(), b"WHO"))

@@ -1,4 +1,4 @@
-"""Proxy mode with TLS on all of its sides, beside the real etcd's, before the same real member."""
+"""Compares petcd's and etcd's proxy modes with TLS on both sides, for one etcd member."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Puts that arrive in one piece, which petcd takes as a batch, end as they do on etcd."""
+"""Puts that arrive together, which petcd batches, have the same results as on etcd."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ PAIRS = [(b"k%d" % (number % 150), b"v" * (1 + number % 200)) for number in rang
 
 
 def together(endpoint, pairs):
-    """The revision, or the words of the refusal, of each put."""
+    """The revision or the error message of each put."""
     sock = connect_any([parse_endpoint(endpoint)], None, float)[1]
     with contextlib.closing(Connection(sock=sock, authority="test")) as connection:
         assert not connection.greet(None, has_said_hello=False)

@@ -2,8 +2,8 @@
 petcd as on etcd, and the tests that `python-etcd` ships pass on petcd as on etcd.
 
 Each client gets an environment of its own in `.cache/clients`, made on first use: `etcd3` needs a
-protobuf and a tenacity older than what everybody else has. The scripts in `clients/` print what
-they saw; they run against the real etcd first, so that a script that is wrong cannot blame petcd.
+protobuf and a tenacity older than the other clients use. The scripts in `clients/` print what they
+saw; they run against the real etcd first, so that a script that is wrong cannot blame petcd.
 """
 
 import contextlib
@@ -76,7 +76,7 @@ def seen_by(client: Client, kind: str) -> list[str]:
 
 
 def printed(python: list[str], client: Client, kind: str) -> list[str]:
-    """The same, run by a Python of any sort."""
+    """What the script prints when the given interpreter runs it."""
     command = [*python, str(SCRIPTS / f"{client.name}_script.py")]
     with contextlib.closing(start(kind)) as peer:
         ended = subprocess.run(
@@ -131,7 +131,7 @@ def passed_with(kind: str, folder: Path) -> set[str]:
 
 
 def free_rows(*lengths: int) -> list[int]:
-    """The first ports of rows of so many free ports."""
+    """The first port of each range of consecutive free ports."""
     while True:
         firsts = free_ports(len(lengths))
         with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
@@ -146,5 +146,5 @@ def test_the_tests_of_python_etcd_pass_as_with_etcd(tmp_path: Path) -> None:
     assert len(wanted) > 8
     passed = passed_with("petcd", tmp_path / "petcd")
     assert wanted <= passed, f"not with petcd: {wanted - passed}"
-    # etcd 3.5.1 refuses to update a directory, a bug of that version
+    # etcd 3.5.1 fails to update a directory, a bug of that version
     assert "TestSimple.test_directory_ttl_update" in passed - wanted

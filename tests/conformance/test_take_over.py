@@ -1,4 +1,4 @@
-"""The program is swapped on stopped members of the real etcd: their data stays what it was."""
+"""petcd takes over the data directories of stopped etcd members without changing the data."""
 
 import asyncio
 import json
@@ -164,7 +164,7 @@ def test_v2_keys_are_read_from_its_files_as_it_had_them(stack: ExitStack) -> Non
         )
         refused += "errorCode" in ask_v2(method, key + query, form)
     assert 20 < refused < 180
-    time.sleep(1.6)  # what has a second to live ends, and the log says so
+    time.sleep(1.6)  # keys with a TTL of 1 s expire, which the log records
     wanted = dict(nodes_of(ask_v2("GET", "/?recursive=true")["node"]))
     for what, body in (("users/root", b'{"user":"root","password":"pw"}'), ("enable", None)):
         url = f"http://127.0.0.1:{server.port}/v2/auth/{what}"
@@ -173,7 +173,7 @@ def test_v2_keys_are_read_from_its_files_as_it_had_them(stack: ExitStack) -> Non
     found = read_v2_keys(str(server.folder / "data"), "")
     assert {key.path: key.value for key in found.keys} == wanted
     assert found.is_protected
-    with socket.socket() as silent:  # a port of ours on which nobody answers
+    with socket.socket() as silent:  # a local port that never responds
         silent.bind(("127.0.0.1", 0))
         endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
         words = ("--no-sync", "--endpoints", endpoint, "import", "--data-dir")

@@ -1,7 +1,7 @@
-"""The TLS matrix: servers of each mode against clients with each fault, petcd beside the real etcd.
+"""The TLS matrix: servers of each mode against clients with each fault, on petcd and on etcd.
 
-Clients are the real etcdctl, petcd's own and curl. Whoever gets in at etcd gets in at petcd and
-nobody else does; then the client and petcd's log say why, in one line each.
+Clients are the real etcdctl, petcd's own and curl. petcd accepts exactly the clients that etcd
+accepts. On a rejection, the client and petcd's log give the reason, in one line each.
 """
 
 import asyncio

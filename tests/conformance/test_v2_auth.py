@@ -1,4 +1,4 @@
-"""Access control of API 2 on petcd and on the real etcd: the same calls, the same answers."""
+"""v2 access control returns the same responses on petcd and on etcd."""
 
 import contextlib
 import re
@@ -37,7 +37,7 @@ def without_indexes(reply: Reply) -> str:
 
 
 def differences(players: list[Player], calls: list[Call]) -> list[Call]:
-    """The calls that are not answered alike; both answers are printed."""
+    """The calls whose responses differ. Prints both responses."""
     found = []
     for call in calls:
         ours, theirs = (without_indexes(player.play(call)) for player in players)
@@ -48,7 +48,7 @@ def differences(players: list[Player], calls: list[Call]) -> list[Call]:
 
 
 def test_every_call_gets_the_same_response_as_on_etcd(players) -> None:
-    """Only what somebody wrote over is shown to those who may read it, and to nobody else."""
+    """The one exception: petcd returns an overwritten value only to users who may read it."""
     assert differences(players, AUTH_SCRIPT) == [VALUE_LEFT_OUT]
 
 

@@ -56,7 +56,7 @@ class Run:
             timeout=30,
             check=False,
         )
-        # The original forgets the newline behind some complaints.
+        # etcd's etcdctl omits the newline after some errors.
         err = self.comparable(ended.stderr).rstrip("\n")
         return Seen(line, ended.returncode, self.comparable(ended.stdout), err)
 
@@ -142,7 +142,7 @@ def test_watch_forever_runs_until_it_is_interrupted(runs, ctl: str, kind: str) -
 
 @pytest.mark.parametrize("ctl", ["etcd", "petcd"])
 def test_updatedir_works_at_petcd(runs, ctl: str) -> None:
-    """At etcd 3.5.1 it fails: the server answers 500, a bug of that version."""
+    """At etcd 3.5.1 it fails: the server returns 500, a bug of that version."""
     run = runs[ctl, "petcd"]
     seen = run.play(f"mkdir /up-{ctl}\nupdatedir /up-{ctl} --ttl 100\nupdatedir /up-none")
     assert [one.code for one in seen] == [0, 0, 4]
@@ -175,7 +175,7 @@ def test_petcd_rejects_specific_auth_commands_that_etcd_accepts(runs) -> None:
 
 
 def in_any_order(seen: Seen) -> Seen:
-    """Members come by their ids, which chance decides."""
+    """Members are listed in the order of their IDs, which are random."""
     lines = [",".join(sorted(re.split('[",]', line))) for line in seen.out.splitlines()]
     return replace(seen, out="\n".join(sorted(lines)))
 

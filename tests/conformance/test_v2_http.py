@@ -85,7 +85,7 @@ def test_headers_of_a_watch_come_before_its_event(players):
     for player in players.values():
         status, headers, body = player.ask(get("/h?wait=true", during=(put("/h", "value=x"),)))
         assert (status, headers["content-type"]) == (200, "application/json")
-        # The head tells the index at which the watch began, not that of its event.
+        # The headers have the index at which the watch began, not that of its event.
         event_index = int(player.ask(get("/h"))[1]["x-etcd-index"])
         assert int(headers["x-etcd-index"]) == event_index - 1
         assert body.endswith(b"}\n")

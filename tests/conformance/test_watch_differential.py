@@ -1,9 +1,9 @@
 """Watch streams of petcd and of the real etcd over the same random history: equal events, watch by
-watch, and equal words about creation, cancellation and compaction.
+watch, and equal responses for creation, cancellation and compaction.
 
 How events are packed into responses, and the revision in a response's header, may differ; what a
 client relies on may not, so each side is checked for it by itself: events in order, none twice, the
-events of a revision never torn apart.
+events of a revision never split.
 
     PETCD_DIFF_SEED=7 ./dev test tests/conformance/test_watch_differential.py
 """
@@ -65,7 +65,7 @@ class Watching:
         self.thread.join(5)
 
     def events(self) -> dict[int, list[Any]]:
-        """What each watch was told of keys, in order."""
+        """The events that each watch received, in order."""
         told: dict[int, list[Any]] = {}
         for response in self.responses:
             for event in response.events:
@@ -149,7 +149,7 @@ class Both:
         self.ask(create_request=WatchCreateRequest(**fields))
 
     def quiet(self) -> None:
-        """Until nothing more comes from either, and both have said as much."""
+        """Wait until both streams are idle and have delivered equally much."""
         begin = changed = time.monotonic()
         seen: list[int] = []
         while time.monotonic() - begin < QUIET_LIMIT_S:

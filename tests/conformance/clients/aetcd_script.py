@@ -1,6 +1,6 @@
-"""What a program does with the `aetcd` client (1.0.0); prints what it saw, one line a thing.
+"""Exercises the `aetcd` client (1.0.0), and prints one line per observation.
 
-Run by test_python_clients.py with the Python of that client's own environment: PORT as argument.
+test_python_clients.py runs this script in the client's own environment, with PORT as argument.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""What a program does with `etcd3gw`, which speaks to the JSON gateway, and with `tooz`, whose
-locks and groups are made with it; prints what it saw, one line a thing.
+"""Exercises the JSON gateway client `etcd3gw`, and the locks and groups that `tooz` builds on it.
 
-Run by test_python_clients.py with the Python of these clients' own environment: PORT as argument.
+Prints one line per observation. test_python_clients.py runs this script in the clients' own
+environment, with PORT as argument.
 """
 
 import sys

@@ -77,7 +77,7 @@ def wait_for_leaders(ports):
 
 
 def quicken(helpers, first_port):
-    """No fixed pauses: wait for what they wait for."""
+    """Replace the tests' fixed sleeps with waits for the condition."""
     helper = helpers.EtcdProcessHelper
     run, kill_one = helper.run, helper.kill_one
 
