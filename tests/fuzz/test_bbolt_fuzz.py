@@ -1,4 +1,4 @@
-"""Any bytes as a snapshot file: they are read, or refused with the reader's own error."""
+"""Any bytes as a snapshot file: they are read, or rejected with the reader's own error."""
 
 from __future__ import annotations
 

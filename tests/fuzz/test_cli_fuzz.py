@@ -1,4 +1,4 @@
-"""Whatever a user types is understood or refused in one documented way."""
+"""Any user input is parsed, or rejected with the documented error."""
 
 import contextlib
 

@@ -116,7 +116,7 @@ def test_a_client_request_is_forwarded_as_one_request_or_rejected(method, target
         return
     follower = b"GET /follower HTTP/1.1\r\nhost: h\r\n\r\n"
     seen, responses = requests_in(data + follower)
-    if not seen:  # the member refused it as a whole, and what follows too
+    if not seen:  # the member rejected it, and the following request too
         assert responses.startswith(b"HTTP/1.1 4") and responses.count(b"HTTP/1.1 ") == 1
         return
     assert [each.target for each in seen][-1] == "/follower" and len(seen) == 2

@@ -1,6 +1,6 @@
 """The transport's engines on hostile bytes.
 
-The law: any bytes at any time lead to events or to the documented end of the connection (`error`
+Invariant: any bytes at any time lead to events or to the documented end of the connection (`error`
 for HTTP/2, a 4xx or 5xx and `closed` for HTTP/1.1), never to an exception, and nothing that an
 engine keeps grows with what it is sent. Invariants of the sending half are checked after each step.
 
@@ -184,7 +184,7 @@ def check_sending_half(engine: Http2Connection) -> None:
 
 
 class Service:
-    """Handlers that answer now, later or never, as chance has it."""
+    """Handlers that randomly respond immediately, later or never."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng

@@ -1,4 +1,4 @@
-"""Any bytes as a segment: they are read, or refused with the log's own errors."""
+"""Any bytes as a segment: they are read, or rejected with the WAL's own errors."""
 
 from __future__ import annotations
 

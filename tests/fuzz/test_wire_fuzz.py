@@ -1,11 +1,11 @@
 """Wire messages on hostile bytes.
 
-Two laws.  Any bytes decode to a message or raise ``DecodeError``, and what decoded survives another
-round trip.  And each reader of ``wire.fast.hot`` gives what the general codec gives, be it a value
-or the error.
+There are two invariants. Any bytes decode to a message or raise ``DecodeError``, and what decoded
+survives another round trip.  And each reader of ``wire.fast.hot`` gives what the general codec
+gives, be it a value or the error.
 
-The bytes are messages built field by field with everything that can be wrong or unusual about
-them, then cut or changed.  A failure names the seed and shows the bytes in hex; both repeat it.
+The bytes are messages built field by field with everything that can be wrong or unusual about them,
+then cut or changed.  A failure names the seed and shows the bytes in hex; both repeat it.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Soup:
         return self.rng.choice((n, n, 0, 1, (1 << 64) - 1, 1 << 63))
 
     def varint(self, n: int) -> bytes:
-        """``n``, at times with bytes of zero behind it, at times longer than allowed."""
+        """``n``, sometimes padded with zero bytes, and sometimes longer than allowed."""
         out = bytearray()
         while n > 127:
             out.append(n & 127 | 128)
@@ -126,7 +126,7 @@ class Soup:
         return b"".join(parts)
 
     def bytes(self, cls: type[Message]) -> bytes:
-        """A message of the class, in one case of three damaged."""
+        """A message of the class, in one case of three corrupted."""
         data = bytearray(self.message(cls, 3))
         damage = self.rng.randrange(9)
         if damage == 0:
@@ -148,7 +148,7 @@ def test_any_bytes_decode_or_raise_decode_error(cls: type[Message]) -> None:
             message = cls.decode(data)
         except DecodeError:
             continue
-        except Exception as error:  # anything else breaks the law
+        except Exception as error:  # any other exception is a failure
             pytest.fail(f"{cls.__name__}.decode(bytes.fromhex({data.hex()!r})): {error!r}")
         again = cls.decode(message.encode())
         assert again.encode() == message.encode(), data.hex()
