@@ -1,4 +1,4 @@
-"""The commands of API 2: which set a line means, flags, and what needs no real server."""
+"""The v2 commands: API selection, flags, and behavior that needs no real server."""
 
 import json
 from collections.abc import Callable
@@ -29,7 +29,7 @@ def one_member(asked: Asked) -> bytes:
     return answer(NODE)
 
 
-# -- which set ------------------------------------------------------------------------------------
+# -- which API ------------------------------------------------------------------------------------
 
 
 def test_commands_unique_to_one_api_version_are_recognized() -> None:
@@ -44,7 +44,7 @@ def test_leading_v2_only_flags_select_v2_without_the_variable(etcdctl, http: Htt
     server = http(one_member)
     ran = etcdctl("-o", "extended", "--peers", server.url, "get", "/a")
     assert any(asked.line.startswith("GET /v2/keys/a") for asked in server.asked), ran
-    ran = etcdctl("get", "/a", "-o", "extended")  # behind the command it is nobody's flag
+    ran = etcdctl("get", "/a", "-o", "extended")  # unknown in this position
     assert "unknown shorthand flag" in ran.err
 
 

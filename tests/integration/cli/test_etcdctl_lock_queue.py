@@ -29,7 +29,7 @@ def test_a_lease_is_kept_over_the_loss_of_the_leader(serve) -> None:
 
 
 class Election:
-    """A member with the history of one key, which it sends in one piece."""
+    """A member with the history of one key, which it sends in one response."""
 
     def __init__(self, *history: Event) -> None:
         self.history = list(history)

@@ -10,7 +10,7 @@ from petcd.wire.kv import KeyValue, RangeResponse, RangeStreamResponse
 
 
 def test_a_stream_may_take_longer_than_the_command_timeout(serve, etcdctl, monkeypatch) -> None:
-    """Here 100 s pass whenever somebody looks."""
+    """Each reading of the clock advances it by 100 s."""
     looks = count()
     clock = SimpleNamespace(monotonic=lambda: time.monotonic() + 100 * next(looks))
     monkeypatch.setattr(petcd.cli.ctl.get, "time", clock)

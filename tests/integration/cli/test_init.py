@@ -265,7 +265,7 @@ def test_creating_the_directory_is_atomic(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 def test_an_empty_folder_is_used_as_it_is(tmp_path: Path) -> None:
-    """It may be a mounted one, or one whose surroundings belong to somebody else."""
+    """It may be a mount point, or another user may own its parent."""
     before = tmp_path.stat().st_ino
     assert run([str(tmp_path)]) == 0
     assert tmp_path.stat().st_ino == before and everyone_connects(tmp_path)

@@ -32,7 +32,7 @@ def ran(one: LoadDriver) -> Outcome:
 
 
 class Counting:
-    """A handler that answers, fails or keeps silent, and counts."""
+    """A handler that counts calls, and responds, fails or stays silent."""
 
     def __init__(self, fail_every: int = 0) -> None:
         self.calls = 0
@@ -57,7 +57,7 @@ def test_a_load_makes_exactly_the_requested_number_of_calls(serve) -> None:
 
 
 def test_a_rate_is_kept_by_the_clock(serve) -> None:
-    """The clock passes a millisecond a look, however long a look takes."""
+    """Each reading of the clock advances it by a millisecond."""
 
     class Clock:
         now = 0.0

@@ -16,7 +16,7 @@ from petcd.wire.watch import WatchRequest, WatchResponse
 
 
 def test_an_idle_watch_resumes_across_leader_losses_and_compactions(serve) -> None:
-    """Behind what the source has said of its progress."""
+    """The watch resumes after the revision of the last progress notification."""
     asked: list[int] = []
 
     def watch(call) -> None:

@@ -1,4 +1,4 @@
-"""`etcdctl member` add, remove, update, promote, and `move-leader`, against a server of answers."""
+"""`etcdctl member` add, remove, update, promote, and `move-leader`, against a scripted server."""
 
 import json
 
@@ -15,7 +15,7 @@ NEW = c.Member(ID=0xB2, peerURLs=["http://n:1", "http://n:2"], isLearner=True)
 
 
 class Answering:
-    """A handler that keeps the request and gives one answer."""
+    """A handler that records the request and returns a fixed response."""
 
     def __init__(self, request: type, answer) -> None:
         self.request = request

@@ -1,4 +1,4 @@
-"""The asyncio connection between sockets on loopback; its patience is shortened."""
+"""The asyncio connection over loopback sockets, with shortened timeouts."""
 
 import asyncio
 from contextlib import asynccontextmanager

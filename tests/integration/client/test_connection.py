@@ -76,7 +76,7 @@ def test_the_connection_stays_usable_after_a_deadline(connect) -> None:
 
 
 def test_a_slow_response_is_awaited_with_poll(connect, monkeypatch) -> None:
-    """`recv` itself waits first; it gives up after a moment, and other waits have their turn."""
+    """`recv` blocks first. After its short timeout, the connection falls back to polling."""
     monkeypatch.setattr("petcd.client.blocking.connection.RECEIVE_S", 0.001)
     connection = connect()
     with pytest.raises(e.DeadlineExceeded):

@@ -1,4 +1,4 @@
-"""Connecting to the first endpoint that answers."""
+"""Connecting to the first endpoint that accepts."""
 
 import contextlib
 import socket
@@ -15,7 +15,7 @@ from petcd.client.endpoint import parse_endpoint
 
 
 class Clock:
-    """Time that passes only when it is looked at, `step` seconds a look."""
+    """A clock that advances by `step` seconds on each reading."""
 
     def __init__(self, step: float = 0.0) -> None:
         self.now = 0.0
@@ -91,7 +91,7 @@ def test_a_dial_timeout_is_distinct_from_a_dial_failure() -> None:
 
 @pytest.fixture
 def names(monkeypatch) -> Iterator[dict[str, list[str]]]:
-    """Addresses by name; for a name without any, no name server answers."""
+    """Addresses by name. The lookup of a name without addresses hangs."""
     plain, over, known = socket.getaddrinfo, threading.Event(), {}
 
     def getaddrinfo(host, port, **wanted):
@@ -117,7 +117,7 @@ def test_an_address_that_swallows_packets_does_not_hold_up_the_next(listening: s
     with socket.socket() as full, contextlib.ExitStack() as waiting:
         full.bind(("127.0.0.2", port))
         full.listen(0)
-        for _ in range(3):  # the queue is full: who comes now is not answered
+        for _ in range(3):  # fill the backlog, so that further connections hang
             client = waiting.enter_context(socket.socket())
             client.setblocking(False)
             client.connect_ex(("127.0.0.2", port))

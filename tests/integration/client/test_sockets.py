@@ -1,4 +1,4 @@
-"""Sockets before and after somebody imported `socket`."""
+"""Sockets before and after the application imports `socket`."""
 
 import subprocess
 import sys

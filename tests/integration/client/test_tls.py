@@ -1,4 +1,4 @@
-"""Connections over TLS, by blocking: who is trusted, and what is said where it fails."""
+"""Blocking TLS connections: certificate verification and error messages."""
 
 import socket
 import time

@@ -153,7 +153,7 @@ def test_a_watch_has_no_timeout_and_reconnects_when_the_server_closes_it(http: H
     assert server.lines() == [line] * 3
 
 
-# -- answers --------------------------------------------------------------------------------------
+# -- responses ------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ from testkit.polling import async_wait_until
 
 
 class Notes:
-    """A log that remembers."""
+    """A logger that records its messages."""
 
     def __init__(self):
         self.lines = []
@@ -184,12 +184,12 @@ class HttpClient:
         return int(first.split()[1]), headers
 
     async def response(self):
-        """(status, headers, body) of an answer with a length."""
+        """(status, headers, body) of a response with a length."""
         status, headers = await self.head()
         return status, headers, await self.reader.readexactly(int(headers["content-length"]))
 
     async def chunk(self):
-        """The next piece of an answer without length, empty at its end."""
+        """The next chunk of a chunked response, or empty bytes at its end."""
         size = int(await self.reader.readuntil(b"\r\n"), 16)
         return (await self.reader.readexactly(size + 2))[:-2]
 
@@ -220,7 +220,7 @@ async def grpc_client(proxy):
 
 
 class World:
-    """What the tests of this folder are made of."""
+    """The helpers that the tests in this directory share."""
 
     Notes = Notes
     serving = staticmethod(serving)
@@ -232,7 +232,8 @@ class World:
 
     @staticmethod
     def run(work):
-        """On the loop of a real proxy; what hangs is told, for uvloop lets no alarm through."""
+        """Run on the proxy's real loop, and report hangs, because uvloop blocks the alarm
+        signal."""
 
         async def bounded():
             async with asyncio.timeout(60):
@@ -243,7 +244,7 @@ class World:
 
     @staticmethod
     async def until(condition, timeout_s=10.0):
-        """Give the loop turns until something holds."""
+        """Run the loop until the condition holds."""
         await async_wait_until(condition, timeout_s=timeout_s, interval_s=0.002)
 
 

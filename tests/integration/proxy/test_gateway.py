@@ -13,7 +13,7 @@ from testkit.ports import free_port
 
 
 class Notes:
-    """A log that remembers."""
+    """A logger that records its messages."""
 
     def __init__(self):
         self.lines = []
@@ -25,7 +25,7 @@ class Notes:
 
 
 class Endpoint:
-    """A server that says its name and then gives back what it gets."""
+    """A server that sends its name and then echoes its input."""
 
     def __init__(self, name):
         self.name = name

@@ -1,4 +1,4 @@
-"""Which endpoints from DNS are believed."""
+"""Which endpoints from DNS are trusted."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A member with users and roles on, as its clients see it."""
+"""A member with authentication enabled, as its clients see it."""
 
 import socket
 from dataclasses import replace
@@ -71,13 +71,13 @@ class Secured:
         self("Auth/RoleGrantPermission", request, user)
 
     def __call__(self, method: str, request=None, user: str = "") -> bytes:
-        """The answer's bytes; raises ClientError."""
+        """The response's bytes; raises ClientError."""
         body = b"" if request is None else request.encode()
         path = method.encode() if method.startswith("/") else ALL + method.encode()
         return self.member.connection.unary(path, body, 10.0, self.metadata(user))
 
     def refusal(self, method: str, request=None, user: str = "") -> str:
-        """Its text, "" when there is none."""
+        """The error text, or "" on success."""
         try:
             self(method, request, user)
         except ClientError as error:
@@ -206,7 +206,7 @@ def test_a_watch_is_rejected_with_etcds_reasons(secured) -> None:
 
 
 def test_open_watches_end_when_their_range_may_not_be_read_any_more(plain) -> None:
-    """Also those that were there before users were turned on."""
+    """This includes watches that were created before auth was enabled."""
     nobody = watching(plain, "", (b"a", b""))
     created(nobody)
     plain("Auth/AuthEnable")
@@ -292,8 +292,8 @@ def test_auth_is_enforced_from_the_first_request_after_a_restart(secured, start)
 
 
 def test_writes_are_retried_if_roles_change_between_proposal_and_apply(secured) -> None:
-    """They were refused with "revision of auth store is old", or "user name is empty" when it was
-    users that were turned on."""
+    """Otherwise they fail with "revision of auth store is old", or with "user name is empty" if the
+    change enabled auth."""
     connection, lease = secured.member.connection, LeaseRevokeRequest(ID=5)
     permission = a.Permission(permType=a.PermissionType.READ, key=b"y")
     put = RequestOp(request_put=PutRequest(key=b"b"))
@@ -310,6 +310,6 @@ def test_writes_are_retried_if_roles_change_between_proposal_and_apply(secured) 
         connection.engine.unary(ALL + method.encode(), request.encode(), metadata, 10.0)
         for method, request, metadata in sent
     ]
-    for call in calls:  # they came in one piece, and so are in one batch of the log
+    for call in calls:  # they arrived together, and so share one batch of the log
         connection._run(call, None)
     assert [(call.status, call.details) for call in calls] == [(0, "")] * 5

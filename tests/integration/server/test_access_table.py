@@ -106,7 +106,7 @@ class World:
         return a.AuthenticateResponse.decode(body).token
 
     def call(self, method: str, request, who: str = NOBODY) -> bytes:
-        """The answer's bytes, the first one of a stream. Raises ClientError."""
+        """The response's bytes, the first one of a stream. Raises ClientError."""
         service, _, name = method.partition("/")
         path = SERVICES.get(service, f"/etcdserverpb.{service}/".encode()) + name.encode()
         channel = self._secure if who == CERTIFICATE else self._plain
@@ -122,7 +122,7 @@ class World:
             stream.cancel()
 
     def refusal(self, row: Row, who: str) -> str:
-        """Its text, "" when the request is served."""
+        """The error text, or "" if the request is served."""
         try:
             answer = self.call(row.method, row.request, who)
         except ClientError as error:
@@ -134,7 +134,7 @@ class World:
         return ""
 
     def refusal_in_json(self, path: str, row: Row, who: str) -> str:
-        """The same through the JSON gateway."""
+        """Like `refusal`, through the JSON gateway."""
         plain, secure = self.running.server.client_addresses
         if who == CERTIFICATE:
             connection: HTTPConnection = HTTPSConnection(*secure, context=self._https, timeout=10)
@@ -154,7 +154,7 @@ class World:
         return error or status_message(answer.get("result", {}).get("cancel_reason", ""))
 
     def status(self, row: HttpRow, who: str) -> int:
-        """The status of an answer over HTTP."""
+        """The status of an HTTP response."""
         plain, secure = self.running.server.client_addresses
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
         if who == CERTIFICATE:
@@ -171,7 +171,7 @@ class World:
 
     @staticmethod
     def ask(connection: HTTPConnection, row: HttpRow, headers: dict[str, str]) -> int:
-        """The status of the answer on this connection."""
+        """The status of the response on this connection."""
         try:
             connection.request(row.method, row.target, row.body, headers)
             return connection.getresponse().status
@@ -179,7 +179,7 @@ class World:
             connection.close()
 
     def lay_out(self) -> None:
-        """Keys and leases as the table has them, with users on."""
+        """Keys and leases as the table has them, with auth enabled."""
         if not self.users.enabled:
             self.call("Auth/AuthEnable", a.AuthEnableRequest())
             self._tokens |= {name: self._log_in(name) for name in (READER, WRITER, ROOT)}
@@ -248,7 +248,7 @@ def test_a_request_is_served_only_for_the_callers_in_the_table(world, row) -> No
 
 @pytest.mark.parametrize("path", table.JSON_PATHS)
 def test_in_json_a_request_is_served_for_the_same_users(world, path) -> None:
-    """But for those who show nothing but a certificate: a browser does so for any page."""
+    """Except for callers with only a certificate, which a browser presents for any page."""
     for row in (*table.RPCS, *table.CONSOLE):
         if row.method != table.JSON_PATHS[path]:
             continue

@@ -1,4 +1,4 @@
-"""Whole members on loopback: founding, joining, leaving, and what is refused."""
+"""Whole members on loopback: bootstrap, joining, leaving, and rejected starts."""
 
 import asyncio
 import json
@@ -100,7 +100,7 @@ def test_three_servers_serve_as_one(make):
 
 
 def renewals(cluster, name, lease_ids):
-    """Asked for in one go, and then nothing more, as clients do that renew once."""
+    """Send all renewals together and half-close, like a client that renews once."""
     host, port = cluster.servers[name].client_addresses[0]
     with socket.create_connection((host, port)) as sock:
         sock.setblocking(False)
@@ -138,7 +138,7 @@ def test_a_client_renews_its_leases_at_any_member(make):
 
 
 def test_a_client_renews_a_thousand_leases_with_a_leader_that_is_far_away(make):
-    """Or whose disk is slow: each answer takes a twentieth of a second."""
+    """Each response takes 50 ms, as it also would with a slow disk."""
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     leader, lease_ids = cluster.leader(), list(range(1, 1001))
@@ -173,7 +173,8 @@ def test_a_member_joins_and_is_removed(make):
     put(cluster, "c", b"from-c")
     assert get(cluster, "a", b"from-c").count == 1
     request = wire.MemberRemoveRequest(ID=added.member.ID)
-    # The member itself is asked: it hears that this is decided, though it is no peer from then on.
+    # The removal is sent to the member itself, which learns the result although it is then no
+    # longer a peer.
     left = cluster.call("c", CLUSTER + b"MemberRemove", request, wire.MemberRemoveResponse)
     assert len(left.members) == 2
     wait_for(cluster.servers["c"].removed.done)
@@ -349,7 +350,7 @@ def test_v2_stats_distinguish_the_leader_from_followers(make):
 
 
 def test_v2_writes_do_not_wait_for_an_initial_member_that_starts_late(make):
-    """What it may get of them before it says what it is, the leader decides."""
+    """The leader decides what the member may receive before it has reported its kind."""
     cluster = make("a", "b", "c")
     cluster.start("a", "b")
     assert cluster.http("a", "/v2/keys/k", "value=1")[0] == 201
@@ -363,7 +364,7 @@ def test_v2_writes_do_not_wait_for_an_initial_member_that_starts_late(make):
 
 
 def test_a_leader_with_a_full_disk_sends_a_snapshot_to_a_new_member(make, monkeypatch):
-    """It wrote a file first, and failed: nobody could replace a member whose disk was lost."""
+    """If this needed a temporary file, a member that lost its disk could not be replaced."""
     monkeypatch.setattr(disk_space, "RESERVE_BYTES_MAX", 1 << 60)
     monkeypatch.setattr(disk_space, "RESERVE_PART", 1)
     opened = []

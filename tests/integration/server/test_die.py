@@ -1,4 +1,4 @@
-"""The end of a process that cannot go on."""
+"""How a process exits after a fatal error."""
 
 import subprocess
 import sys

@@ -27,7 +27,7 @@ class Client:
         self.file = self.socket.makefile("rb")
 
     def ask(self, path: str, body: str = "", method: str = "POST", *headers: str) -> int:
-        """Send a request; the status of its answer, whose body is yet to be read."""
+        """Send a request; the status of its response, whose body is yet to be read."""
         head = [f"{method} {path} HTTP/1.1", "Host: x", f"Content-Length: {len(body)}", *headers]
         self.socket.sendall("\r\n".join([*head, "", body]).encode())
         status = int(self.file.readline().split()[1])
@@ -94,7 +94,7 @@ def ask(client: Client, path: str, **fields: object) -> dict:
 
 
 def poll(client: Client, has_come: Callable[[], object]) -> None:
-    """Ask other things until the member has heard of something between two requests."""
+    """Send other requests until the member has noticed a change."""
     for _ in range(1000):
         if has_come():
             return

@@ -137,7 +137,7 @@ def test_an_error_is_one_line_with_advice(
 
 
 def test_the_cors_preflight_allows_conditional_headers(curl) -> None:
-    """A browser asks before."""
+    """A browser sends a preflight request first."""
     asked = curl("OPTIONS", "/v3/keys/a", Origin="http://page.example")
     assert "if-match, if-none-match" in asked.headers["access-control-allow-headers"]
 

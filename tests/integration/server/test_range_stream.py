@@ -1,4 +1,4 @@
-"""A range that comes in pieces, from a whole member."""
+"""The streamed range RPC of a running member."""
 
 import io
 from collections.abc import Callable, Iterator
@@ -31,7 +31,7 @@ ALL = {"key": b"\0", "range_end": b"\0"}
 
 @pytest.fixture
 def member(start: Callable[..., Any]) -> Any:
-    """With more keys than fit a piece, and many deleted ones between them."""
+    """A member with more keys than fit in one chunk, and many deleted keys between them."""
     member = start()
     puts = [
         RequestOp(request_put=PutRequest(key=b"k%04d" % number, value=bytes(number % 50)))

@@ -347,7 +347,7 @@ def test_http_and_grpc_can_have_ports_of_their_own(start, tmp_path):
 
 @pytest.mark.parametrize("urls", [[], [""], ["127.0.0.1:2380"], ["http://127.0.0.1"]])
 def test_invalid_peer_urls_are_rejected(start, urls):
-    """In the log they could not be refused any more, and every other member would have them."""
+    """Once in the log, they could no longer be rejected, and would reach every member."""
     member = start()
     for name, kind in ((b"MemberAdd", "Add"), (b"MemberUpdate", "Update")):
         request = getattr(cluster, f"Member{kind}Request")(peerURLs=urls)
@@ -414,7 +414,7 @@ def test_a_full_quota_rejects_puts_and_the_alarm_clears_itself_when_space_is_bac
     while alarms(member) and time.monotonic() < until:
         member.connection.poll_once(time.monotonic() + 0.05)
     assert alarms(member) == []
-    assert time.monotonic() - compacted_s > 1.0  # whoever disarms it by hand still finds it
+    assert time.monotonic() - compacted_s > 1.0  # time for a manual disarm to find it
     assert put(member, b"small", b"x").header.revision > revision
 
 

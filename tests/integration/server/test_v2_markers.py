@@ -1,4 +1,4 @@
-"""Markers of API 2's directories are not for readers of API 3; see docs/reference/v2.md."""
+"""v2 directory markers are hidden from v3 readers; see docs/reference/v2.md."""
 
 import json
 import tarfile
@@ -21,7 +21,7 @@ MARKERS = (b"/skydns/", b"/skydns/local/", b"/skydns/local/test/", b"/skydns/loc
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory, request):
-    """One with a record of CoreDNS, an empty key of a v3 client, and directories of API 2."""
+    """A member with a CoreDNS record, an empty v3 key, and v2 directories."""
     running = Running(str(tmp_path_factory.mktemp("markers") / "m"))
     request.addfinalizer(running.stop)
     put(running, WEB, b'{"host":"10.0.0.1"}')

@@ -144,7 +144,7 @@ def test_compaction_removes_the_notes_and_old_watches_get_401(start):
 
 
 def polls(connection, path: str, index: int, count: int) -> list[str]:
-    """What one client is told that asks again behind each event, on a connection that it keeps."""
+    """The events of a client that long-polls again after each event, on one connection."""
     seen = []
     for _ in range(count):
         connection.request("GET", f"/v2/keys{path}?wait=true&recursive=true&waitIndex={index}")

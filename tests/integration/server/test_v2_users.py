@@ -1,4 +1,4 @@
-"""API 2 of a member with users on, as its clients see it."""
+"""The v2 API of a member with authentication enabled, as its clients see it."""
 
 import base64
 import http.client
@@ -24,7 +24,7 @@ KEYS_REFUSAL = {
 
 
 class Secured:
-    """ann reads and writes `/ann/*`; everybody reads `/open`."""
+    """ann reads and writes `/ann/*`; all callers read `/open`."""
 
     def __init__(self, member) -> None:
         self.member = member
@@ -52,7 +52,7 @@ class Secured:
         self.call(method, request, a.AuthenticateResponse.decode(answer).token)
 
     def begin(self, method: str, target: str, user: str = "", form: str | None = None):
-        """The answer as soon as its head is there."""
+        """Return the response as soon as its headers have arrived."""
         connection = http.client.HTTPConnection(*self.member.address, timeout=10)
         headers = dict(FORM) if form is not None else {}
         if user:
@@ -83,7 +83,7 @@ def secured(plain) -> Secured:
     return plain
 
 
-# Who may: everybody, ann, or root alone.
+# The permitted callers: all, ann, or only root.
 ANYBODY, ANN, ROOT = ("", "ann:pw", "root:pw"), ("ann:pw", "root:pw"), ("root:pw",)
 ROUTES = [
     ("GET", "/v2/keys/open", None, ("", "root:pw")),
@@ -139,7 +139,7 @@ def test_both_apis_share_the_same_permissions(secured) -> None:
     grant = a.AuthRoleGrantPermissionRequest(name="some", perm=permission)
     secured.as_root("RoleGrantPermission", grant)
     assert secured.ask("PUT", "/v2/keys/new", "ann:pw", "value=1")[0] == 201
-    # What was there is not for those who only write.
+    # A write-only user does not get the previous value.
     status, body = secured.ask("PUT", "/v2/keys/new", "ann:pw", "value=2")
     assert (status, body["node"]["value"], "value" in body["prevNode"]) == (200, "2", False)
     secured.as_root("AuthDisable")
@@ -154,7 +154,7 @@ def test_a_new_password_takes_effect_immediately(secured) -> None:
 
 
 def ends_within(response, seconds: float) -> bool:
-    """Whether the answer is over by then."""
+    """Whether the response ends within the given time."""
     thread = threading.Thread(target=response.read, daemon=True)
     thread.start()
     thread.join(seconds)
@@ -162,7 +162,7 @@ def ends_within(response, seconds: float) -> bool:
 
 
 def test_open_watches_end_when_their_user_may_not_read_any_more(plain) -> None:
-    """Also those that were there before users were turned on."""
+    """This includes watches that were created before auth was enabled."""
     wait = "?wait=true&stream=true"
     nobody, guest = (plain.begin("GET", f"/v2/keys/{key}{wait}") for key in ("ann/x", "open"))
     plain.call("AuthEnable")

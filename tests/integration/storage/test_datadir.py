@@ -1,4 +1,4 @@
-"""The data directory: made private, locked, and never taken over from somebody else."""
+"""The data directory is private and locked, and a foreign directory is rejected."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def test_a_log_made_in_the_place_of_an_empty_directory_is_locked(path: str, tmp_
 
 
 def test_a_member_does_not_start_on_an_unfinished_restore(path: str) -> None:
-    """It would serve nothing, where somebody has just restored a backup."""
+    """It would serve an empty store where an operator has just restored a backup."""
     os.makedirs(os.path.join(path, UNFINISHED, "snap"))
     with pytest.raises(Unfinished, match="rerun the interrupted command"):
         DataDir(path=path)

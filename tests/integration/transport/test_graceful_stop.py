@@ -1,4 +1,4 @@
-"""A listener that stops serves those who have connected and have still to say what they want."""
+"""A stopping listener serves clients that have connected but not yet sent a request."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ def contexts(tmp_path):
 
 
 async def ask_while_it_stops(server_tls, client_tls):
-    """(the answer to a client that connected before the stop and asked after it, the listener)"""
+    """Connect before the stop, and send a request after it. Return (response, listener)."""
     listener = Listener(Router(), lambda _, respond: respond.send(200, [], b"served"))
     host, port = await listener.start("127.0.0.1", 0, server_tls)
     name = None if client_tls is None else "localhost"

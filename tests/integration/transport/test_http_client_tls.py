@@ -17,7 +17,7 @@ from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
 
 
 class Peers:
-    """One authority; the settings of the member that listens and of the one that connects."""
+    """One CA; the settings of the member that listens and of the one that connects."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)
@@ -35,7 +35,7 @@ def peers(tmp_path: Path) -> Peers:
 
 
 def ask(server: TlsSettings | None, *clients: TlsSettings) -> list[str]:
-    """What each client hears of a listener with these settings; None is one without TLS."""
+    """Each client's result from a listener with these settings. None means no TLS."""
 
     async def run() -> list[str]:
         listener = Listener(Router(), lambda _, respond: respond.send(200, [], b"served"))

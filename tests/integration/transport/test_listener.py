@@ -1,4 +1,4 @@
-"""The asyncio side on a pretended loop and pretended sockets: telling protocols, writing, time."""
+"""The listener on a fake loop and fake sockets: protocol detection, writing and timeouts."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Timer:
 
 
 class Loop:
-    """Time that moves when told, and callbacks that run when told."""
+    """A loop whose time and callbacks the test advances manually."""
 
     def __init__(self) -> None:
         self.now = 1000.0
@@ -135,7 +135,7 @@ class Socket:
 
 
 class Shop:
-    """A listener on a pretended loop; `Later` keeps calls, HTTP requests are kept, too."""
+    """A listener on a fake loop. Calls to `Later` and HTTP requests stay pending."""
 
     def __init__(self, limits: TransportLimits | None = None) -> None:
         self.loop = Loop()
@@ -550,7 +550,7 @@ def test_a_very_slow_reader_is_not_treated_as_stalled() -> None:
 
 
 def test_an_http_1_0_client_sees_a_truncated_response_as_a_reset() -> None:
-    """It has no other sign: the end of the connection is that of a whole answer, too."""
+    """A normal close would look like the end of a complete response."""
 
     async def run() -> None:
         answers: list[HttpResponder] = []

@@ -29,7 +29,7 @@ PARTS = 50
 
 
 class Site:
-    """What the server is asked for and told: filled on its loop, read by the tests."""
+    """The server's record of requests and events, written on its loop and read by the tests."""
 
     def __init__(self) -> None:
         self.cancelled: Future[Call] = Future()

@@ -56,7 +56,7 @@ def test_localhost_resolves_and_invalid_names_do_not_match() -> None:
 
 
 def test_a_name_with_invalid_bytes_does_not_match(monkeypatch) -> None:
-    """Else nobody would hear of the answer, and its address would wait for ever."""
+    """Otherwise the lookup would never complete, and its address would wait indefinitely."""
 
     def name_of(address: str) -> tuple[str, list[str], list[str]]:
         return b"\xff.example".decode(), [], []

@@ -1,4 +1,4 @@
-"""TLS on real sockets of the loopback: who gets in, and what both sides hear otherwise.
+"""TLS on real sockets of the loopback: accepted clients, and the errors on both sides.
 
 The client is Python's own; `tests/conformance/test_tls.py` has curl and the real etcdctl.
 """
@@ -31,7 +31,7 @@ GET = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 
 
 class Place(NamedTuple):
-    """Files: an authority, a server's pair and a client's."""
+    """The files of a CA, a server certificate and a client certificate."""
 
     authority: Authority
     server: Pair
@@ -89,7 +89,7 @@ def ask(
             text = answer.decode("latin-1")
         except (ssl.SSLError, ConnectionError) as error:
             text = str(error)
-        while listener.handshakes or listener.connections:  # the server hears of the end, too
+        while listener.handshakes or listener.connections:  # until the server sees the close
             await asyncio.sleep(0)
         listener.report_rejections()
         await listener.close()
@@ -134,7 +134,7 @@ def test_rejected_clients_get_an_alert_and_are_logged(place: Place, tmp_path: Pa
 
 
 def test_a_client_of_a_revoked_ca_is_rejected(place: Place) -> None:
-    """It sends the authority's certificate along, which a trusted one has signed."""
+    """The client sends the revoked intermediate CA's certificate, which a trusted CA signed."""
     between = Authority(place.authority.folder, "between", place.authority)
     pair = between.sign("client")
     with open(pair.cert, "ab") as file:

@@ -1,4 +1,4 @@
-"""`petcd console`: the page and the way to a cluster elsewhere, for those who have the key."""
+"""`petcd console` serves the page and proxies to a remote cluster, given the access key."""
 
 import asyncio
 import io

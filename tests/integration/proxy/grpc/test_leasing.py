@@ -30,7 +30,7 @@ class Reached:
 
 
 class Asked:
-    """Members that answer when the test does; also the lease, and the call of every client."""
+    """Fake members that respond on the test's command. Also fakes the lease and client calls."""
 
     id = 1
     revision = 0

@@ -7,7 +7,7 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 
 class Lessor:
-    """A member that answers when it is told to."""
+    """A member that responds on the test's command."""
 
     def __init__(self, member):
         self.asked = []

@@ -1,4 +1,4 @@
-"""The audit log of a running member: what it says of calls, and what it must never say."""
+"""The audit log of a running member: what it records, and what it must never contain."""
 
 import base64
 import json
@@ -41,7 +41,7 @@ class Audited:
         self.member = start(audit_log=str(self.path), **settings)
 
     def lines(self) -> list[dict]:
-        """Those of calls, once the member has stopped."""
+        """The lines for calls, read after the member has stopped."""
         self.member.stop()
         text = self.path.read_text()
         assert SECRET not in text
@@ -309,7 +309,7 @@ def test_lines_lost_to_a_full_disk_are_counted() -> None:
 
 
 class Clockwork:
-    """A loop, a worker, a file and an operator's log that do nothing until they are told."""
+    """A fake loop, worker, file and server log that the test steps manually."""
 
     def __init__(self) -> None:
         self.due, self.written, self.errors = [], [], []
@@ -342,7 +342,7 @@ def test_lines_dropped_by_a_full_buffer_are_reported_with_the_next_write(monkeyp
         log.note(Line(), 1)
     assert len(world.due) == 1  # one write for all
     world.due.pop()()
-    log.note(Line(), log_module.BYTES_MAX + 1)  # alone it has room
+    log.note(Line(), log_module.BYTES_MAX + 1)  # fits if the buffer is empty
     log.note(Line(), 1)
     while world.due:
         world.due.pop()()

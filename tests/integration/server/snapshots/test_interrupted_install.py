@@ -50,7 +50,7 @@ def stage(member_dir: Path) -> int:
 
 
 def record(member_dir: Path, index: int, committed: bool) -> None:
-    """Write the snapshot's record, and the hard state behind it if `committed`."""
+    """Write the snapshot's record, and the hard state after it if `committed`."""
     backend = LmdbBackend(str(member_dir / "snap" / "db"))
     start, conf_state = load_wal_start(backend) or (0, 0), load_conf_state(backend)
     _, term = load_applied(backend)

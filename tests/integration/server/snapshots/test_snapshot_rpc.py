@@ -83,7 +83,7 @@ def test_a_snapshot_holds_everything_acknowledged_before_it(start: Any, tmp_path
 
 
 def test_concurrent_snapshots_are_limited(start: Any) -> None:
-    """Clients that do not read keep files on the disk; the next one is told to come later."""
+    """Stalled clients keep files on the disk, so the next client is asked to retry later."""
     member = start()
     operations = member.server._engine.maintenance
     held: list[Any] = []
@@ -117,7 +117,7 @@ def deleted_and_open(directory: str) -> list[str]:
 
 
 def until_none_is_open(member: Any) -> None:
-    """A worker closes the file; the loop goes on meanwhile."""
+    """A worker closes the file; the loop continues meanwhile."""
     for _ in range(2000):
         put(member, b"a", b"b")
         if not deleted_and_open(member.server.config.data_dir):
@@ -152,7 +152,7 @@ def little_room(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_snapshot_succeeds_without_disk_space_for_a_temporary_file(
     start: Any, tmp_path: Path, little_room: None
 ) -> None:
-    """Which is when somebody wants a backup."""
+    """A full disk is exactly when an operator wants a backup."""
     member = start()
     directory = member.server.config.data_dir
     for number in range(300):

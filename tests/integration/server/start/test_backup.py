@@ -210,7 +210,7 @@ def test_an_etcd_data_directory_is_rejected_and_not_modified(
 
 
 def test_a_backup_works_if_the_member_has_the_same_pid(source: MakeSource) -> None:
-    """As in two containers, where both are number 1: LMDB tells readers apart by it."""
+    """As in two containers where both have PID 1. LMDB identifies readers by PID."""
     places = source()
     wait = (
         "import os, sys; print(os.getpid(), flush=True); input(); "

@@ -16,7 +16,7 @@ from petcd.transport.tls.contexts import ServerTls, TlsSettings
 
 @asynccontextmanager
 async def service(answers, http_proxy=False):
-    """A registry at a service that answers by `METHOD target`; yields it and what was asked."""
+    """Yields a registry whose service responds by `METHOD target`, and the received requests."""
     asked = []
 
     def handle(request, respond):

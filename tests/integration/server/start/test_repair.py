@@ -51,7 +51,7 @@ VOTED = HardState(term=5, vote=2, commit=2)
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Any:
-    """Of a member that voted for 2 in term 5, and whose database is damaged."""
+    """The directory of a member with a corrupt database, which voted for 2 in term 5."""
     directory = DataDir(path=str(tmp_path / "data"))
     wal = Wal.create(directory.wal_path, OWN.encode(), background=False)
     wal.save(VOTED, ENTRIES)
@@ -126,7 +126,7 @@ def test_term_and_vote_stay_and_entries_that_may_be_committed(
 def test_a_state_that_the_disk_does_not_take_changes_nothing(
     data_dir: DataDir, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A member that is only blamed, and healthy, goes on with what it has."""
+    """A healthy member that was wrongly accused continues with its own data."""
 
     def write_database(path: str, buckets: Any) -> None:
         raise StorageFailed(path, "No space left on device")
@@ -150,7 +150,8 @@ def test_only_the_first_corrupt_database_is_preserved(data_dir: DataDir, tmp_pat
 def test_the_lock_file_of_a_corrupt_database_is_removed_during_a_backup(
     data_dir: DataDir, tmp_path: Path
 ) -> None:
-    """LMDB would go on with the transaction number in it, and show the copy as of another one."""
+    """LMDB would reuse the transaction ID in the lock file, and read the wrong state of the
+    copy."""
     lock = Path(data_dir.db_path + LOCK)
     lock.write_bytes(b"of the damaged one")
     stage_copy(data_dir, state_at(tmp_path, 3, 2))
@@ -347,7 +348,7 @@ def test_a_later_entry_of_an_earlier_term_belongs_to_another_timeline(
 
 
 def harm_log(data_dir: DataDir, cut: bool) -> None:
-    """Tear its end, or flip a bit."""
+    """Tear the end of the WAL, or flip a bit."""
     (segment,) = Path(data_dir.wal_path).glob("*.wal")
     data = bytearray(segment.read_bytes())
     end = len(data.rstrip(b"\0"))

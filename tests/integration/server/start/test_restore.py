@@ -218,7 +218,7 @@ def test_corruption_found_during_a_restore_leaves_no_member_directory(
 ) -> None:
     path, _ = saved
     data = bytearray(path.read_bytes())
-    data[3 * 4096 + 8] ^= 2  # a leaf that is none
+    data[3 * 4096 + 8] ^= 2  # corrupt the type of a leaf page
     path.write_bytes(data)
     outcome = etcdctl(
         "snapshot", "restore", path, "--data-dir", tmp_path / "r", "--skip-hash-check"

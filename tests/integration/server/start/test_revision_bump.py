@@ -50,7 +50,7 @@ def test_a_bumped_restore_continues_above_all_revisions_that_clients_saw(
         saved_at = put(old, key)
     file = tmp_path / "saved.db"
     assert etcdctl(old, "snapshot", "save", file)[0] == 0
-    seen = put(old, b"lost")  # by a client that now goes on from here
+    seen = put(old, b"lost")  # a client will resume from this revision
     old.stop()
     bump = ("--bump-revision", 1000, "--mark-compacted")
     code, _, errors = run(

@@ -1,4 +1,4 @@
-"""Data directories of every format that was ever written open whole, and go on."""
+"""Data directories of every released format open with all their data, and accept writes."""
 
 from collections.abc import Callable
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A data directory of the real etcd becomes petcd's: whole, or not at all."""
+"""Converting an etcd data directory is atomic."""
 
 import fcntl
 import hashlib
@@ -212,7 +212,7 @@ def test_v2_keys_of_older_versions_are_imported_and_found_again(
 def test_a_wal_that_etcd_2_3_created_is_taken_over(
     start: Callable[..., Any], tmp_path: Path
 ) -> None:
-    """Its first records have no padding, and petcd writes behind them."""
+    """Its first records have no padding, and petcd writes after them."""
     unpack("etcd-2.3.8-to-3.5.1-v2", tmp_path / "m")
     for status in (201, 200):
         member = start("m", take_over=True)

@@ -254,7 +254,7 @@ def test_pages_that_were_lost_are_an_error(path: str) -> None:
 
 
 def test_environment_errors_are_not_reported_as_corruption(tmp_path: Path) -> None:
-    """Whoever is told of damage replaces the member."""
+    """An operator who reads of corruption would replace the member."""
     (tmp_path / "a file").write_bytes(b"")
     for path in (tmp_path / "a file" / "db", tmp_path / "nowhere" / "db"):
         with pytest.raises((DataDirUnusable, StorageFailed)):

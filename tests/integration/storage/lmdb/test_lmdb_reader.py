@@ -1,4 +1,4 @@
-"""A tool reads the database of a member that goes on with its life."""
+"""A tool reads the database of a running member."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from petcd.storage.lmdb.backend import LmdbBackend
 
-# LMDB lets a process open a database once, so the reader is another one, as it is in earnest.
+# LMDB lets a process open a database only once, so the reader is a separate process.
 READER = """
 import sys
 from petcd.storage.errors import StorageError
@@ -57,7 +57,7 @@ def path(tmp_path: Path) -> str:
 
 @pytest.fixture
 def read(path: str) -> Iterator[Callable[[], Reader]]:
-    """Starts a reader that has opened the database and reads when it is told."""
+    """Starts a reader that has opened the database and reads on command."""
     readers: list[Reader] = []
 
     def start() -> Reader:

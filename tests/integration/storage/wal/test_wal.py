@@ -1,4 +1,4 @@
-"""The log in ordinary life: create, save, cut, purge, open again."""
+"""Normal WAL operation: create, save, rotate, purge and reopen."""
 
 from __future__ import annotations
 

@@ -102,7 +102,7 @@ def test_petcd_reads_a_wal_that_etcd_wrote(tmp_path: Path) -> None:
     assert behind.entries == replay.entries[start[0] :]
     wal.save(replay.hard_state, [])
     wal.close()
-    with real_etcd(directory) as (ctl, _):  # and etcd goes on behind what we appended
+    with real_etcd(directory) as (ctl, _):  # etcd continues after petcd's records
         assert ctl("get", "key11") == "key11\nvalue11\n"
 
 

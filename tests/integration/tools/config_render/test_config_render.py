@@ -276,7 +276,7 @@ def test_rendering_exits_after_a_long_outage(
     site: Site, api: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(renderer_module, "RETRY_S", 0.001)
-    with socket.socket() as closed:  # bound, and nobody listens
+    with socket.socket() as closed:  # bound, but not listening
         closed.bind(("127.0.0.1", 0))
         site.endpoint = f"127.0.0.1:{closed.getsockname()[1]}"
         words = (f"--api={api}", "--command-timeout=100ms", "--dial-timeout=100ms")

@@ -1,4 +1,4 @@
-"""`petcd dns`, from the bytes of a question to those of the reply, and without a cluster."""
+"""`petcd dns`, from the bytes of a query to those of the reply, and without a cluster."""
 
 import asyncio
 import errno
@@ -127,7 +127,7 @@ def test_cached_records_are_served_for_a_limited_time_during_an_outage() -> None
 
 
 class OlderStore:
-    """A client and its cache: each time the keys are read, what answers then is older."""
+    """A fake client and cache whose every reload returns an older state."""
 
     def __init__(self) -> None:
         self.revision = 9

@@ -82,7 +82,7 @@ def resp(index: int) -> Message:
 def test_broken_connections_never_corrupt_or_duplicate_a_message(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Some is lost, and requests overtake streams; but nothing comes twice or changed."""
+    """Messages may be lost, and single requests may overtake streams."""
     monkeypatch.setattr(stream_reader, "DIAL_EVERY_S", 0.005)
 
     async def main() -> None:

@@ -237,7 +237,7 @@ def test_new_urls_of_a_peer_are_used(tmp_path: Path) -> None:
 def test_messages_for_a_stuck_peer_are_dropped_and_reported(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         await connect(a, b)
-        # Nothing leaves while the loop gets no turn: this is what a stuck peer looks like.
+        # Nothing is sent while the loop does not run, which simulates a stuck peer.
         a.network.flush_writes = None
         big = [app(index, b"x" * (1 << 20)) for index in range(1, 40)]
         a.network.send(big)
@@ -279,7 +279,7 @@ def test_a_snapshot_arrives_whole_under_its_name(tmp_path: Path) -> None:
 
 
 class MadeWhileRead:
-    """What opens like a path; it fails behind so many reads."""
+    """A path-like body that fails after a given number of reads."""
 
     def __init__(self, content: bytes, reads: int) -> None:
         self._file = io.BytesIO(content)
