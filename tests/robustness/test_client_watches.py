@@ -1,4 +1,5 @@
-"""Watches of the Python client while leaders are killed and cut off: every event once, in order.
+"""Watches of the Python client while leaders are killed and partitioned: every event once, in
+order.
 
 PETCD_WATCH_FAULTS=20 ./dev test tests/robustness/test_client_watches.py
 """

@@ -1,4 +1,4 @@
-"""Clusters of three processes, harmed in every way under load: what clients saw must be possible.
+"""Clusters of three processes, under load and every fault: the history must be linearizable.
 
     PETCD_FAULT_CYCLES=300 PETCD_FAULT_SEED=7 ./dev test tests/robustness/test_cluster.py
     ./dev faults --cycles 300 --seed 7                      # the same, on a new cluster each 20
@@ -137,7 +137,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 def test_a_full_disk_of_one_member_stops_no_other_member_and_loses_nothing(
     small_disk: Path,
 ) -> None:
-    """The member may end; when there is space again it comes back and has the same data."""
+    """The member may exit. Once space is free, it restarts and has the same data."""
 
     async def fill_up() -> Outcome:
         members = fresh_members(MEMBERS[:2], *FLAGS)

@@ -1,4 +1,4 @@
-"""A member whose database was changed behind its back is found by the hashes of the others."""
+"""Hash comparison finds a member whose database was modified externally."""
 
 import asyncio
 import contextlib

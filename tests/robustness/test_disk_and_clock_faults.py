@@ -1,4 +1,4 @@
-"""One member whose disk fails or hangs, or whose clock is wrong: what it promised holds."""
+"""A member keeps its guarantees when its disk fails or hangs, or its clock is wrong."""
 
 import asyncio
 import contextlib

@@ -39,7 +39,7 @@ def test_examples_outlive_the_loss_of_the_leader(tmp_path: Path, capsys) -> None
             leader = await cluster.leader()
             endpoints = ",".join(f"127.0.0.1:{member.port}" for member in cluster.members)
             running = [asyncio.to_thread(main_of(path), endpoints) for path in EXAMPLES]
-            ended = asyncio.gather(*running, return_exceptions=True)  # none goes on alone
+            ended = asyncio.gather(*running, return_exceptions=True)  # wait for all of them
             await asyncio.sleep(HALF_WAY_S)
             cluster.kill(leader)
             faults = dict(zip([path.stem for path in EXAMPLES], await ended, strict=True))

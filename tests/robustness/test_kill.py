@@ -55,10 +55,10 @@ class Kills:
         stop.set()
         await asyncio.gather(*writers)
         for connection in connections:
-            await within(connection.closed)  # all answers that were on their way are in
+            await within(connection.closed)  # all responses in flight have arrived
 
     async def start_killed(self) -> None:
-        """A start that does not get far."""
+        """Kill the server during its startup."""
         self.server.spawn()
         await asyncio.sleep(self.chance.uniform(*START_KILLED_S))
         self.server.kill()
@@ -71,7 +71,7 @@ class Kills:
             connection.close()
 
     async def defragment_killed(self) -> None:
-        """Begins to write the file anew, and does not get far, or just done."""
+        """Start a defragmentation, and kill the server during or just after it."""
         connection = await self.server.connect()
         done = asyncio.ensure_future(connection.call(DEFRAGMENT, b""))
         await asyncio.sleep(self.chance.uniform(*DEFRAGMENT_KILLED_S))

@@ -1,4 +1,4 @@
-"""A member that gets no more descriptors or memory sheds load, and goes on when there are some."""
+"""A member without free descriptors or memory sheds load, and recovers afterwards."""
 
 import asyncio
 import contextlib
@@ -53,7 +53,7 @@ async def is_served(server: Server) -> bool:
 
 
 def crowd(port: int) -> list[socket.socket]:
-    """Clients that connect and say nothing."""
+    """Clients that connect and send nothing."""
     made = []
     for _ in range(CROWD):
         one = socket.socket()

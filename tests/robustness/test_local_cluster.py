@@ -39,7 +39,7 @@ class Terminal:
         )
 
     def until(self, line: str, wanted: str) -> str:
-        """Sends a command until the answer matches."""
+        """Sends a command until the output matches."""
         return wait_until(
             lambda: re.search(wanted, self.send(line).stdout),
             lambda: f"{self.send(line)}\n{self.log.read_text()}",

@@ -1,4 +1,4 @@
-"""A member with little memory and values far above it: it takes them, starts again, gives them."""
+"""A member stores more data than fits in its memory, restarts, and returns the data."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""A short run of `./dev bench neighbours` that judges only errors."""
+"""A short run of `./dev bench neighbours` that checks only errors."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""The proxies between members do to the bytes what they say, per direction and pair."""
+"""The peer proxies inject each network fault per direction and pair of members."""
 
 import asyncio
 import random
@@ -16,7 +16,7 @@ HEAD = b"GET /raft HTTP/1.1\r\nHost: b\r\nX-Server-From: a1\r\n\r\n"
 
 
 class Pair:
-    """Member `a` (id a1) is connected to member `b`, which answers each chunk in capitals."""
+    """Member `a` (id a1) is connected to member `b`, which echoes each chunk in capitals."""
 
     def __init__(self, network: Network) -> None:
         self.network = network
@@ -117,7 +117,7 @@ def test_a_partition_closes_connections_as_soon_as_their_source_is_known() -> No
         pair.network.link("b", "a").cut = True
         pair.network.changed()
         assert await pair.is_cut_off()
-        await pair.dial(b"GET /version HTTP/1.1\r\n\r\n")  # from nobody in particular
+        await pair.dial(b"GET /version HTTP/1.1\r\n\r\n")  # names no sender
         pair.writer.write(HEAD)
         assert await pair.is_cut_off()
 

@@ -1,4 +1,4 @@
-"""Recipes whose programs are killed and paused: what they promise all the same.
+"""Recipes keep their guarantees while their processes are killed and paused.
 
 PETCD_JOBS=10000 PETCD_PAUSES=20 PETCD_SERVICES=1000 ./dev test tests/robustness/test_recipes.py -s
 """

@@ -1,4 +1,4 @@
-"""Bits that rotted on a stopped member's disk: it says so, and is repaired or replaced."""
+"""A member reports bit rot on its disk at startup, and is repaired or replaced."""
 
 import asyncio
 import json
@@ -127,7 +127,7 @@ def test_corruption_is_reported_in_one_line_and_no_file_is_modified(
 
 
 async def hashes(cluster: Cluster) -> set[tuple[int, int]]:
-    """Of the members, once they are at the same revision."""
+    """The members' hashes, once they are at the same revision."""
     while True:
         request = HashKVRequest().encode()
         answers = [await call(one, HASH_KV, request, 10) for one in cluster.members]
@@ -142,7 +142,7 @@ async def alarms(server: Server) -> list[AlarmMember]:
 
 
 def repaired(server: Server) -> list[str]:
-    """Where the databases are that were damaged."""
+    """The paths of the corrupt databases that repairs have set aside."""
     lines = (server.folder / "log").read_text().splitlines()
     return [json.loads(line)["damaged-database"] for line in lines if "damaged-database" in line]
 
@@ -180,7 +180,7 @@ def test_members_repair_a_corrupt_database_but_not_a_corrupt_wal() -> None:
 
 
 async def end_of_a_member_with_other_data(victim: Server, leader: Server) -> None:
-    """It has lost a revision, and the hashes of a compaction tell."""
+    """The member has lost a revision, which the hashes of a compaction reveal."""
     victim.stop()
     lose_a_revision(victim)
     newest = await put_some(leader, b"more")  # its log ends before the state that it will get

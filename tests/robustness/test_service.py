@@ -1,4 +1,4 @@
-"""A member as systemd runs it: settings from the environment file, news through the socket."""
+"""A member as systemd runs it: settings from the environment file, status through the socket."""
 
 import json
 import os

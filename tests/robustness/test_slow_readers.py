@@ -1,4 +1,4 @@
-"""Clients that ask for much and do not read: the member's memory stays bounded, others go on."""
+"""Clients that do not read their responses use bounded memory, and block no other client."""
 
 import asyncio
 import contextlib

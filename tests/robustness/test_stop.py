@@ -1,6 +1,6 @@
-"""A clean stop in the middle of long work ends cleanly, and the next start goes on.
+"""A clean stop in the middle of long work ends cleanly, and the next start succeeds.
 
-many revisions -> one kind of work begins -> SIGTERM at once -> exit code 0 -> start, and so on
+many revisions -> one kind of work begins -> SIGTERM immediately -> exit code 0 -> start, and so on
 """
 
 import asyncio
@@ -32,11 +32,11 @@ MAINTENANCE = "/etcdserverpb.Maintenance"
 KEYS = 20_000
 WAIT_S = 20.0
 LEASES = 1_000
-LEASE_S = 2.2  # the shortest, and until somebody looks
+LEASE_S = 2.2  # the minimum TTL plus the delay of the expiry check
 
 
 def begin(connection: Connection, path: str, body: bytes = b"") -> None:
-    """Send a request whose answer nobody waits for."""
+    """Send a request without waiting for its response."""
     stream = connection.open_stream(path, lambda message: None, lambda status, reply: None)
     stream.send(body, last=True)
 
