@@ -1,13 +1,13 @@
-"""Who may do what while users and roles are on: every RPC, and every HTTP path of the client port.
+"""The permitted callers with auth enabled, for every RPC and every HTTP path of the client port.
 
     reader       reads the key `a`
     writer       writes the keys that begin with `w/`
     certificate  reads and writes those; has no password but a certificate with this name
     root         has the role root
 
-Each row names those who get through. Everybody else is refused: users for want of rights, clients
-without a token, with a forged or an expired one for that. Lease 5 holds `a`, lease 6 holds `w/2`.
-In API 2 the same users have the same rights to `/a` and `/w/*`.
+Each row names the permitted callers. Other users are denied for lack of permission, and other
+clients for a missing, forged or expired token. Lease 5 holds `a`, lease 6 holds `w/2`.
+In the v2 API, the same users have the same permissions for `/a` and `/w/*`.
 """
 
 from typing import NamedTuple
@@ -59,7 +59,7 @@ ONLY_ROOT = (ROOT,)
 
 
 class Row(NamedTuple):
-    """A request; `answer` is the error that those get who may ask, if there is one."""
+    """A request. `answer` is the error that permitted callers get, if any."""
 
     method: str
     request: Message
@@ -125,7 +125,7 @@ def operation(request: Message) -> RequestOp:
 
 
 def in_transactions(row: Row) -> list[Row]:
-    """The same through transactions: in either branch, and in one that is nested."""
+    """The row's request inside transactions: in either branch, and nested."""
     done = operation(row.request)
     never = Compare(key=b"a", target=1, create_revision=-1)
     nested = operation(TxnRequest(failure=[done]))
@@ -261,9 +261,11 @@ JSON_PATHS |= {
 
 
 class HttpRow(NamedTuple):
-    """A request over HTTP, with basic authentication, a token or a certificate; whoever is not
-    named gets the status 401, users without a right 403 from API 3. `answer` is the error that the
-    others get, if there is one."""
+    """An HTTP request with basic authentication, a token or a certificate.
+
+    Unlisted callers get status 401, except that the v3 API returns 403 to users without permission.
+    `answer` is the error that permitted callers get, if any.
+    """
 
     method: str
     target: str

@@ -1,9 +1,9 @@
 """The commands of a well-known introduction to etcd, in its order, with the outputs it shows.
 
-It was written for etcd 3.3 and API 2. In outputs `<id>`, `<n>`, `<url>` and `<time>` stand for what
-differs from run to run. Where its text is garbled or blank the real etcd 3.5.1 has been asked. Its
-examples come from several clusters, so a step says what must have happened `before`; and what is
-done in another terminal `during` a command that waits.
+It was written for etcd 3.3 and the v2 API. In outputs `<id>`, `<n>`, `<url>` and `<time>` stand for
+what differs from run to run. Where its text is garbled or blank the real etcd 3.5.1 has been asked.
+Its examples come from several clusters, so a step says what must have happened `before`; and what
+is done in another terminal `during` a command that waits.
 """
 
 import re
@@ -14,9 +14,9 @@ class Step(NamedTuple):
     """A command line of etcdctl, and what it prints.
 
     `err` None: not compared. `unordered`: the lines may come in any order, and with `fewer` some
-    may be missing. `lines` of a command that goes on: it is interrupted when it has printed so
-    many. `only_petcd`: why the real 3.5.1 cannot do it. `names` saves what a pattern's first group
-    matches in the output, for later lines.
+    may be missing. `lines` of a command that keeps running: it is interrupted when it has printed
+    that many. `only_petcd`: why the real 3.5.1 cannot do it. `names` saves what a pattern's first
+    group matches in the output, for later lines.
     """
 
     line: str

@@ -1,7 +1,7 @@
 """A real Chromium without a window, driven over WebDriver.
 
-The browser speaks to nobody but the servers of the tests: all that it does by itself is off.
-Source: W3C WebDriver.
+The browser connects only to the tests' servers, because its background traffic is disabled. Source:
+W3C WebDriver.
 """
 
 import base64
@@ -29,11 +29,11 @@ PATIENCE_S = 15.0
 
 
 class BrowserError(Exception):
-    """What the driver complains about."""
+    """An error from the driver."""
 
 
 class StaleElement(BrowserError):
-    """It is on the page no more."""
+    """The element is no longer on the page."""
 
 
 class Browser:
@@ -110,7 +110,7 @@ class Browser:
         )
 
     def text(self, selector: str = "body") -> str:
-        """What people read there."""
+        """The visible text of an element."""
         return str(
             self.run("return document.querySelector(arguments[0])?.innerText ?? ''", selector)
         )
@@ -125,7 +125,7 @@ class Browser:
         )
 
     def click(self, text: str, selector: str = "button, a, .row, summary") -> None:
-        """Click on what shows this text, or is named so; what stands last on the page is on top."""
+        """Click the element with this text or name. The last match on the page is on top."""
         until = time.monotonic() + PATIENCE_S
         while True:
             try:
@@ -161,8 +161,7 @@ class Browser:
         self._ask("POST", "/actions", {"actions": [{"type": "key", "id": "k", "actions": actions}]})
 
     def complaints(self) -> list[str]:
-        """What went wrong on the page since this was last asked: errors, breaches of the policy.
-        Not that a server was not there."""
+        """The page's errors and CSP violations since the last call, except connection errors."""
         logged = self._ask("POST", "/se/log", {"type": "browser"})
         return [entry["message"] for entry in logged if entry["source"] != "network"]
 

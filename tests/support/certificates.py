@@ -1,4 +1,4 @@
-"""Certificates for tests: an authority, and what it signs, as PEM files."""
+"""Certificates for tests: a CA, and what it signs, as PEM files."""
 
 import datetime
 import ipaddress

@@ -71,7 +71,7 @@ class Manager:
         return self.run.do(step(line))
 
     def until(self, line: str, wanted: str) -> None:
-        """Repeats a command until its output, or its complaint, has `wanted` in it."""
+        """Repeats a command until its stdout or stderr contains `wanted`."""
 
         def output() -> str:
             seen = self.quietly(line)

@@ -54,7 +54,7 @@ class Calls:
 
 
 def v2(server, path, **form):
-    """(status, JSON) of a GET, or a PUT with a form, at API 2."""
+    """(status, JSON) of a GET, or a PUT with a form, on the v2 API."""
     data = urllib.parse.urlencode(form).encode() if form else None
     request = urllib.request.Request(f"{server.endpoint}/v2/keys{path}", data)
     request.method = "PUT" if form else "GET"

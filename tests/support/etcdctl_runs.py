@@ -268,7 +268,7 @@ class _LineReader:
             thread.start()
 
     def wait_for(self, count: int) -> None:
-        """Until stdout has so many lines, or it has ended, or nothing more is to be hoped for."""
+        """Wait until stdout has this many lines or is closed, or the wait times out."""
         ending = time.monotonic() + WATCH_TIMEOUT_S
         while len(self.out) < count and time.monotonic() < ending and self.threads[0].is_alive():
             time.sleep(0.01)

@@ -201,7 +201,7 @@ member --nope
 -debug -no-sync ls /debug2
 """
 
-# Without a server that answers: where they are is part of the line.
+# Commands for unreachable endpoints, which each line names.
 ELSEWHERE = r"""
 --endpoints http://127.0.0.1:1 ls
 --endpoint http://127.0.0.1:1 --no-sync ls

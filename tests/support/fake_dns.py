@@ -28,7 +28,7 @@ def answer(question: bytes, zone: Zone) -> bytes:
 
 @contextmanager
 def name_server(zone: Zone) -> Iterator[tuple[str, int]]:
-    """Answers until the block ends; yields its address."""
+    """Serves until the block ends; yields its address."""
     with socket(AF_INET, SOCK_DGRAM) as sock:
         sock.bind(("127.0.0.1", 0))
 

@@ -1,4 +1,4 @@
-"""A server of HTTP/1.1 whose answers are given as raw bytes, also such that break the rules."""
+"""An HTTP/1.1 server with scripted raw responses, which may violate the protocol."""
 
 import contextlib
 import socket
@@ -19,13 +19,13 @@ Answers = Callable[[Asked], bytes | None]
 
 
 def answer(body: str, status: str = "200 OK", *headers: str) -> bytes:
-    """An answer with a length."""
+    """A response with a Content-Length."""
     head = "".join(f"{line}\r\n" for line in (f"HTTP/1.1 {status}", *headers))
     return f"{head}Content-Length: {len(body.encode())}\r\n\r\n{body}".encode()
 
 
 class FakeHttp:
-    """`answers(request)` is what goes back; None closes the connection, b"" says nothing more."""
+    """`answers(request)` returns the response. None closes the connection, and b"" stays silent."""
 
     def __init__(self, answers: Answers) -> None:
         self.answers = answers

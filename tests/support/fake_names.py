@@ -1,4 +1,4 @@
-"""A resolver whose answers the test gives."""
+"""A resolver whose results the test provides."""
 
 import asyncio
 import socket

@@ -13,7 +13,7 @@ Handler = Callable[..., None]
 
 
 class FakeServer:
-    """Listens and answers with the handlers it was given; `stop` breaks every connection."""
+    """Listens and responds with the handlers it was given; `stop` breaks every connection."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop

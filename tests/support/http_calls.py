@@ -1,4 +1,4 @@
-"""HTTP requests as curl would send them, and their answers."""
+"""HTTP requests as curl would send them, and their responses."""
 
 import json
 from http.client import HTTPConnection, HTTPResponse
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Reply(NamedTuple):
-    """An answer; header names are in lower case."""
+    """A response; header names are in lower case."""
 
     status: int
     headers: dict[str, str]
@@ -32,7 +32,7 @@ class HttpCalls:
 
 
 class Message(NamedTuple):
-    """A message of an event stream. `data` is None where only the id is told."""
+    """A message of an event stream. `data` is None if the message has only an ID."""
 
     id: int
     event: str

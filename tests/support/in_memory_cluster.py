@@ -67,7 +67,7 @@ class Clockwork:
 
 
 class View:
-    """The clockwork as one run of a member sees it: after its end nothing is called."""
+    """One member process's view of the loop. No callback runs after the process ends."""
 
     def __init__(self, clockwork):
         self._clockwork = clockwork
@@ -103,7 +103,7 @@ class View:
 
 
 class Worker:
-    """Does the work at once and says so after a while."""
+    """Runs a job immediately, and reports its completion after a delay."""
 
     def __init__(self, view, delay_s):
         self._view = view
@@ -140,7 +140,7 @@ class WalWorker:
 
 
 class Net:
-    """Delivers messages to whoever runs under the id, unless the way is cut."""
+    """Delivers messages to the member that runs under an ID, unless it is partitioned."""
 
     def __init__(self, clockwork):
         self._clockwork = clockwork
@@ -185,7 +185,7 @@ class Net:
         self._clockwork.call_later(delay_s, handle, target, body, respond)
 
     def post_snapshot(self, sender, message, body):
-        """A second for the body; both sides hear how it went."""
+        """Transfer the body in one second, and report the outcome to both sides."""
         self._clockwork.call_later(1.0, self._deliver_snapshot, sender, message, body)
 
     def _deliver_snapshot(self, sender, message, body):
@@ -411,7 +411,7 @@ class Cluster:
         return outcome
 
     def read(self, name, key):
-        """A linearizable read at a member; the list returned gets the encoded pair or a refusal."""
+        """A linearizable read at a member; the list returned gets the encoded pair or an error."""
         outcome = []
         member = self.nodes[name].member
 

@@ -4,7 +4,7 @@ from tests.support.in_memory_cluster import Cluster
 
 
 def put_many(cluster: Cluster, count: int, value: bytes = b"v") -> None:
-    """Put so often, one after the other, at the leader."""
+    """Send the given number of puts to the leader, in sequence."""
     for number in range(count):
         done = cluster.put(cluster.leader(), b"key%d" % (number % 17), value)
         cluster.run_until(lambda done=done: done)
@@ -12,7 +12,7 @@ def put_many(cluster: Cluster, count: int, value: bytes = b"v") -> None:
 
 
 def lose_one(cluster: Cluster, count: int = 60) -> str:
-    """Cut a follower off until the entries that it misses are gone."""
+    """Partition a follower until the entries that it lacks are truncated."""
     name: str = cluster.followers()[0]
     cluster.net.cut(name)
     put_many(cluster, count)

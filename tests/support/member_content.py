@@ -40,7 +40,7 @@ from petcd.wire.lease import (
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
 
 Call = Callable[[bytes, Message, type[Message]], Any]
-# Longer than anybody keeps a stored directory.
+# Longer than the lifetime of any stored directory.
 TTL_S = 8_000_000_000
 
 

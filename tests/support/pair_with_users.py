@@ -1,7 +1,7 @@
-"""petcd and the real etcd 3.5.1 with users, of whom each sends requests of its own.
+"""petcd and etcd 3.5.1 with authentication, where each user sends its own requests.
 
-Where etcd 3.5.1 does not ask for all rights that a request needs, each of them is asked for by
-itself, and petcd must refuse the whole if one is refused.
+Where etcd 3.5.1 does not check all permissions that a request needs, each permission is probed
+separately. petcd must deny the request if etcd denies any probe.
 """
 
 import contextlib
@@ -48,13 +48,13 @@ INVALID_CHANGE = 3, "etcdserver: invalid auth management"
 BARE_DENIED = 2, "auth: permission denied"
 STREAMS = (WATCH, KEEP_ALIVE)
 CHANGES_OF_USERS = [f"{AUTH}{name}" for name in ("UserAdd", "UserDelete", "UserChangePassword")]
-# petcd lets an address wait that fails more often.
+# petcd delays logins from an address with more failures than this.
 FAILED_LOGINS_MAX = 10
 WATCHES_MAX = 3
 
 
 class OpenWatches:
-    """Some watches at petcd, which go on as long as their users may read what they watch."""
+    """Watches on petcd, which must stay open while their users may read the watched range."""
 
     def __init__(self, peer: Peer) -> None:
         self._channel = Channel(endpoints=[parse_endpoint(f"127.0.0.1:{peer.server.port}")])
@@ -76,7 +76,7 @@ class OpenWatches:
         return answer
 
     def check(self, may_read: Callable[[Step], bool]) -> None:
-        """Rights have changed. Those that must end have a second for it."""
+        """Check the watches after a permission change. Denied watches have a second to close."""
         for step, stream in list(self._open):
             if not may_read(step):
                 assert _last_word(stream, 1.0).cancel_reason == DENIED[1], step
@@ -158,12 +158,12 @@ class PairWithUsers(Pair):
         return comparable(step, *petcd), comparable(step, *etcd)
 
     def begin(self, peer: Peer, step: Step) -> Callable[[], Answer]:
-        """Sends a call to one of them; what is returned waits for the answer."""
+        """Send a call to one server. The returned function waits for the response."""
         token = self._tokens_of(step.who)[peer is self.etcd]
         return peer.begin(step.path, step.request, step.response, token)
 
     def ask(self, peer: Peer, step: Step) -> tuple:
-        """What one of them answers, made comparable."""
+        """One server's response, normalized for comparison."""
         token = self._tokens_of(step.who)[peer is self.etcd]
         if step.path == WATCH and peer is self.petcd:
             return _of_watch(self.watches.begin(step, token))
@@ -180,7 +180,7 @@ class PairWithUsers(Pair):
     # -- users ------------------------------------------------------------------------------------
 
     def _tokens_of(self, who: str) -> tuple[str, str]:
-        """Empty for nobody, and for users that are not there."""
+        """Empty for anonymous and unknown users."""
         if not self.enabled or who == NOBODY:
             return "", ""
         if who not in self._tokens:
@@ -198,7 +198,7 @@ class PairWithUsers(Pair):
         return self._tokens[who]
 
     def _learn_tokens(self, step: Step) -> None:
-        """Those of a user that was changed must be worth nothing on either side."""
+        """The tokens of a changed user must be invalid on both servers."""
         if self.last is None or step.path not in CHANGES_OF_USERS:
             return
         user = step.request.name
@@ -210,7 +210,7 @@ class PairWithUsers(Pair):
             self._tokens[user] = "", ""
 
     def _compare_old_tokens(self) -> None:
-        """Signed ones end with the next change of users or roles, but for whom asks for no keys."""
+        """The next auth change invalidates a JWT, except for requests that touch no keys."""
         for who in [who for who, tokens in self._tokens.items() if any(tokens)]:
             keys = Step("/etcdserverpb.KV/Range", RangeRequest(key=b"a"), RangeResponse, who)
             petcd, etcd = self._ask_both(keys)
@@ -223,7 +223,7 @@ class PairWithUsers(Pair):
                 self.renewed += 1
                 del self._tokens[who]
 
-    # -- rights -----------------------------------------------------------------------------------
+    # -- permissions ------------------------------------------------------------------------------
 
     def _keys_of_lease(self, lease: int) -> list[bytes]:
         request = LeaseTimeToLiveRequest(ID=lease, keys=True)
@@ -239,7 +239,7 @@ class PairWithUsers(Pair):
         return self._allows(step.who, needs)
 
     def _allows(self, who: str, needs: Needs) -> bool:
-        """Whether etcd gives the user each of these rights."""
+        """Whether etcd gives the user each of these permissions."""
         token = self._tokens_of(who)[1]
         if needs.root:
             path = f"{AUTH}UserList"
@@ -252,7 +252,7 @@ class PairWithUsers(Pair):
 
 
 def _of_watch(answer: WatchResponse) -> tuple[int, str]:
-    """As an answer with that refusal."""
+    """Convert a rejected watch to an error response."""
     reasons = {text: (code, text) for code, text in (DENIED, NO_USER)}
     return reasons.get(status_message(answer.cancel_reason), (0, answer.cancel_reason))
 

@@ -21,7 +21,7 @@ CLUSTER_ID = 0xCDF818194E3A8C32
 
 
 class Lines:
-    """A log that is kept."""
+    """A logger that records its messages."""
 
     def __init__(self) -> None:
         self.lines: list[tuple[str, dict[str, object]]] = []
@@ -36,7 +36,7 @@ class Lines:
 
 
 class News:
-    """What a network told its member; `until` waits for it."""
+    """The events that a network reported to its member. `until` waits for them."""
 
     def __init__(self) -> None:
         self.messages: list[Message] = []
@@ -71,7 +71,7 @@ class News:
         return member_id in self.removed
 
     async def until(self, true: Callable[[], bool]) -> None:
-        """Returns when the condition holds, looked at after each piece of news."""
+        """Wait for the condition, which is checked after each event."""
         async with asyncio.timeout(20):
             while not true():
                 self._changed.clear()

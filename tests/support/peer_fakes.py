@@ -1,4 +1,4 @@
-"""A clock, an HTTP client and an answer without sockets, for the parts of the peer room."""
+"""A fake clock, HTTP client and responder, for unit tests of the peer transport."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class FakeTimer:
 
 
 class FakeClock:
-    """Time that passes when told; `at_once` are the calls that are due in the next turn."""
+    """A manually advanced clock. `at_once` has the calls due in the next loop iteration."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -49,7 +49,7 @@ class FakeClock:
         return timer
 
     def pass_by(self, seconds: float) -> None:
-        """Let time pass, with every call in its turn."""
+        """Advance the time, and run the due calls in order."""
         end = self.now + seconds
         while due := [t for t in self.timers if not t.cancelled and t.due <= end + 1e-9]:
             timer = min(due, key=lambda t: t.due)
@@ -73,7 +73,7 @@ class FakeStream:
         self.closed = True
 
     def answers(self, status: int, body: bytes = b"", *headers: Header) -> None:
-        """Head and body; an answer other than 200 ends."""
+        """Deliver the headers and the body. A status other than 200 ends the stream."""
         self.sink.head(ResponseHeaders(status, list(headers), True))
         if body:
             self.sink.body(body)
@@ -119,7 +119,7 @@ def response(status: int, body: bytes = b"", *headers: Header, took_s: float = 0
 
 
 class FakeResponder:
-    """Where a server's answer goes."""
+    """Records a server's response."""
 
     def __init__(self) -> None:
         self.status = 0

@@ -1,4 +1,4 @@
-"""petcd or the real etcd as a test sees it: a process, and calls that keep code, text and answer.
+"""petcd or the real etcd as a test sees it: a process, and calls that keep status and response.
 
 The client is grpcio, which knows nothing of ours; messages are petcd.wire's.
 """
@@ -47,7 +47,7 @@ class Peer:
     def begin(
         self, path: str, request: Message, response: type[M], token: str = ""
     ) -> Callable[[], Answer[M]]:
-        """Sends a call; what is returned waits for the answer."""
+        """Sends a call; what is returned waits for the response."""
         metadata = [("token", token)] if token else None
         call = self.channel.unary_unary(path)
         future = call.future(request.encode(), CALL_TIMEOUT_S, metadata)

@@ -1,8 +1,8 @@
-"""Random histories of a perfect store: many clients at once, every answer right.
+"""Random histories of a correct store with many concurrent clients.
 
-Each operation takes effect at one moment between call and return; some answers are lost, before or
-after that moment; leases end by themselves; serializable reads see a past state. What it records is
-linearizable by construction, and a test that changes an answer knows what it broke.
+Each operation takes effect at one moment between its call and its return. Some responses are lost,
+before or after that moment. Leases expire, and serializable reads see a past state. The history is
+linearizable by construction, so a test that changes a response knows what it broke.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class PerfectStore:
         del self.busy[client]
 
     def forget(self, client: int) -> None:
-        """The connection breaks; the client goes on with another one."""
+        """Break the client's connection. The client continues on a new one."""
         del self.busy[client]
         self.sessions[client] += 1
         self.stale_revision.pop(client, None)

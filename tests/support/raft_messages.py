@@ -68,7 +68,7 @@ def random_message(rng: random.Random) -> Message:
 
 
 def random_appends(rng: random.Random, count: int) -> list[Message]:
-    """MsgApps of one leader: mostly one behind the other, at times elsewhere or in a new term."""
+    """MsgApps of one leader: mostly consecutive, at times elsewhere or in a new term."""
     term, index = 1, 5
     messages = []
     for _ in range(count):

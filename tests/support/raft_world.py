@@ -1,12 +1,12 @@
 """Raft nodes under a bad network, crashes, snapshots and changes of configuration.
 
-A world of a few nodes is moved by one random step after the other: a message is delivered, lost,
+A group of a few nodes is moved by one random step after the other: a message is delivered, lost,
 doubled or overtaken; a clock ticks; a disk finishes a write; a node crashes and forgets what was
 not durable; links break and heal; clients propose, read, change the membership; logs are compacted.
 After every step `sim.check.invariants` must hold, and besides:
 
 * no two nodes apply different entries at one index;
-* a read that is answered sees everything that was committed when it was asked.
+* a completed read sees everything that was committed when it was asked.
 """
 
 from __future__ import annotations
@@ -125,7 +125,7 @@ class Node:
             self.applied_index = entry.index
 
     def handle_ready(self) -> None:
-        """Carry out one Ready; the world may interrupt it by a crash."""
+        """Carry out one Ready; the simulation may interrupt it by a crash."""
         raw, world = self.raw, self.world
         if not raw.has_ready():
             return
@@ -166,7 +166,7 @@ class Node:
 
 
 class World:
-    """All nodes, the network, and what must never happen."""
+    """All nodes, the network, and the invariants."""
 
     def __init__(self, seed: int, **fixed: Any) -> None:
         self.chance = chance = random.Random(seed)
@@ -213,7 +213,7 @@ class World:
             self.tell_lost(self.network.pop(self.chance.randrange(len(self.network))))
 
     def tell_lost(self, m: Message) -> None:
-        """A sender always hears what became of a snapshot, and sometimes of other messages."""
+        """Report a lost message to its sender: always for a snapshot, otherwise sometimes."""
         if m.type == MessageType.SNAP:
             self.nodes[m.from_].raw.report_snapshot(m.to, SnapshotStatus.FAILURE)
         elif self.chance.random() < 0.5:
@@ -328,7 +328,7 @@ class World:
         if index < known:
             raise Violation(f"read {context!r} sees {index}, but {known} was committed before")
 
-    # ---- a whole life ----
+    # ---- a whole run ----
 
     def run(self, steps: int) -> None:
         for _ in range(steps):

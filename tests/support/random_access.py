@@ -1,8 +1,8 @@
-"""Random requests of several users, whose rights change meanwhile.
+"""Random requests of several users whose permissions change meanwhile.
 
-What a request needs is also told in the plainest words (`Needs`), for servers that do not look into
-all of it by themselves: etcd 3.5.1 does not ask whether a user may do what is nested in a
-transaction, hang on to what a lease holds, or watch all that follows a key.
+`Needs` lists the permissions that a request requires, for servers that do not check all of them.
+etcd 3.5.1 does not check operations nested in a transaction, the other keys of a lease that a put
+attaches to, or open-ended watches.
 """
 
 import random
@@ -57,7 +57,7 @@ KeysOfLease = Callable[[int], Iterable[bytes]]
 
 
 def unasked(step: Step, keys_of_lease: KeysOfLease, leases: Iterable[int]) -> Needs | None:
-    """The needs of a request that etcd 3.5.1 serves without asking for all of them; else None."""
+    """The needs of a request that etcd 3.5.1 serves without checking them all, else None."""
     request, needs = step.request, Needs()
     match request:
         case TxnRequest() if _has_more_than_it_shows(request):
@@ -105,7 +105,7 @@ def _add_txn(needs: Needs, request: TxnRequest, keys_of_lease: KeysOfLease) -> N
 
 
 def question(needs: Needs) -> TxnRequest:
-    """A transaction that does nothing, but is refused by every etcd if one of the ranges is."""
+    """A no-op transaction that every etcd denies if it denies any of the ranges."""
     asked = [
         RequestOp(request_range=RangeRequest(key=key, range_end=end)) for key, end in needs.read
     ]

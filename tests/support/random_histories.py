@@ -1,16 +1,16 @@
-"""Random histories of requests, and what of two servers' answers must be equal.
+"""Random histories of requests, and what of two servers' responses must be equal.
 
 A history is drawn from a `random.Random`: by a seed, or by hypothesis, which then shrinks what
 fails. A few keys are used over and over, so that keys meet, ranges overlap and leases are shared; a
 part of the requests is wrong on purpose, since errors must be equal to the letter. What is drawn
 does not depend on the store: a revision is drawn as a place between the oldest and the newest.
 
-Left out, because etcd itself does not answer them the same way twice: lease ids that the server
-chooses, the order of equal elements in a sorted answer, the order of a lease's keys. Left out too:
-compaction at a revision that deleted something, whose tombstone etcd keeps since 3.5.16 and dropped
-before; HashKV at a revision that was compacted at, which 3.5.33 remembers and 3.5.1 refuses; sort
-values out of range, and a put that keeps the value or lease of a key which the same transaction
-deletes, of both of which 3.5.1 dies.
+Left out, because etcd itself is not deterministic for them: lease ids that the server chooses, the
+order of equal elements in a sorted response, the order of a lease's keys. Left out too: compaction
+at a revision that deleted something, whose tombstone etcd keeps since 3.5.16 and dropped before;
+HashKV at a revision that was compacted at, which 3.5.33 remembers and 3.5.1 rejects; sort values
+out of range, and a put that keeps the value or lease of a key which the same transaction deletes,
+both of which crash 3.5.1.
 """
 
 import random
@@ -68,7 +68,7 @@ class Step(NamedTuple):
 
 
 class History:
-    """Draws requests one by one, and learns from the answers where the store stands."""
+    """Draws requests one by one, and learns from the responses where the store stands."""
 
     def __init__(self, chance: random.Random) -> None:
         self.chance = chance
@@ -87,7 +87,7 @@ class History:
         self.revisions_that_delete = before.revisions_that_delete
 
     def fresh_start(self) -> list[Step]:
-        """Leaves no key and no lease, so that only the revision tells of histories before."""
+        """Delete all keys and leases, so that only the revision remains of earlier histories."""
         everything = DeleteRangeRequest(key=b"\x00", range_end=b"\x00")
         steps = [Step("/etcdserverpb.KV/DeleteRange", everything, DeleteRangeResponse)]
         for lease in LEASES:
@@ -243,7 +243,7 @@ class History:
         return compare
 
     def operations(self, depth: int) -> list[RequestOp]:
-        """Mostly of distinct keys, or nearly every transaction would be refused as duplicate."""
+        """Mostly of distinct keys, or nearly every transaction would be rejected as duplicate."""
         count = self.chance.choice((0, 1, 1, 2, 3, 4))
         operations = [self.operation(depth) for _ in range(count)]
         if self.odds(0.9):
@@ -279,7 +279,7 @@ class History:
     # --- learning ---
 
     def learn(self, step: Step, message: Message | None) -> None:
-        """Takes the answer of either server (they are equal) when the call succeeded."""
+        """Takes the response of either server (they are equal) when the call succeeded."""
         header = getattr(message, "header", None)
         if header is None or header.revision == 0:
             return
@@ -296,7 +296,7 @@ class History:
 
 
 def comparable(step: Step, code: int, text: str, message: Message | None) -> Any:
-    """The answer without what may differ between two servers or two runs."""
+    """The response without what may differ between two servers or two runs."""
     if message is None:
         is_write = isinstance(step.request, PutRequest | TxnRequest)
         if is_write and etcd_versions.is_newer() and text in etcd_versions.UNORDERED_ERRORS:
@@ -347,7 +347,7 @@ SORT_FIELDS = ("key", "version", "create_revision", "mod_revision", "value")
 def _unordered_ties(kvs: list[dict[str, Any]], request: Message | None) -> Any:
     """etcd's sort is not stable: of elements that are equal in the sort field, order is free.
 
-    When a limit cuts the answer, even which of them are in it is free.
+    When a limit cuts the response, even which of them are in it is free.
     """
     if not isinstance(request, RangeRequest) or not request.sort_target:
         return kvs

@@ -1,13 +1,13 @@
 """Random requests for the JSON gateway: what clients send, and what they should not.
 
 Three in four fields hold what belongs there, under either of their names, numbers also as strings.
-The others are of the wrong type, not base64, too large or null; some requests have fields that
-nobody knows, both names of one, or damaged text.
+The others are of the wrong type, not base64, too large or null; some requests have unknown fields,
+both names of one, or corrupt text.
 
-Left out is what two servers never answer alike (status, hashes), what waits (locks, campaigns),
-what would end the comparison (members, users turned on), what makes etcd grant leases of its own
-(elections), and enum numbers without a name, of which
-etcd 3.5.1 dies. Leases are granted for long, so that none ends meanwhile.
+Left out is what always differs between two servers (status, hashes), what waits (locks, campaigns),
+what would end the comparison (members, enabling auth), what makes etcd grant leases of its own
+(elections), and enum numbers without a name, which crash etcd 3.5.1. Leases have long TTLs, so that
+none expires meanwhile.
 """
 
 import json
@@ -47,7 +47,7 @@ PATHS = {
 }
 REQUESTS = {path.removeprefix(PREFIX): rpc.request for path, rpc in json_routes(PREFIX).items()}
 DEPTH = 4
-# What stands where it does not belong. No integer among these fits an enum.
+# Values of the wrong type. No integer among these fits an enum.
 ANYTHING = (None, True, False, 1.5, 1e300, "", "x", "Zm9", "YQ==\n", "_-8=", "é", " 1 ", "1e2")
 ANY_SHAPE = ([], {}, [97], [300], ["a"], {"key": "YQ=="}, 1 << 64, -(1 << 64), str(1 << 66))
 

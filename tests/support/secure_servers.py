@@ -10,7 +10,7 @@ from testkit.servers import Server
 
 
 class SecureServer:
-    """`server` is to be started and closed by whoever made this; `secure` is host and port."""
+    """The caller starts and closes `server`. `secure` is the host and port with TLS."""
 
     def __init__(self, kind: str, folder: Path) -> None:
         self.authority = Authority(folder)

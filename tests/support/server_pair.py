@@ -1,4 +1,4 @@
-"""petcd and the real etcd that are sent the same requests, answer compared with answer."""
+"""Sends the same requests to petcd and etcd, and compares their responses."""
 
 import contextlib
 from collections import deque
@@ -31,7 +31,7 @@ class Pair:
 
 
 def follow(pair: Pair, history: History, operations: int, how_to_repeat: str) -> None:
-    """Sends a history to both and compares answer by answer."""
+    """Sends a history to both servers, and compares each pair of responses."""
     recent: deque[str] = deque(maxlen=HISTORY_SHOWN)
     for number in range(operations):
         step = history.step()

@@ -42,7 +42,7 @@ class Clients:
                     return
 
     def _put(self, name: str, channel: Channel) -> bool:
-        """Whether to go on."""
+        """Send a put, and return whether to continue."""
         try:
             channel.unary(PUT, PutRequest(key=name.encode(), value=b"1").encode(), TIMEOUT_S)
         except ClientError as error:

@@ -18,7 +18,7 @@ def unpack(name: str, directory: Path) -> dict[str, Any]:
 
 
 def v2_keys(member: Any) -> dict[str, Any]:
-    """All keys of API 2, without what changes as time goes by."""
+    """All v2 keys, without what changes as time goes by."""
     _, body = member.http("GET /v2/keys/?recursive=true&sorted=true HTTP/1.1\r\nHost: a")
     return _lasting(json.loads(body)["node"])
 

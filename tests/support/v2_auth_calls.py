@@ -130,11 +130,11 @@ DIFFERENCES = [
     (as_tom(get("/dir")), 200, 401),
     (as_tom(get("/dir?recursive=true")), 200, 401),
     (as_tom(post("/dir", "value=1")), 201, 401),
-    # A right to one key is a right to a file.
+    # A permission for a single key applies to a file node.
     (as_tom(get("/one")), 401, 200),
     (get("/one?recursive=true"), 401, 200),
     (as_tom(post("/one", "value=1")), 401, 201),
-    # What is compared is read.
+    # A comparison requires read permission.
     (as_tom(put("/drop", "value=1")), 201, 201),
     (as_tom(put("/drop?prevValue=guess", "value=1")), 401, 412),
 ]

@@ -1,9 +1,9 @@
-"""A script of v2 calls, and what makes the answers of two servers comparable.
+"""A script of v2 calls, and what makes the responses of two servers comparable.
 
 `{+3}` in a target or form is the third index after the one that the server began with; indexes in
-answers are shown the same way, and ids, ports, times and raft indexes by what they are.
-Nodes that outlive their call have thousands of seconds to live: an end would take an index at a
-moment of its own on each server. What is left of those is shown in whole thousands.
+responses are shown the same way, and ids, ports, times and raft indexes by what they are. Nodes
+that outlive their call have thousands of seconds to live: an expiry would take an index at a moment
+of its own on each server. What is left of those is shown in whole thousands.
 """
 
 import http.client
@@ -24,7 +24,7 @@ KEYS = "/v2/keys"
 
 
 class Call(NamedTuple):
-    """One request; `during`: requests made while it waits for its answer."""
+    """One request; `during`: requests made while it waits for its response."""
 
     method: str
     target: str
@@ -37,7 +37,7 @@ class Call(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """An answer with everything volatile replaced."""
+    """A response with everything volatile replaced."""
 
     status: int
     headers: dict[str, str]
@@ -58,7 +58,7 @@ class Player:
         return int(headers["x-etcd-index"])
 
     def ask(self, call: Call) -> tuple[int, dict[str, str], bytes]:
-        """The answer as it came."""
+        """The unmodified response."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=20)
         try:
             self._send(connection, call)
@@ -83,7 +83,7 @@ class Player:
         connection.putheader("Content-Length", str(len(body or b"")))
         connection.endheaders(body)
         if call.during:
-            # The head of a waiting answer comes at once: then the watch stands.
+            # A watch's headers arrive immediately, and show that the watch is established.
             connection.sock.settimeout(20)
             connection.sock.recv(1, 2)  # MSG_PEEK
 
@@ -91,7 +91,7 @@ class Player:
         return re.sub(r"\{\+(\d+)\}", lambda match: str(self.base + int(match[1])), text)
 
     def play(self, call: Call) -> Reply:
-        """The answer, comparable."""
+        """The response, normalized for comparison."""
         status, headers, body = self.ask(call)
         shown = {name: value for name, value in headers.items() if name not in VOLATILE_HEADERS}
         shown["volatile"] = ",".join(sorted(name for name in headers if name in MUST_BE_THERE))
@@ -323,7 +323,7 @@ WATCHES = [
     *(put("/wr", "value=1"), put("/wr", "ttl=10000&refresh=true")),
     get("/wr?wait=true", during=(put("/wr", "ttl=10000&refresh=true"), put("/wr", "value=2"))),
     put("/ws", "value=1"),
-    # A refresh wakes nobody, so what the watch gets is the end of the node.
+    # A refresh triggers no watch, so the watch gets the node's expiry.
     get("/ws?wait=true", during=(put("/ws", "ttl=1&refresh=true&prevExist=true"),)),
     get("/ws"),
 ]
@@ -425,7 +425,7 @@ OTHERS = [
 # The first half of a cluster of two, which then waits for the second.
 NEW_MEMBER = Call("POST", "/v2/members", '{"peerURLs":["http://127.0.0.1:1"]}', JSON)
 
-# Calls that are answered differently on purpose, with the statuses of petcd and of etcd 3.5.1.
+# Calls whose responses differ intentionally, with the statuses of petcd and of etcd 3.5.1.
 DIFFERENCES = [
     (put("/ud", "dir=true"), 201, 201),
     (put("/ud?prevExist=true", "dir=true&ttl=9000"), 200, 500),  # updatedir: a bug of 3.5

@@ -15,7 +15,7 @@ Members = list[tuple[str, object]]
 
 
 class Desk:
-    """Asks listings and keeps what is answered; told of changes only when a test says so."""
+    """Requests listings and records the responses. The test decides when it sees changes."""
 
     def __init__(self, view: V2View) -> None:
         self.view = view
@@ -38,7 +38,7 @@ class Desk:
                 self.listings.forget(part)
 
     def finish(self) -> bytes:
-        """The one answer that is owed."""
+        """The one response that is owed."""
         while not self.answers:
             assert self.listings.step(), "nobody waits"
         ((_, body),) = self.answers

@@ -1,4 +1,4 @@
-"""A world for the async client without asyncio, sockets and a real clock.
+"""An I/O runtime for the async client without asyncio, sockets and a real clock.
 
 `VirtualIo().run(main())` runs coroutines in turn; when all wait, time jumps to what is due next.
 """
@@ -27,7 +27,7 @@ class _Task:
 
 
 class VirtualIo(Io):
-    """See the module."""
+    """Runs coroutines in virtual time."""
 
     def __init__(self) -> None:
         self.time = self.slept_s = 0.0

@@ -4,8 +4,8 @@
 sent and what was acknowledged. `Ledger` then walks the store's whole history, revision by revision,
 as a watch gives it, and demands:
 
-* every acknowledged operation is there, at the revision that it was told, whole and unchanged;
-* every other revision is one of the operations that were sent and not answered, and none twice;
+* every acknowledged operation is there, at the revision in its response, whole and unchanged;
+* every other revision is one of the operations that were sent and not acknowledged, and none twice;
 * revisions follow one another without a gap, and each pair carries the right create revision and
   version;
 * HashKV of the store equals the hash computed here from what was read.
