@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-# What a command of API 3 may load of the standard library, besides what Python starts with. Each of
-# the others takes a millisecond or several, and `typing`, `re`, `enum`, `signal` and `socket` did
+# What a v3 command may load of the standard library, besides what Python starts with. Each of the
+# others takes a millisecond or several, and `typing`, `re`, `enum`, `signal` and `socket` did
 # together as much as all the rest.
 LIGHT = {
     *("__future__", "_collections", "_operator", "_socket", "_struct", "_weakref"),

@@ -1,4 +1,5 @@
-"""Shortcuts with which the bench writes transactions and reads answers, against the real codecs."""
+"""Shortcuts with which the bench writes transactions and reads responses, against the real
+codecs."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The bench's own judgement and arithmetic; its loads are tried by running it."""
+"""The benchmark's verdicts and arithmetic. Its loads are tested by running it."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A full backend: what may be refused, what may be done, and which refused writes may be done."""
+"""The checker of the NOSPACE alarm: which writes may be rejected, applied, or both."""
 
 import pytest
 
@@ -72,7 +72,7 @@ def test_a_gap_between_the_alarms_of_different_members_is_allowed() -> None:
 
 
 def test_a_write_of_unknown_outcome_was_not_done_while_the_alarm_was_raised() -> None:
-    """Nobody saw revisions 3 and 5: the put was one of them, and the end of a lease the other."""
+    """No client saw revisions 3 and 5. The put created one, and a lease expiry the other."""
     history = h.History()
     for call_s, request, response, revision in (
         (0.0, h.Put(b"a", b"1", lease=9), h.PutResponse(), 2),

@@ -1,4 +1,4 @@
-"""Raft's laws: each is told when it is broken, in worlds of bare raft nodes and by hand."""
+"""Each Raft invariant detects its violation, in simulated Raft groups and in constructed states."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from sim.check.invariants import Broken, Invariants
 
 pytestmark = pytest.mark.slow
 
-# Exhibits whose defect shows without clients, backends and disks, and what helps to meet it.
+# The seeded bugs that show without clients, backends and disks, and the settings that expose them.
 RAFT_EXHIBITS: dict[str, dict[str, Any]] = {
     "seen vote counts as granted": {"hurry": 0.1},
     "stale log wins": {"hurry": 0.1, "conf_changes": False},
@@ -51,7 +51,7 @@ def test_a_seeded_raft_bug_violates_its_invariant(name: str) -> None:
 
 
 def test_a_check_reads_only_new_entries(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The laws are looked at after every step, so what did not change must not be read."""
+    """The invariants are checked after every step, so unchanged entries must not be reread."""
     read: list[int] = []
 
     def slice_of(self: RaftLog, lo: int, hi: int, max_size: int) -> list[Entry]:
@@ -155,7 +155,7 @@ def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
 
 
 def test_an_acknowledgement_may_be_overtaken_by_the_next_leader() -> None:
-    """In one turn: entries 2 and 3 of term 4, then 2 of a leader of term 5, then one sync."""
+    """In one cycle: entries 2 and 3 of term 4, then 2 of a leader of term 5, then one sync."""
     late = Message(MessageType.APP_RESP, 2, 1, 4, 0, 3)
     replaced = synced(HardState(5, 0, 1), Entry(0, 5, 2))
     replaced.sent(1, late)

@@ -1,4 +1,4 @@
-"""All checkers together, on the history of a perfect store and on damaged ones."""
+"""All checkers together, on the history of a perfect store and on corrupted ones."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 
 
 def watched(seed: int) -> History:
-    """A perfect history with a watcher that was told everything."""
+    """A correct history with a watcher that received every event."""
     store = PerfectStore(seed, 200, leases=False)
     history = store.history
     watcher = history.watch(99, 99, 1, Watch(b"a", b"\0", 2))
@@ -74,7 +74,7 @@ def test_each_checker_contributes_its_violations() -> None:
 
 
 def test_a_watcher_that_saw_nothing_rules_out_a_guess() -> None:
-    """Two puts were never answered and one revision is open: the watched key was left alone."""
+    """Two puts got no response, and one revision is a gap. The watched key did not change."""
     history = History()
     history.operations.append(
         Operation(3, 3, 1, 0.0, Put(b"a", b"first"), 0.1, PutResponse(None), 2)
@@ -94,7 +94,7 @@ def test_a_watcher_that_saw_nothing_rules_out_a_guess() -> None:
 
 
 def test_a_live_watcher_without_further_events_rules_out_a_guess() -> None:
-    """Two puts were never answered and the last revision is open: it is not of the watched key."""
+    """Two puts got no response. The last revision is a gap, but not of the watched key."""
     for keys in (b"ab", b"ba"):
         history = History()
         put = Operation(3, 3, 1, 0.0, Put(b"a", b"first"), 0.1, PutResponse(None), 2)
@@ -112,7 +112,7 @@ def test_a_live_watcher_without_further_events_rules_out_a_guess() -> None:
 
 
 def test_the_previous_value_in_a_watch_event_rules_out_a_guess() -> None:
-    """Of two puts that were never answered one was done, and the deleted pair is the first one."""
+    """One of two unacknowledged puts was applied, and the deleted pair is the first one."""
     first = KeyValue(b"a", b"1", 2, 2, 1, 0)
     deleted = Event("delete", KeyValue(b"a", b"", 0, 4, 0, 0), first)
     for keys in (b"ab", b"ba"):
@@ -131,7 +131,7 @@ def test_the_previous_value_in_a_watch_event_rules_out_a_guess() -> None:
 
 
 def test_the_previous_node_in_a_v2_event_identifies_its_writer() -> None:
-    """A refresh was never answered, and one revision is open: it may be the end of a node, too."""
+    """A refresh got no response, and one revision is a gap, which could also be a node expiry."""
     a, b = b"/a", b"/b"
     old, new = V2Node(a, b"1", 4, 2), V2Node(a, b"2", 6, 6)
     history = History()
@@ -151,7 +151,7 @@ def test_the_previous_node_in_a_v2_event_identifies_its_writer() -> None:
 
 
 def test_a_witness_reveals_changes_that_no_client_saw() -> None:
-    """Revision 4 has no answer: the delete that was not answered must have made it, or nobody."""
+    """Revision 4 is unacknowledged. Only the delete without a response can have created it."""
     history = History()
     for number, key in enumerate((b"a", b"b")):
         put = Put(key, b"v")

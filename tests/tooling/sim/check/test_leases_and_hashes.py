@@ -82,7 +82,7 @@ def test_lease_not_found_reveals_an_early_expiry() -> None:
 
 
 def test_the_log_identifies_which_lease_expiry_caused_a_revision() -> None:
-    """A key of each of two leases is gone, and nobody was shown which went first."""
+    """A key of each of two leases is gone, and no client saw which was deleted first."""
     history = [
         *life(),
         op(2.3, 2.4, Grant(8, 2), LeaseResponse(8, 2), 2),

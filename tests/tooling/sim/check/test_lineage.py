@@ -1,4 +1,4 @@
-"""What versions that were shown leave room for."""
+"""Which writes the observed versions of a key permit or require."""
 
 from typing import Any
 
@@ -51,7 +51,7 @@ def test_missing_versions_must_fit_between_two_observed_versions(by_watcher: boo
     assert not lineage.denies(8, [put(3, 8, 5)])
     assert lineage.denies(9, [put(4, 9, 5)])
     assert lineage.denies(9, [delete(9)])
-    assert lineage.denies(9, [put(1, 9, 9)])  # it would be another life
+    assert lineage.denies(9, [put(1, 9, 9)])  # this would recreate the key
     assert not lineage.denies(9, [put(4, 9, 5, b"other")])
     assert not lineage.denies(13, [delete(13)])
 
@@ -166,7 +166,7 @@ def test_a_change_that_really_happened_is_never_ruled_out(
 def test_the_checker_prunes_candidates_that_the_lineage_rules_out(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Without, he comes back from revision 5 to try the others."""
+    """Without pruning, the search backtracks from revision 5 to try the other candidates."""
     monkeypatch.setattr(linear, "TRIES_MAX", 0)
     history = History()
     history.operations = [

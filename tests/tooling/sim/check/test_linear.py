@@ -122,8 +122,11 @@ GOOD: dict[str, list[Operation]] = {
 
 
 def forgotten_order(remained: bytes) -> list[Operation]:
-    """Two deletes and a put that nobody answered; of their order only a late read of the past tells
-    something: which key remained after the first delete."""
+    """Two deletes and a put without responses.
+
+    Only a late historical read constrains their order: it shows which key remained after the first
+    delete.
+    """
     answer = KeyValue(remained, b"x", 2 if remained == b"a" else 3, 2 if remained == b"a" else 3, 1)
     return [
         put(1, 2, b"x", 2, b"a"),
@@ -262,7 +265,7 @@ def answered(store: PerfectStore, kind: type) -> list[Operation]:
 
 
 def read_the_past(store: PerfectStore, chance: random.Random) -> bool:
-    """A linearizable read is answered from a state that was older when it was called."""
+    """A linearizable read returns a state that was already stale when it was called."""
     reads = [
         o for o in answered(store, Range) if not o.request.serializable and not o.request.revision
     ]
@@ -334,7 +337,7 @@ def test_watch_events_resolve_unknown_outcomes() -> None:
 
 
 def test_many_open_operations_are_decided_quickly() -> None:
-    """Every fifth answer is lost, values repeat, and nobody watched: the search must hold out."""
+    """Every fifth response is lost, values repeat, and there is no watcher."""
     for seed in range(5):
         store = PerfectStore(seed, 400, clients=8, lost=0.2, unique_values=False)
         verdict = linear.check(store.history.operations)

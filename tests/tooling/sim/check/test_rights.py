@@ -1,4 +1,4 @@
-"""The judge of users and their rights: what may be done when, and what is found."""
+"""The permission checker: what it allows at which time, and what it reports."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def record_of(*moments: Moment) -> UsersRecord:
 
 
 def taken_away() -> UsersRecord:
-    """Ann's right ends at 5 s, when the keys were at revision 10."""
+    """Ann's permission is revoked at 5 s, at revision 10."""
     return record_of(Moment(1, 0.0, HOLDS_A), Moment(10, 5.0, HOLDS_NOTHING))
 
 
@@ -42,7 +42,7 @@ def put_event(revision: int, client: int = ANN, key: bytes = b"a") -> h.Event:
 
 
 def laws(operations=(), watchers=(), changes=None, record=None) -> list[str]:
-    """What is found, without the requests that founded all this."""
+    """The violations, excluding those about the setup requests."""
     found = check(operations, watchers, changes, record or taken_away())
     return [each.law for each in found if each.law != "users changed otherwise than asked"]
 

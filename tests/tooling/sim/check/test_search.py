@@ -91,7 +91,7 @@ def linearizable_only(store: PerfectStore) -> list[Operation]:
 
 
 def disturb(operations: list[Operation], chance: random.Random) -> None:
-    """Change one answer, into something that may or may not be possible."""
+    """Change one response, into something that may or may not be possible."""
     answered = [op for op in operations if op.response is not None and op.return_s is not None]
     if not answered:
         return

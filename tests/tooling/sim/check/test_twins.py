@@ -1,4 +1,4 @@
-"""Which open operations are as good as each other."""
+"""Which open operations are equivalent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What API 2 told of a revision tells apart those who may have made it."""
+"""Evidence from the v2 API distinguishes the candidates for a revision."""
 
 import pytest
 
@@ -35,7 +35,7 @@ def judged(
     first: h.Operation | None = None,
     wait_index: int = 9,
 ) -> Judgement:
-    """A node set at 2, then requests without an answer, then a watch of everything."""
+    """A node set at 2, then requests without a response, then a watch of everything."""
     history = h.History()
     history.operations = [first or done(V2Set(KEY, b"1", 5), SET, 2)]
     history.operations += [h.Operation(2, 2, 1, 2.6, request) for request in lost]

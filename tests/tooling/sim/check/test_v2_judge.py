@@ -1,4 +1,4 @@
-"""API 2 on the same store: what its requests do, what its watches are told, when its nodes end."""
+"""The model and the checker of the v2 API: requests, watch events and node expiry."""
 
 from math import inf
 
@@ -235,7 +235,7 @@ def test_watches_receive_v3_writes_but_not_refreshes() -> None:
 def of_times(
     gone_s: float, *clocks: ClockSet, last_get_s: float = 0.0, is_seen: bool = True
 ) -> list[str]:
-    """A node for 5 s, set at 10, that was gone when somebody looked at `gone_s`."""
+    """A node with a TTL of 5 s, set at 10, that a read at `gone_s` no longer finds."""
     history = h.History()
     history.expirations = [V2Expiration(KEY, 2, 15.0)]
     history.clocks = list(clocks)

@@ -1,4 +1,5 @@
-"""The checker of watch guarantees: what is right passes, each kind of damage is told by its law."""
+"""The watch checker accepts correct histories, and names the guarantee that each defect
+violates."""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ COMPACTED = 10
 
 
 def told(changes: Mapping[int, Sequence[Event]], request: Watch, seed: int) -> Watcher:
-    """A watcher that was created at revision 20 and told all it should be."""
+    """A watcher that was created at revision 20 and received every expected event."""
     chance = random.Random(seed)
     watcher = Watcher(1, 1, 1, 1, request)
     watcher.messages.append(Message("created", 0.0, 20))
