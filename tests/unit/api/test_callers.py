@@ -1,4 +1,4 @@
-"""Who is refused by a member that lags behind."""
+"""Authentication on a member that lags behind the cluster."""
 
 from types import SimpleNamespace
 

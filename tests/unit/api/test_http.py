@@ -11,7 +11,7 @@ from petcd.wire.routes import CLIENT, EARLY, ROUTES
 
 
 class Answers:
-    """Keeps what was answered."""
+    """Records the response."""
 
     def send(self, status, headers, body):
         self.last = status, body

@@ -207,7 +207,7 @@ class Sink:
         return True
 
     def send_many(self, *responses: object) -> None:
-        """Nobody looks at it."""
+        """Discard the responses."""
 
     begin = send_part = send_many
 
@@ -228,7 +228,7 @@ def ranging(**options: Any) -> Work:
 
 
 def range_in_pieces(world: World) -> Iterator[object]:
-    """For a client that takes everything at once."""
+    """A streamed range for a client that reads without delay."""
     request = RangeRequest(**EVERYTHING, limit=3)
     caller = Caller(world)
     caller.queued_bytes, caller.cancelled, caller.send = 0, False, len
@@ -360,7 +360,7 @@ def hashing_after_compacting(world: World) -> Iterator[object]:
 
 
 def dropping_notes(world: World) -> Iterator[object]:
-    """Of API 2, which hold no values."""
+    """The v2 API's notes, which hold no values."""
     for number in range(NOTES):
         request = Request(Method="PUT", Path=f"/1/dir{number}", Dir=True)
         world.view.apply(request.encode(), 0.0)
@@ -423,7 +423,7 @@ class Caller:
 
 
 def ending_watches(world: World) -> Iterator[object]:
-    """Or not: all are looked at."""
+    """Recheck the permissions of all watches."""
     caller = Caller(world)
     stream = WatchHub(world.store, lambda revision: b"", lambda: None).open(Sink())
     for _ in range(600):
@@ -434,7 +434,7 @@ def ending_watches(world: World) -> Iterator[object]:
 
 
 def ending_watches_of_v2(world: World) -> Iterator[object]:
-    """All are looked at, and those that `guest` had are over."""
+    """Recheck all v2 watches, and close those of `guest`."""
     caller = Caller(world)
     view = V2View(world.store, world.lessor, MemoryBackend())
     watchers = V2Watchers(view, lambda: None)

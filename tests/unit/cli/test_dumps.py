@@ -1,4 +1,4 @@
-"""Dumps as text: what is written is read again, and what is damaged is named by its line."""
+"""Dumps round trip, and an invalid line is reported by its number."""
 
 import io
 import os

@@ -1,4 +1,4 @@
-"""`etcd gateway`: its words and refusals, as the original prints them."""
+"""The help and errors of `etcd gateway`, as etcd prints them."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""`etcd grpc-proxy`: its words and refusals."""
+"""The help and errors of `etcd grpc-proxy`."""
 
 import pytest
 from certificates import Authority

@@ -1,4 +1,4 @@
-"""When a connection pings its server, and when it gives up."""
+"""When a connection pings its server, and when it abandons the server."""
 
 from petcd.client.liveness import LATE_S, SILENCE_S, TIMEOUT_S, Liveness
 

@@ -1,4 +1,4 @@
-"""The members' answer and the cluster file."""
+"""The member list response and the cluster file."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The choice of an endpoint, with chance in the hand of the test."""
+"""The choice of an endpoint, with randomness that the test controls."""
 
 import random
 

@@ -183,7 +183,7 @@ def test_a_member_that_was_away_catches_up_from_the_log(trio):
 
 
 def test_a_member_that_lost_its_unsynced_writes_keeps_its_vote(trio):
-    """Its term and vote were on disk before anybody heard of them."""
+    """Its term and vote were on disk before it sent them to any peer."""
     for _ in range(5):
         name = trio.leader()
         term = trio[name].member.term

@@ -80,7 +80,7 @@ def test_a_new_leader_resets_a_lease_to_its_full_ttl(trio):
 
 
 def test_a_deposed_leader_expires_no_lease(trio):
-    """It is cut off while the lease runs out by its clock; the others have renewed it."""
+    """It is partitioned while the lease expires by its clock; the others have renewed it."""
     grant(trio, "a", 7, 3)
     old = trio.leader()
     trio.net.cut(old)

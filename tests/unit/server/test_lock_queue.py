@@ -1,4 +1,4 @@
-"""Locks and elections of a cluster: who waits, who has the turn, what becomes of those who go."""
+"""Locks and elections in a cluster: waiting, ownership, and clients that leave."""
 
 import random
 
@@ -125,7 +125,7 @@ def test_waiters_at_any_member_get_the_lock_in_order(trio):
 
 
 def test_a_deleted_key_wakes_only_one_waiter(trio):
-    """Each waits for the one before him; the others hear nothing."""
+    """Each waiter watches only its predecessor, so the others get no event."""
     trio.grant(*range(1, 101))
     for lease in range(1, 101):
         trio.lock("b", lease)
@@ -183,7 +183,7 @@ def test_a_waiter_fails_immediately_when_its_lease_is_lost(trio):
     assert trio.answer(waits, 0.5) == (UNKNOWN, "mutex: session is expired")
     trio.propose("a", LEASE_REVOKE, LeaseRevokeRequest(ID=3))
     assert trio.answer(campaign, 0.5) == (UNKNOWN, "election: not leader")
-    waits = trio.lock("b", 0)  # its own lease is kept by nobody
+    waits = trio.lock("b", 0)  # no client renews its implicit lease
     assert trio.answer(waits, LEASE_TTL_S + 5) == (UNKNOWN, "mutex: session is expired")
 
 
@@ -218,7 +218,7 @@ def test_a_partitioned_member_grants_no_lock(trio):
 
 
 def test_lock_ownership_is_confirmed_by_the_cluster(trio):
-    """The member hears that it is his turn, and is cut off before it hears that his key went."""
+    """The member sees its waiter reach the front, and is partitioned before the key is deleted."""
     trio.grant(1, 2)
     follower, other = trio.cluster.followers()
     trio.answer(trio.lock(follower, 1))
@@ -235,7 +235,7 @@ def test_lock_ownership_is_confirmed_by_the_cluster(trio):
 
 
 def test_a_lock_is_not_lost_because_its_client_had_waited_elsewhere_before(trio):
-    """That member learns late that the client has left, and later still that it is his turn."""
+    """That member learns late that the client has left, and later still that it is first."""
     trio.grant(1, 2)
     follower, other = trio.cluster.followers()
     trio.answer(trio.lock(other, 1))
@@ -316,7 +316,7 @@ def test_an_observer_that_reads_slowly_gets_no_older_value_after_the_latest(trio
 
 
 class Client:
-    """Wants the lock again and again, has little patience, and asks anywhere."""
+    """Requests the lock repeatedly, with short timeouts, at any member."""
 
     def __init__(self, trio, lease, chance):
         self._trio, self._lease, self._chance = trio, lease, chance
@@ -326,7 +326,7 @@ class Client:
         self.holds = False
 
     def step(self, now_s):
-        """Whether he holds the lock now."""
+        """Whether the client holds the lock now."""
         chance, trio = self._chance, self._trio
         if self.holds:
             if now_s >= self._until_s:
@@ -353,8 +353,10 @@ class Client:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_the_lock_is_mutually_exclusive_across_retries_and_leader_changes(trio, seed):
-    """Clients give up and ask again at another member, while leaders change. Whoever was told that
-    he has the lock has the oldest key."""
+    """Clients time out and retry at other members.
+
+    A client that got the lock has the oldest key.
+    """
     chance = random.Random(seed)
     trio.grant(*range(1, 6), ttl_s=3600)
     clients = [Client(trio, lease, chance) for lease in range(1, 6)]

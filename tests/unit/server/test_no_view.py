@@ -1,4 +1,4 @@
-"""A view that cannot be had: who asked is told, and the next one gets it."""
+"""If a read view cannot be opened, the caller gets the error and a later attempt works."""
 
 from __future__ import annotations
 

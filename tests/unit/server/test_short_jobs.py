@@ -1,4 +1,4 @@
-"""What is short does not wait for what is long."""
+"""Short jobs do not wait for long jobs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The clock's duties: what is told of a loop that comes late."""
+"""How the timers report a late event loop."""
 
 from types import SimpleNamespace
 from unittest.mock import Mock

@@ -1,4 +1,4 @@
-"""API 2 is written to while members are added, of which nothing is known until they start."""
+"""v2 writes while members are added whose kind is unknown until they start."""
 
 import json
 
@@ -28,7 +28,7 @@ class Answer:
 
 
 class Writer:
-    """Sets one key after the other by API 2, each as soon as the one before is answered."""
+    """Sets keys through the v2 API, each as soon as the previous write completes."""
 
     def __init__(self, cluster, name) -> None:
         self.answers: list[Answer] = []
@@ -65,7 +65,7 @@ class Writer:
 
 
 def watch_appends(cluster, name) -> list[int]:
-    """The entries of API 2 that are on their way to a member from now on."""
+    """Collect the v2 entries that are sent to a member from now on."""
     seen: list[int] = []
     post = cluster.net.post
 
@@ -176,7 +176,7 @@ def test_a_v2_entry_in_flight_reaches_an_etcd_member_only_as_data(in_memory_clus
 @pytest.mark.parametrize("leads", [False, True])
 @pytest.mark.parametrize("is_dir", [False, True])
 def test_v2_nodes_also_expire_on_etcd_members(in_memory_cluster, monkeypatch, is_dir, leads):
-    """They do not know of API 2's time: what ends a node is a request of API 3."""
+    """They do not know v2 TTLs, so a v3 request deletes an expired node."""
     cluster = in_memory_cluster("a", "b", "c")
     cluster.run(8.0)
     node = cluster[cluster.leader()]

@@ -1,4 +1,4 @@
-"""API 2 with users at a member that does not lead: rights change while a write is on its way."""
+"""v2 writes at a follower, with permissions that change while a write is in flight."""
 
 import pytest
 
@@ -13,7 +13,7 @@ READWRITE = a.PermissionType.READWRITE
 
 
 class Members:
-    """Three members; ann, who shows a certificate, has the rights of `some`."""
+    """Three members. ann authenticates with a certificate, and has the role `some`."""
 
     def __init__(self, cluster) -> None:
         self.cluster = cluster

@@ -71,8 +71,8 @@ class Answer:
 class Service:
     """One server engine and an h2 client at its other end.
 
-    Methods of `test.Echo`: `Unary` answers its message, `Later` keeps the call in `calls` for the
-    test to answer, `Bidi` answers each message, `Raises` fails. Streams are kept in `calls`, too.
+    Methods of `test.Echo`: `Unary` echoes its message, `Later` keeps the call in `calls` for the
+    test to complete, `Bidi` echoes each message, `Raises` fails. Streams are kept in `calls`, too.
     """
 
     def __init__(
@@ -238,7 +238,7 @@ class Pair:
         self.client = Http2ClientEngine(authority=b"localhost")
 
     def exchange(self, pieces: int = 0) -> None:
-        """Everything both sides have to say, in pieces of so many bytes (0: whole)."""
+        """Exchange all pending output, in chunks of the given size (0: whole)."""
         for _ in range(10_000):
             up, down = self.client.take_output(), b""
             for piece in _cut(up, pieces):
@@ -289,7 +289,7 @@ def service() -> Service:
 
 @pytest.fixture
 def new_service() -> Callable[..., Service]:
-    """The class itself, for tests that choose limits or don't begin at once."""
+    """The class itself, for tests that choose limits or don't start immediately."""
     return Service
 
 

@@ -1,4 +1,4 @@
-"""Answers that begin and cannot be completed: the client must see that."""
+"""A client must be able to detect a response that was aborted after it began."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ HEAD = [(":method", "GET"), (":scheme", "http"), (":path", "/"), (":authority", 
 
 
 class Half:
-    """A handler that answers by half."""
+    """A handler that sends half of a response."""
 
     def __init__(self) -> None:
         self.respond: HttpResponder | None = None

@@ -1,4 +1,4 @@
-"""How long calls took, for whoever asks; one figure for each call, however it ends."""
+"""Call durations: one sample for each call, however it ends."""
 
 from collections.abc import Callable
 from functools import partial
@@ -12,7 +12,7 @@ def note(found: list[float], duration_s: float, code: int) -> None:
 
 @pytest.fixture
 def timed(serve: Callable) -> Callable:
-    """A service whose clock goes on by itself; `took` are the figures of a method."""
+    """A service whose clock advances automatically. `took` has the durations by method."""
 
     def make(*names: str):
         service = serve()

@@ -1,4 +1,4 @@
-"""Many handshakes at once, on a loop and a clock in the hand of the test."""
+"""Many concurrent handshakes, on a loop and a clock that the test controls."""
 
 from petcd.transport.tls.handshakes import HANDSHAKES_MAX, TIMEOUT_S, Handshakes
 

@@ -1,4 +1,4 @@
-"""The memory of request heads: whatever came before, a block means what plain decoding says."""
+"""The cache of request headers: a block always decodes as it would without the cache."""
 
 from __future__ import annotations
 

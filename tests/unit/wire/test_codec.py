@@ -1,4 +1,5 @@
-"""The general codec where random messages do not reach: modes, damage, limits, the class itself."""
+"""The general codec where random messages do not reach: modes, corruption, limits, the class
+itself."""
 
 from __future__ import annotations
 
@@ -245,7 +246,7 @@ def test_malformed_bytes_raise_decode_error(data: str, why: str) -> None:
     [
         "1204" + "0a0a61",  # inner length beyond the outer end, not beyond the data
         "1202" + "1880" + "01",  # inner varint runs over the outer end
-        "1201" + "0a" + "0161",  # inner length byte lies behind the outer end
+        "1201" + "0a" + "0161",  # inner length byte lies beyond the outer end
         "1201" + "8a" + "00",  # inner tag runs over the outer end
         "1202" + "7a05" + "6162636465",  # unknown inner field runs over the outer end
     ],

@@ -1,4 +1,4 @@
-"""The console's requests on a member that has more keys than anybody waits for."""
+"""The console's long-running requests on a member with many keys."""
 
 from collections.abc import Callable
 from functools import partial

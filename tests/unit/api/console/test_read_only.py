@@ -13,7 +13,7 @@ Observe Range RoleGet RoleList Snapshot Status UserGet UserList Watch"""
 
 
 def outcome(method: Method, body: bytes) -> object:
-    """What the caller gets: "done" from a handler that was let through, or the refusal."""
+    """What the caller gets: "done" from a handler that was let through, or the error."""
     told: list[object] = []
     call = SimpleNamespace(fail=lambda *why: told.append(why), done=lambda: told.append("done"))
     method.handler(call, body)

@@ -13,7 +13,7 @@ KEYS = sorted([b"a", b"a-b", b"a/1", b"a/2/x", b"a/2/y", b"a0", b"b/", b"b/\xff"
 
 
 def follow(walk: Walk, keys: list[bytes]):
-    """Answers what a walk asks for; its result, and how often it asked."""
+    """Serve a walk's reads. Return its result and the number of reads."""
     request = next(walk)
     for asked in range(1, 1000):
         low = bisect_left(keys, request.key)

@@ -1,4 +1,4 @@
-"""What is refused without a leader, and on a learner."""
+"""Which calls are rejected without a leader, and on a learner."""
 
 import pytest
 
@@ -75,7 +75,7 @@ class Rig:
         self.served.append(call)
 
     def call(self, name, body=b"", **metadata):
-        """The refusal's text; None when it was served."""
+        """The error text, or None if the call was served."""
         call = FakeCall(**metadata)
         method = self.router.find(b"/etcdserverpb." + name)
         method.handler(call, body) if method.kind == UNARY else method.handler(call)

@@ -26,7 +26,7 @@ from petcd.base.steps import finish
     ],
 )
 def test_an_error_has_the_same_offset_as_in_go(text: str, at: int) -> None:
-    """As an etcd server of version 3.5.1 answered."""
+    """The expected offsets come from etcd 3.5.1."""
     with pytest.raises(NotBase64, match=f"^illegal base64 data at input byte {at}$"):
         decode_base64(text)
 

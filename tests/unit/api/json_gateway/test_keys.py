@@ -1,4 +1,4 @@
-"""Keys as paths: the steps of a request, with the answers of a member given by hand."""
+"""Keys as paths: the steps of a request, with the responses of a member given by hand."""
 
 import pytest
 

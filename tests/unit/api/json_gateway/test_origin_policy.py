@@ -9,7 +9,7 @@ CORS = [(b"access-control-allow-origin", b"?")]
 
 
 def admit(pages: OriginPolicy, **headers: str) -> list[tuple[bytes, bytes]] | int:
-    """The headers for the answer, or the status of the refusal."""
+    """The response headers, or the status of the rejection."""
     fields = [(name.replace("_", "-").encode(), text.encode()) for name, text in headers.items()]
     try:
         return pages.admit(HttpRequest("GET", "/", fields, b"", "peer"), CORS)

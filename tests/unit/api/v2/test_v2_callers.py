@@ -1,4 +1,4 @@
-"""Who sends a request of API 2, and when it is refused."""
+"""Identifying the caller of a v2 request, and denying access."""
 
 from types import SimpleNamespace
 from typing import Any

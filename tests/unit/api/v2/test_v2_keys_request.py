@@ -1,4 +1,4 @@
-"""Parameters of /v2/keys: where they are read, and what is refused first."""
+"""Parameters of /v2/keys: where they are read, and what is rejected first."""
 
 import pytest
 from hypothesis import given

@@ -1,4 +1,4 @@
-"""Listings are kept in step with the store: every answer shows one state, the present one."""
+"""Listings are kept in step with the store: every response shows one state, the present one."""
 
 import json
 
@@ -21,7 +21,7 @@ NOW = 1_700_000_000 * SECOND
 
 
 class World:
-    """A store with its v2 view, and a desk; changes are told at once unless a test waits."""
+    """A store with its v2 view and listings. Changes are delivered unless a test defers them."""
 
     def __init__(self) -> None:
         backend = MemoryBackend()
@@ -51,14 +51,14 @@ class World:
         self.desk.tell()
 
     def list(self, path: bytes, recursive: bool, now_ns: int = NOW) -> dict:
-        """An answer, which is compared with the plain listing."""
+        """Request a listing, and compare it with the uncached listing."""
         self.desk.ask(path, recursive, now_ns)
         body = self.desk.finish()
         assert members_of(body) == plain_listing(self.view, path, recursive, now_ns)
         return json.loads(body)
 
     def finish_in_steps(self) -> tuple[int, dict]:
-        """The number of steps to an answer that was asked for, and the answer."""
+        """Finish a requested listing. Return the number of steps and the response."""
         steps = 0
         while not self.desk.answers:
             assert self.desk.listings.step()
@@ -399,7 +399,7 @@ ACTION = st.one_of(
 
 
 class Checked(World):
-    """Compares each answer at the moment when it is given."""
+    """Compares each response at the moment when it is given."""
 
     def __init__(self) -> None:
         super().__init__()

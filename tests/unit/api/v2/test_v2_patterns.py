@@ -1,4 +1,4 @@
-"""Patterns of API 2 and the permissions of API 3 say the same."""
+"""v2 permission patterns and v3 permissions are equivalent."""
 
 import random
 
@@ -61,7 +61,7 @@ def test_a_v3_only_permission_is_shown_and_can_be_revoked(shown, keys) -> None:
 
 
 def test_after_any_changes_the_role_matches_its_v2_permissions() -> None:
-    """Also where several ranges begin with the same key, of which API 3 compares the first."""
+    """Also where several ranges begin with the same key, of which the v3 API compares the first."""
     chance = random.Random(2)
     users = AuthStore(MemoryBackend(), str.encode)
     users.add_role("r")

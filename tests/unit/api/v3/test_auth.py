@@ -14,7 +14,7 @@ from petcd.wire.auth import AuthenticateRequest, AuthRoleAddRequest, AuthStatusR
 
 
 class Asked:
-    """A call that keeps its answer."""
+    """A call that keeps its response."""
 
     def __init__(self) -> None:
         self.answer: Any = None

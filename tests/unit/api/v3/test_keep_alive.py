@@ -69,7 +69,7 @@ def test_responses_come_in_the_order_of_the_requests(rig):
 
 
 def test_a_half_closed_stream_still_gets_its_responses(rig):
-    """As clients do that renew once: a request, the end of the stream, an answer."""
+    """A client that renews once sends a request, half-closes, and reads the response."""
     rig.ask(1, 2)
     rig.call.on_half_close()
     rig.answer(0, 10)

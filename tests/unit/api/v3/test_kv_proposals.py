@@ -1,5 +1,4 @@
-"""What of a client's request gets into the log, where members of etcd read it, too; and when the
-outcome is told."""
+"""What a KV request adds to the Raft log, which etcd members also read, and when it completes."""
 
 from types import SimpleNamespace
 

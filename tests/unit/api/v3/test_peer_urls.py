@@ -1,4 +1,4 @@
-"""Peer URLs as MemberAdd takes them; what is refused is refused by etcd, too."""
+"""Validation of peer URLs in MemberAdd. etcd rejects the same URLs."""
 
 import pytest
 

@@ -43,7 +43,7 @@ class Host:
 
 
 def test_messages_after_the_request_are_ignored():
-    """An error would end the call behind the back of the file, which stayed for ever."""
+    """An error would end the call without closing the file, which would leak."""
     host, call = Host(), FakeCall()
     SnapshotSender(host, call)
     call.on_message(SnapshotRequest().encode())

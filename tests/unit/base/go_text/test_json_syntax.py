@@ -1,4 +1,4 @@
-"""Texts that Go's JSON parser refuses, as an etcd server of version 3.5.1 answered them."""
+"""Invalid JSON texts, with the errors that etcd 3.5.1 returned for them."""
 
 import json
 

@@ -181,7 +181,7 @@ def test_a_user_without_roles_is_denied_every_key_operation(
 
 
 def test_an_anonymous_request_is_allowed_only_if_it_touches_no_key(rules: AccessRules) -> None:
-    """Members of etcd apply it: what a client may ask for is decided before the log."""
+    """etcd members apply such an entry. Clients are authenticated before the proposal."""
     rules.check_txn(NOBODY, TxnRequest())
     rules.check_lease(NOBODY, 1)
     for check in (

@@ -48,7 +48,7 @@ def test_a_single_key_grant_does_not_cover_the_following_keys(asked, covered) ->
 
 
 def test_permission_for_an_inverted_range_depends_on_the_tree_shape_as_in_etcd() -> None:
-    """As observed at members of etcd, which allow or refuse whole transactions by it."""
+    """As observed on etcd members, which allow or deny whole transactions by this rule."""
     between, holds = (b"m", b"n"), (b"x", None)
     assert GrantedTree([holds]).allows(b"y", b"b")
     assert not GrantedTree([between]).allows(b"y", b"b")

@@ -1,4 +1,4 @@
-"""How long a simple token is worth something."""
+"""How long a simple token is valid."""
 
 import pytest
 

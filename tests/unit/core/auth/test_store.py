@@ -1,4 +1,4 @@
-"""Users and roles: what changes the revision, and what is refused while authentication is on.
+"""Users and roles: what changes the revision, and what is rejected while authentication is on.
 
 Random changes are compared with the real etcd in `tests/conformance/`.
 """
@@ -118,7 +118,7 @@ def test_passwords_in_clear_come_from_old_members_only_and_are_hashed(store: Aut
 
 
 def test_the_first_permission_on_a_key_is_the_one_that_a_grant_changes(store: AuthStore) -> None:
-    """As members of etcd do it; what they keep must be equal."""
+    """etcd members do the same, and the stored roles must be equal."""
     grant(store, PermissionType.READ, b"a", b"c")
     grant(store, PermissionType.READ, b"a", b"b")
     grant(store, PermissionType.WRITE, b"a", b"c")

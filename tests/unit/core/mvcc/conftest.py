@@ -1,6 +1,6 @@
-"""Fixtures of the store's tests: a lease book, a store in memory, and a slow obvious model of it.
+"""Fixtures of the store's tests: a fake lessor, a store in memory, and a slow obvious model of it.
 
-The model keeps the list of all changes ever made and answers each question by replaying it.
+The model keeps the list of all changes ever made and serves each read by replaying it.
 """
 
 from collections.abc import Callable, Iterator
@@ -33,7 +33,7 @@ LEASES = (7, 8)
 
 
 class Leases:
-    """A lease book that knows the leases 7 and 8 and notes what hangs on them."""
+    """A fake lessor that knows the leases 7 and 8, and records their attached keys."""
 
     def __init__(self) -> None:
         self.granted = set(LEASES)
@@ -96,7 +96,7 @@ class OpenedStore(Store):
 
 
 class Failure(Exception):
-    """A request that the model refuses; the text is the name of the store's error class."""
+    """A request that the model rejects; the text is the name of the store's error class."""
 
 
 @dataclass
@@ -130,7 +130,7 @@ SORT_KEYS: list[Callable[[KeyValue], Any]] = [
 
 @dataclass
 class Model:
-    """What a store should answer.  ``rows`` holds every change ever; nothing is indexed."""
+    """What a store should return. ``rows`` holds every change ever; nothing is indexed."""
 
     rows: list[Row] = field(default_factory=list)
     revision: int = 1

@@ -220,7 +220,7 @@ class Failing(Exception):
 def test_after_a_slice_that_failed_no_other_one_is_done_before_the_next_start(
     lives, new_store, tiny_slices, monkeypatch, who
 ):
-    """Whoever asked for the slice: the rows that it left are in no index any more."""
+    """The rows that the failed step left are in no index, whichever caller ran the step."""
     rows = lives.rows()
     lives.compact(8)
     with monkeypatch.context() as broken:

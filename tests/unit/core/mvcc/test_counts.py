@@ -1,4 +1,4 @@
-"""What was asked of a store, in numbers."""
+"""The store's operation counters."""
 
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 

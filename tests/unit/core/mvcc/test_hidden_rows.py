@@ -57,7 +57,7 @@ class Pair:
         assert found.more == (0 < limit < len(wanted))
 
     def events(self) -> None:
-        """The history is the same but for hidden pairs, and the deletes right behind them."""
+        """The history is the same but for hidden pairs, and the deletes right after them."""
         store, wanted = self.hiding, []
         last: dict[bytes, int] = {}
         for change in self.plain.history(store.compact_revision + 1, store.revision + 1):

@@ -29,7 +29,7 @@ def contents(key_map):
 
 @pytest.fixture
 def written(store):
-    """Puts, overwrites, a delete, a new life, a transaction and leases."""
+    """Puts, overwrites, a delete, a recreated key, a transaction and leases."""
     store.put_plain(b"a", b"1")
     store.put(b"a", b"2", 7)
     store.put(b"b", b"3", 8)
@@ -87,7 +87,7 @@ def test_the_fast_path_is_taken_only_for_created_pairs_without_lease(
 
 def test_long_key_that_looks_like_a_created_pair_inside_takes_the_general_path():
     inside = b"\x05\x18\x05\x20\x01\x2a"
-    start = (300 & 127 | 128) + 3 - 3  # where the short way looks, counted within the key
+    start = (300 & 127 | 128) + 3 - 3  # where the fast path reads, counted within the key
     value = b"v" * 50
     tail = KeyValue(key=b"", create_revision=5, mod_revision=5, version=1, value=value).encode()
     rest = 300 - start - len(inside) - 2 + len(tail)
@@ -236,4 +236,4 @@ def test_an_empty_row_only_holds_the_place_of_a_revision(store):
         again = again.restarted()
     again.put_plain(b"b", b"2")
     again.compact_fully(91)
-    assert row_key(90, 0) in dict(again.rows())  # as in etcd, whose hashes have it for ever, too
+    assert row_key(90, 0) in dict(again.rows())  # as in etcd, whose hashes also keep including it

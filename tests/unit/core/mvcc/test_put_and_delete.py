@@ -1,4 +1,4 @@
-"""Puts and deletes: revisions, versions, options, leases, and what watchers are told."""
+"""Puts and deletes: revisions, versions, options, leases, and watch events."""
 
 import pytest
 

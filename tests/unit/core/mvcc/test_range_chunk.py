@@ -1,4 +1,4 @@
-"""A range read piece by piece, while others write."""
+"""A range that is read in chunks during concurrent writes."""
 
 import pytest
 
@@ -11,7 +11,7 @@ ALL = RangeRequest(key=b"\0", range_end=b"\0")
 
 @pytest.fixture
 def filled(store, monkeypatch):
-    """With 40 keys, of which a piece has four."""
+    """A store with 40 keys, and four keys per chunk."""
     monkeypatch.setattr(range_chunk, "STEP_KEYS", 4)
     for number in range(40):
         store.put_plain(b"k%02d" % number, b"v")

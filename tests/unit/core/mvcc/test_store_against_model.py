@@ -1,4 +1,4 @@
-"""Random histories on the store and on the slow model of conftest: every answer must be equal.
+"""Random histories on the store and on the slow model of conftest: every response must be equal.
 
 One history is a series of random requests, reads in slices, compactions, commits, restarts and
 crashes, all drawn from one ``Random``.  Long ones come from numbered seeds (a failure names its
@@ -166,7 +166,7 @@ class History:
         self.check_state()
 
     def same(self, ours: Callable[[], Any], theirs: Callable[[], Any]) -> None:
-        """Both give the same answer, or both fail in the same way and change nothing."""
+        """Both give the same result, or both fail in the same way and change nothing."""
         try:
             expected = theirs()
         except self.failure as refused:
@@ -382,7 +382,7 @@ class History:
             assert keys == {key for key, kv in pairs.items() if kv.lease == lease}
 
     def check_changes(self) -> None:
-        """Watchers were told all, and the history read back says the same."""
+        """Every change was published to watchers, and the stored history matches."""
         self.changes += self.store.take_changes()
         told = [(c.revision, c.sub, c.key, c.kind) for c in self.changes]
         rows = self.model.rows

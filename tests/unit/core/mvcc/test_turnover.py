@@ -1,4 +1,4 @@
-"""Pages at a recent revision: the answers are those of the walk, without its cost."""
+"""Pages at a recent revision: the results are those of the walk, without its cost."""
 
 import pytest
 

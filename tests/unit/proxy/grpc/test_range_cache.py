@@ -1,4 +1,4 @@
-"""Which answers a proxy may give again, and to whom."""
+"""Which responses a proxy may serve from its cache, and to which clients."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Which revision automatic compaction lets go."""
+"""Which revision automatic compaction chooses."""
 
 import itertools
 

@@ -1,4 +1,4 @@
-"""Long entries have the log cut by their bytes, in memory and for the next start."""
+"""Large entries trigger log truncation by size, both in memory and in the WAL."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_a_sole_member_retains_only_entries_since_the_last_truncation(
 def test_entries_replayed_at_startup_count_toward_truncation(
     in_memory_cluster: Callable[..., Any],
 ) -> None:
-    """Else a member that is started again and again never cuts its log."""
+    """Otherwise a member that restarts often would never truncate its log."""
     cluster = in_memory_cluster("a")
     for _ in range(6):
         cluster.run_until(cluster.leader)

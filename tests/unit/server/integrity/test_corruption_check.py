@@ -1,4 +1,4 @@
-"""Who is damaged when hashes differ, and what is done about it."""
+"""Which member is corrupt when hashes differ, and what is done about it."""
 
 import asyncio
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Many logins at once, and what others get of the loop meanwhile."""
+"""Bursts of logins, and how they share the event loop with other work."""
 
 import pytest
 
@@ -12,7 +12,7 @@ from tests.support.peer_fakes import FakeClock
 
 
 class Rig:
-    """`seen` holds what was done, in its order. An answer takes a third of a slice, and a bit."""
+    """`seen` lists the completed work in order. A response takes just over a third of a slice."""
 
     def __init__(self) -> None:
         self.loop, self.seen, self.worked_s = FakeClock(), [], 0.0

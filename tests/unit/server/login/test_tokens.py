@@ -1,4 +1,4 @@
-"""Logging in at one member of a cluster, and what the token is worth at the others."""
+"""Logging in at one member of a cluster, and using the token at the others."""
 
 import base64
 from types import SimpleNamespace
@@ -26,7 +26,7 @@ WRONG = "etcdserver: authentication failed, invalid user ID or password"
 
 
 class Asked:
-    """A call that keeps its answer."""
+    """A call that keeps its response."""
 
     peer, has_ended, identity = "10.0.0.1:7", False, None
 

@@ -1,4 +1,4 @@
-"""What a leader that hands over keeps for the next one."""
+"""The proposals that a leader buffers for its successor during a leadership transfer."""
 
 from types import SimpleNamespace
 

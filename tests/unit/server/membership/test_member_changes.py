@@ -1,4 +1,4 @@
-"""Members are added, removed, changed and promoted while the cluster runs; the lead moves."""
+"""Adding, removing, updating and promoting members, and transferring leadership."""
 
 from dataclasses import replace
 
@@ -344,7 +344,7 @@ def test_a_change_that_a_new_leader_dropped_in_silence_is_proposed_again(trio):
 
 
 def test_the_last_of_two_needs_no_vote_of_the_one_that_was_removed(in_memory_cluster):
-    """Not even when its power fails right after the answer."""
+    """Not even when its power fails right after the response."""
     pair = in_memory_cluster("a", "b")
     pair.run(8.0)
     left = pair.leader()
@@ -357,7 +357,7 @@ def test_the_last_of_two_needs_no_vote_of_the_one_that_was_removed(in_memory_clu
 
 
 def test_a_change_that_timed_out_without_a_leader_is_not_applied_later(trio):
-    """Who heard so may have removed another member instead."""
+    """A client that got the error may have removed another member instead."""
     asked, down = trio.followers()
     for name in (trio.leader(), down):
         trio.stop(name)
@@ -386,7 +386,7 @@ def test_two_concurrent_removals_do_not_break_the_quorum(in_memory_cluster):
 
 
 def test_a_removal_that_was_checked_with_another_list_is_checked_again(in_memory_cluster):
-    """Who asks second has not heard of the first removal, which the leader has applied."""
+    """The second member has not yet applied the first removal, which the leader has applied."""
     four = in_memory_cluster("a", "b", "c", "d")
     four.run(8.0)
     leader = four.leader()
@@ -410,7 +410,7 @@ def test_a_removal_that_was_checked_with_another_list_is_checked_again(in_memory
 
 
 def test_a_leader_that_stops_does_not_wait_long_for_a_successor_that_is_gone(trio):
-    """As when all members of a cluster are stopped at once."""
+    """As when all members of a cluster are stopped together."""
     ended = []
     leader = trio.leader()
     trio[leader].engine.member_changes.leave(lambda: ended.append(True))

@@ -17,7 +17,7 @@ from tests.unit.server.membership.test_member_changes import add_and_start
 
 
 class Rig:
-    """Three members that answer each other's version requests."""
+    """Three members that respond to each other's version requests."""
 
     def __init__(self, cluster):
         self.cluster = cluster

@@ -109,7 +109,7 @@ def test_internal_reads_are_not_logged(rig):
     assert not rig.lines and rig.slow_requests.slow_applies == 0
 
 
-# -- from the call to the answer ---------------------------------------------------------------
+# -- from the call to the response -------------------------------------------------------------
 
 
 def test_a_slow_write_is_logged_with_its_client_and_start_time(rig):

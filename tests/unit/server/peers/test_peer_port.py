@@ -1,4 +1,4 @@
-"""Which answers of another member's peer port are believed."""
+"""Which responses of another member's peer port are trusted."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor

@@ -15,7 +15,7 @@ from petcd.server.process.self_signed import self_signed
 
 
 class Lines:
-    """A log that nobody may write to."""
+    """A logger that must not be called."""
 
     def error(self, message: str, **fields: object) -> None:
         raise AssertionError(message)

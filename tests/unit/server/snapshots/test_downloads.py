@@ -1,4 +1,4 @@
-"""Which snapshots for clients are given up, and how the client learns of it."""
+"""Which snapshot downloads are aborted, and how the client learns of it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.in_memory_cluster import Clockwork, View, Worker
 
 
 class Rig:
-    """Downloads on a loop whose time is made; a job takes `job_s`."""
+    """Downloads on a loop with simulated time. A job takes `job_s`."""
 
     def __init__(self) -> None:
         self.loop = Clockwork()

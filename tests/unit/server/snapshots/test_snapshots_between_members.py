@@ -1,4 +1,4 @@
-"""A member that was away too long gets a snapshot, and is as good as the others afterwards."""
+"""A member that lags beyond the log gets a snapshot, and then equals the others."""
 
 from __future__ import annotations
 
@@ -263,7 +263,7 @@ def test_a_disconnected_snapshot_receiver_does_not_retain_the_log_indefinitely(t
 
 
 def watch(node: Any, key: bytes, since: int) -> list[WatchResponse]:
-    """What a watcher hears, as it comes."""
+    """Collect a watcher's events as they arrive."""
     heard: list[WatchResponse] = []
 
     class Sink:
@@ -322,7 +322,7 @@ def test_a_snapshot_that_is_older_or_known_changes_nothing(trio: Any) -> None:
 
 
 def test_entries_that_arrive_while_it_is_prepared_make_a_snapshot_superfluous(trio: Any) -> None:
-    """Raft has the last word: commits go on, and what was staged goes."""
+    """Raft decides: commits continue, and the staged snapshot is discarded."""
     name = trio.followers()[0]
     node, leader = trio[name], trio[trio.leader()]
     put_many(trio, 30)

@@ -186,7 +186,7 @@ def test_a_successful_snapshot_resets_the_backoff(trio: Trio) -> None:
 
 
 def test_a_leader_whose_disk_gets_full_aborts_the_transfer(trio: Trio) -> None:
-    """The body takes space, and so do the entries that are kept behind it."""
+    """The body takes space, and so do the entries that are retained after it."""
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run_until(lambda: trio.at_leader.made)

@@ -1,4 +1,5 @@
-"""A writer with the wrong key adds no files, and the files that it once added block nobody."""
+"""A writer with the wrong key adds no files, and the files that it once added block no other
+writer."""
 
 from pathlib import Path
 from unittest.mock import patch

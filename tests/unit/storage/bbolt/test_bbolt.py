@@ -1,4 +1,4 @@
-"""The bbolt writer and reader: whatever is written comes back, and damage is told."""
+"""The bbolt writer and reader: data round trips, and corruption is reported."""
 
 from __future__ import annotations
 

@@ -239,7 +239,7 @@ def test_a_missing_directory_for_the_body_is_reported(tmp_path: Path) -> None:
 
 
 class Full:
-    """A disk that has room for so many pieces."""
+    """A disk with space for a given number of chunks."""
 
     def __init__(self, pieces: int, number: int = errno.ENOSPC) -> None:
         self.left = pieces

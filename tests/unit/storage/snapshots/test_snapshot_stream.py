@@ -82,11 +82,11 @@ def test_a_read_after_an_abort_fails(backend: LmdbBackend) -> None:
     with pytest.raises(CopyFailed, match="aborted"):
         while reader.read(300_000):
             pass
-    backend.release_memory()  # which nobody may do while a view is open
+    backend.release_memory()  # not allowed while a view is open
 
 
 class Reading(threading.Thread):
-    """Reads until it is told that there is no more; `begun` is set behind so many reads."""
+    """Reads until the stream is aborted. `begun` is set after a given number of reads."""
 
     def __init__(self, stream: SnapshotStream, reads: int) -> None:
         super().__init__()

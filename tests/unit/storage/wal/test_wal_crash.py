@@ -1,6 +1,6 @@
-"""Power cuts at every call that the log makes: what was synced survives, and nothing is refused.
+"""Power cuts at every call that the log makes: what was synced survives, and the WAL opens.
 
-The law: the log that is read back is a prefix of the records that were written, and the prefix
+Invariant: the log that is read back is a prefix of the records that were written, and the prefix
 holds every record that was synced.
 """
 
@@ -28,7 +28,10 @@ Record = Entry | HardState
 
 
 class Workload:
-    """A log's life.  `records` is what was written, the first `synced` of it acknowledged."""
+    """A sequence of WAL operations.
+
+    `records` is what was written, the first `synced` of it acknowledged.
+    """
 
     def __init__(self, disk: Any, seed: int) -> None:
         self.disk = disk
@@ -88,7 +91,7 @@ class Workload:
             wal.purge(2)
 
     def check(self, disk: Any) -> Wal | None:
-        """Open the log on what is left and hold it to the law; None when there was none yet."""
+        """Open the surviving WAL and check the invariant. None if no WAL existed yet."""
         try:
             wal, replay = Wal.open(DIRECTORY, self.start, files=disk, **OPTIONS)
         except WalNotFound:
@@ -137,10 +140,10 @@ def calls_of(crash_disk: Any, power_cut: Any, seed: int) -> int:
 
 
 def carry_on(wal: Wal, disk: Any, work: Workload) -> None:
-    """Append behind the repaired end; lose the power before and after the sync."""
+    """Append after the repaired end; lose the power before and after the sync."""
     last = wal.last_index
     entries = [Entry(0, 99, last + 1 + place, bytes([7]) * 40 * place) for place in range(9)]
-    wal.sync()  # with a torn tail still behind the end
+    wal.sync()  # with a torn tail still after the end
     wal.save(HardState(99, 1, wal.last_index), entries[:8])
     for seed in range(2):
         Wal.open(DIRECTORY, work.start, files=disk.after_power_cut(Random(seed)), **OPTIONS)

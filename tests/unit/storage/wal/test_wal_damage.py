@@ -1,4 +1,4 @@
-"""Bytes that change after they were synced: always found, never cut off in silence."""
+"""Corruption of synced bytes is always detected, and never silently truncated."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ VOTE = 0x8E9E05C52164694D
 
 @pytest.fixture
 def wal_dir(tmp_path: Path) -> str:
-    """A log of several segments, every batch synced; the last segment has zeros behind."""
+    """A log of several segments, every batch synced; the last segment ends in zeros."""
     directory = str(tmp_path / "wal")
     random = Random(1)
     options: dict[str, Any] = {"segment_bytes": 6000, "background": False}
@@ -218,7 +218,7 @@ def unpadded(data: bytes) -> tuple[bytes, list[int]]:
 
 
 def without(data: bytes, start: int) -> bytes:
-    """The data with one whole sector, the first that starts at or behind `start`, lost."""
+    """The data with one whole sector, the first that starts at or after `start`, lost."""
     sector = -(-start // SECTOR) * SECTOR
     return data[:sector] + bytes(SECTOR) + data[sector + SECTOR :]
 

@@ -1,4 +1,4 @@
-"""The client role of HTTP/1.1: answers whole, in pieces, without end, and malformed ones."""
+"""The HTTP/1.1 client role: complete, fragmented, unterminated and malformed responses."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ class FakeTransport(asyncio.Transport):
         self.is_read = True
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Into the void."""
+        """Discard the data."""
 
     def pause_reading(self) -> None:
         self.is_read = False
@@ -26,7 +26,7 @@ class FakeTransport(asyncio.Transport):
 
 
 class FullSink:
-    """Has no room for a second piece."""
+    """Is full after one chunk."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
@@ -46,7 +46,7 @@ class FullSink:
 
 
 def test_a_connection_that_is_kept_is_read_though_its_last_sink_was_full() -> None:
-    """Or the next answer would never come, nor the news that the server closed it."""
+    """Otherwise neither the next response nor a close by the server would be noticed."""
     kept: list[Connection] = []
     transport = FakeTransport()
     connection = Connection(on_idle=kept.append, on_gone=lambda gone: None)

@@ -1,4 +1,4 @@
-"""What a connection keeps of its last request and answer changes nothing for the next."""
+"""The cached parts of a connection's last request and response do not affect the next."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The HTTP/1.1 engine: good requests whole and byte by byte, and everything that is refused."""
+"""The HTTP/1.1 engine: good requests whole and byte by byte, and everything that is rejected."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LIMITS = TransportLimits(max_http_body_bytes=100_000)
 
 
 class Site:
-    """An engine whose handler keeps what it is given, and answers at once unless told to wait."""
+    """An engine whose handler records requests, and responds immediately unless `wait` is set."""
 
     def __init__(self, limits: TransportLimits = LIMITS, wait: bool = False) -> None:
         self.requests: list[HttpRequest] = []
@@ -123,7 +123,7 @@ def test_reading_pauses_at_the_pipelining_limit() -> None:
 
 
 def turns(site: Site) -> list[int]:
-    """Requests served in each turn that the engine asks for, until it asks for none."""
+    """The requests served in each loop iteration, until the engine asks for no more."""
     asked: list[None] = []
     site.engine.on_output = lambda: asked.append(None)
     served = []
@@ -151,7 +151,7 @@ def test_after_a_large_response_the_next_request_yields_and_waits_for_the_socket
     site.engine.receive(GET * 5, site.now)
     assert len(site.requests) == 1
     site.engine.take_output()
-    site.engine.pause_writing()  # and until the client reads, nobody asks for output
+    site.engine.pause_writing()  # no output is requested until the client reads
     site.engine.receive(GET, site.now)
     assert len(site.requests) == 2
     site.engine.receive(GET, site.now)

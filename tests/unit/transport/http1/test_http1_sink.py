@@ -1,4 +1,4 @@
-"""Bodies that are taken in pieces: passed on as they come, held back, refused before they end."""
+"""Streamed request bodies: delivery in chunks, backpressure, and early rejection."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OK = b"HTTP/1.1 200 OK\r\nDate: DATE\r\nContent-Length: 0\r\n\r\n"
 
 
 class Sink:
-    """Keeps what it gets; `room` is how many pieces it takes before it is full."""
+    """Keeps what it gets; `room` is how many chunks it takes before it is full."""
 
     def __init__(self, respond: HttpResponder) -> None:
         self.respond = respond

@@ -1,4 +1,4 @@
-"""An HTTP/1.1 connection that goes on with another protocol."""
+"""An HTTP/1.1 connection that switches to another protocol."""
 
 from tests.unit.transport.http1.test_http1_server import GET, LIMITS, Site
 

@@ -21,7 +21,7 @@ def test_queued_requests_do_not_time_out() -> None:
     engine = Http1ServerEngine(handle, LIMITS, "peer:1", lambda: b"DATE")
     engine.receive(GET * 2, 100.0)
     engine.take_output()
-    engine.pause_writing()  # until the client has read the first answer
+    engine.pause_writing()  # until the client has read the first response
     late = 100.0 + 2 * LIMITS.header_timeout_s
     engine.tick(late)
     engine.resume_writing()
@@ -35,7 +35,7 @@ def test_a_half_closed_client_gets_all_of_a_large_response() -> None:
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
         respond.start(200, [])
         respond.write(b"x")
-        respond.on_drain = respond.end  # as whoever writes a listing in portions
+        respond.on_drain = respond.end  # like a handler that streams a listing
 
     engine = Http1ServerEngine(handle, LIMITS, "peer:1", lambda: b"DATE")
     engine.receive(GET, 100.0)

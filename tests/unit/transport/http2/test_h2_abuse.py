@@ -316,7 +316,7 @@ def test_control_frames_between_responses_are_no_flood(service: Service) -> None
 
 
 def test_the_pings_of_a_long_silence_are_no_flood(service: Service) -> None:
-    """A watch on a key that nobody writes, whose client asks every ten seconds."""
+    """A watch on an idle key, whose client pings every ten seconds."""
     service.engine.receive(headers(1), service.now)
     for _ in range(3 * IDLE_FRAMES_MAX):
         service.now += 10.0

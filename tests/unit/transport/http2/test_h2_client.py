@@ -22,7 +22,7 @@ OK = [("grpc-status", "0")]
 
 
 class Server:
-    """An h2 server that notes what came and answers as the test says."""
+    """An h2 server that records requests, and responds as the test specifies."""
 
     def __init__(self, settings: dict[SettingCodes, int] | None = None, bytewise: bool = False):
         self.h2 = h2.connection.H2Connection(
@@ -436,7 +436,7 @@ def test_server_pings_are_acknowledged_and_ping_acks_are_counted(server: Server)
 
 
 def test_a_server_may_ping_after_every_call() -> None:
-    """grpc-go does, to measure the way; the limit is for servers that do nothing else."""
+    """grpc-go does, to estimate the bandwidth; the limit is for servers that do nothing else."""
     client = Http2ClientEngine(authority=b"localhost:2379")
     ping = f.frame(f.PING, 0, f.CONNECTION, bytes(8))
     for _ in range(IDLE_FRAMES_MAX + 10):

@@ -29,7 +29,7 @@ def fields(method: str, path: str, *more: tuple[str, str]) -> list[tuple[str, st
 
 
 class Site:
-    """A handler that keeps requests, and answers at once when told to."""
+    """A handler that records requests, and can respond immediately."""
 
     def __init__(self) -> None:
         self.requests: list[HttpRequest] = []

@@ -365,7 +365,7 @@ def test_unread_watches_block_no_request(new_service: NewService) -> None:
         call.cancel()
         service.engine.reset(call, 8)
     assert service.engine.streaming_bytes == 0
-    assert service.engine.queued_bytes == 6  # the answer to the unary call
+    assert service.engine.queued_bytes == 6  # the response to the unary call
 
 
 def test_plain_http_requests_are_limited_per_loop_iteration(new_service: NewService) -> None:

@@ -109,8 +109,10 @@ def test_a_graceful_stop_ends_long_lived_streams(pair: Pair) -> None:
 
 
 def test_the_ping_of_a_graceful_stop_follows_the_status_of_every_stream(pair: Pair) -> None:
-    """Its answer lets the socket be closed; a client that is cut off before it has a status gives
-    its watches up."""
+    """The ping's ack lets the socket close.
+
+    A client that is disconnected without a status abandons its watches.
+    """
     for _ in range(2):
         pair.client.open(BIDI)
     pair.exchange()

@@ -158,7 +158,7 @@ def test_a_reset_by_the_client_cancels_the_call_once(serve: Serve) -> None:
 def test_a_handler_is_notified_when_the_transport_ends_its_call(
     service: Service, data: bytes, code: str
 ) -> None:
-    """What it holds for the call, watchers or a file, would stay for ever."""
+    """Otherwise the call's watchers or file would leak."""
 
     def take(body: bytes) -> None:
         raise RuntimeError(body)

@@ -153,7 +153,7 @@ def test_fields_that_enter_the_table_can_be_referred_to() -> None:
         b"\x7f\xff\xff\xff\xff\xff\xff\xff",  # endless integer
         b"\xff\x80\x80\x80\x80\x80\x80\x01",
         b"\x3f\xff\x1f",  # table size above 4096
-        b"\x82\x20",  # size update behind a field
+        b"\x82\x20",  # size update after a field
         b"\x40\x81\xff\x01x",  # bad Huffman padding
     ],
 )

@@ -1,4 +1,4 @@
-"""What the tests of watching share: a store of lists, a sink that can block, decoded answers."""
+"""What the tests of watching share: a store of lists, a sink that can block, decoded responses."""
 
 from collections.abc import Iterator
 
@@ -119,13 +119,13 @@ class Client:
         return self.stream.create(WatchCreateRequest(key=key, **fields))
 
     def created(self, key: bytes = b"k", **fields: object) -> int:
-        """Create a watch and drop the answer."""
+        """Create a watch and drop the response."""
         watch_id = self.create(key, **fields)
         assert self.take()[-1].created
         return watch_id
 
     def take(self) -> list[WatchResponse]:
-        """The answers since the last call."""
+        """The responses since the last call."""
         sent, self.sink.sent = self.sink.sent, []
         return [WatchResponse.decode(response) for response in sent]
 
@@ -138,7 +138,7 @@ class Client:
 
 
 class World:
-    """A store, its hub and whoever is connected."""
+    """A store, its hub and the connected clients."""
 
     def __init__(self, store=None, fragment_bytes: int = 2 * 1024 * 1024, memory=None) -> None:
         self.store = ListStore() if store is None else store
@@ -202,7 +202,7 @@ def client(world: World) -> Client:
 
 @pytest.fixture
 def big_world():
-    """Makes a world in which responses are large, and a client in it."""
+    """Creates a store and hub whose responses are large, and a client."""
 
     def make(fragment_bytes: int = 1000) -> tuple[World, Client]:
         world = World(fragment_bytes=fragment_bytes)

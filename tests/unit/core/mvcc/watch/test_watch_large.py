@@ -13,7 +13,7 @@ PREFIX = {"key": b"k", "range_end": b"l"}
 
 
 def delete_many(world, count=KEYS):
-    """Add one revision that deletes `count` keys, and tell the hub as the server does."""
+    """Add one revision that deletes `count` keys, and notify the hub as the server does."""
     store = world.store
     store.revision += 1
     for sub in range(count):

@@ -69,7 +69,7 @@ class Expectation:
 
 
 class Watched:
-    """A world in which everything that a client receives is checked at once."""
+    """A store and hub where each response is checked as soon as a client receives it."""
 
     def __init__(self, make_world, new_store) -> None:
         self.store = new_store()
@@ -93,7 +93,7 @@ class Watched:
                 self.check(index)
 
     def finish(self) -> None:
-        """Everybody reads to the end; then nothing may be missing."""
+        """All clients read to the end; then nothing may be missing."""
         for index in range(len(self.clients)):
             self.do_drain(index, [])
         self.hub.memory.refresh()

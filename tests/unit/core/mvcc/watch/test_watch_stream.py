@@ -1,4 +1,4 @@
-"""What one stream answers: ids, refusals, cancels, progress."""
+"""The responses of one stream: IDs, rejections, cancellations and progress."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Single requests: bounds, what an answer means, what a failure does."""
+"""Single requests: bounds, what a response means, what a failure does."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -77,7 +77,7 @@ def test_in_flight_and_queued_messages_are_bounded(bench: Bench) -> None:
 def test_a_rejected_message_marks_the_peer_unreachable(
     bench: Bench, status: int, headers: list[Header], removed: int
 ) -> None:
-    """A proxy between the members may answer, too: it cannot say that we are removed."""
+    """The response may come from a proxy, so it must not always be taken for a removal."""
 
     async def scenario(rig: Rig) -> None:
         bench.client.answer = lambda *_: response(status, b"cluster ID mismatch\n", *headers)

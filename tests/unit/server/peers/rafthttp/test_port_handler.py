@@ -1,4 +1,4 @@
-"""The peer port's answers, without sockets; what etcd answers is in the conformance tests."""
+"""The peer port's responses, without sockets. The conformance tests compare them with etcd's."""
 
 import asyncio
 import json
@@ -160,7 +160,7 @@ def test_members_are_listed_by_their_peer_urls(rig: Rig) -> None:
 
 
 def test_a_request_from_another_cluster_is_rejected(rig: Rig) -> None:
-    """Members of etcd do not name their cluster in most questions, and are answered."""
+    """etcd members omit their cluster ID from most requests, and are served."""
     routes = rig.port_handler.routes
     routes["/members/hashkv"] = lambda request, respond: respond.send(200, [], b"{}")
     for target in ("/members/hashkv", "/raft/probing"):
@@ -349,7 +349,7 @@ def test_a_snapshot_that_does_not_fit_on_disk_is_rejected_before_its_body(
 def test_a_snapshot_of_unknown_size_is_aborted_before_the_disk_is_full(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Members of etcd send theirs so."""
+    """etcd members send snapshots without a length."""
     monkeypatch.setattr(incoming_file, "COPIES_ON_DISK", 1 << 60)
 
     async def scenario() -> None:

@@ -1,4 +1,4 @@
-"""Questions to members: answers that are believed, and those that are not."""
+"""Requests to other members, and which responses are trusted."""
 
 import asyncio
 import json
@@ -102,7 +102,7 @@ def test_a_hash_of_another_cluster_is_not_accepted(other: Response) -> None:
 
 
 def test_members_that_compacted_at_their_newest_revision_can_be_compared() -> None:
-    """Asked for that revision they answer with the hash of the compaction, as etcd does."""
+    """For that revision they return the hash of the compaction, as etcd does."""
     answers = {
         ("http://a", 9): '"revision":9},"hash":5,"compact_revision":4}',
         ("http://a", 0): '"revision":9},"hash":7,"compact_revision":9}',

@@ -1,4 +1,4 @@
-"""The life of a stream that we read: dialled, open, silent, refused, dialled again."""
+"""The life of a stream that we read: dialled, open, silent, rejected, dialled again."""
 
 import pytest
 from peer_endpoints import CLUSTER_ID
@@ -148,7 +148,7 @@ def test_half_a_message_of_a_lost_stream_is_forgotten(rig: Rig) -> None:
 def test_a_rejected_dial_is_logged_and_retried(
     rig: Rig, status: int, headers: list[Header], text: bytes, told: str, removed: int
 ) -> None:
-    """A proxy between the members may answer, too: it cannot say that we are removed."""
+    """The response may come from a proxy, so it must not always be taken for a removal."""
     rig.streams[0].answers(status, text, *headers)
     assert rig.bench.told_removed == removed and not rig.status.active
     assert any(told in str(fields.get("error")) for _, fields in rig.bench.log.lines)
