@@ -10,7 +10,7 @@ the account, divided by the number of holders. Slow holders therefore cannot kee
 return, n holders can together exceed the account by a factor of at most about 1 + ln(n) / 2.
 
 The budget follows the memory that the process has left: see `MemoryBudget.refresh`. This module
-reads no clock and no file. `server.memory_limits` measures the process.
+reads no clock and no file. `server.process.memory_limits` measures the process.
 """
 
 from collections.abc import Callable

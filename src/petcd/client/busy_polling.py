@@ -12,8 +12,6 @@ longer than a member needs to handle a request. The client therefore polls its s
   number doubles each time, up to `SKIP_MAX`.
 * The connection has already made at least `SKIP_MIN` requests, so a short-lived command never
   polls.
-
-The server's counterpart is `server.busy_polling`.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ minimum of free space, called the reserve::
 
     free space                           behavior
     at least the copy plus the reserve   a snapshot file is written
-    less than that                       the snapshot is streamed instead (`snapshot_stream`)
+    less than that                       the snapshot is streamed instead (`snapshots.stream`)
     less than half of the reserve        transfers in progress are aborted
 
 The reserve is only a threshold: no space is allocated, and other processes can still fill the disk.

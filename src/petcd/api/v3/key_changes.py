@@ -49,7 +49,7 @@ class KeyChanges:
         del self.stream  # The stream refers back to this object.
 
     def ready(self) -> bool:
-        """Return whether the hub may send more responses (`mvcc.watch_output.WatchSink`)."""
+        """Return whether the hub may send more responses (`mvcc.watch.output.WatchSink`)."""
         self._owes_drained = len(self._waiting) >= _WAITING_MAX
         return not self._owes_drained
 

@@ -1,6 +1,6 @@
 """`petcd backup run`: backs up a petcd or etcd cluster continuously, through its client API.
 
-This module handles flags, signals and the lock on the directory. `run_loop` does the work.
+This module handles flags, signals and the lock on the directory. `backup_agent.loop` does the work.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ Keep-alives that arrive while a renewal of the same lease is in flight wait for 
 finish, and are then served together by one new renewal. Giving them the earlier renewal's response
 would overstate the remaining TTL, because that renewal was sent before they arrived.
 
-Clients with auth tokens get their own streams (`grpc_forwarding`), because a member that denies one
+Clients with auth tokens get their own streams (`grpc.forwarding`), because a member that denies one
 renewal for lack of permission ends the whole stream.
 """
 

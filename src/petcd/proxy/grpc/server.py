@@ -1,4 +1,4 @@
-"""The server of `etcd grpc-proxy`: gRPC (see `grpc_services`) and HTTP on one port.
+"""The server of `etcd grpc-proxy`: gRPC (see `grpc.services`) and HTTP on one port.
 
 `/metrics` and `/health` are forwarded to a member. `/proxy/metrics` returns the proxy's own
 metrics, and `/proxy/health` reports the proxy as healthy if a member is healthy.

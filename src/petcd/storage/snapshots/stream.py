@@ -11,7 +11,7 @@ An open view (a read transaction) prevents the database from reusing pages that 
 view was opened, so the database file grows with every commit. The owner of a stream must therefore
 always close the stream.
 
-The `snapshot_store` module chooses between a stream and a file. This module has no timeout, so
+The `snapshots.store` module chooses between a stream and a file. This module has no timeout, so
 callers must close a stream whose receiver has stopped reading.
 """
 

@@ -6,7 +6,7 @@ index. Other files in the directory are not segments: ``*.tmp`` is a segment in 
 ``*.broken`` is a copy left by etcd's WAL repair.
 
 Iteration stops at the end of the file, at a frame (a record's length prefix) of zeros, or at the
-first invalid record. It reports where and why it stopped, and the ``wal_tail`` module decides
+first invalid record. It reports where and why it stopped, and the ``wal.tail`` module decides
 whether that is corruption.
 
 etcd has padded records to 8 bytes since 3.0. After an upgrade, etcd appended padded records to a

@@ -1,4 +1,4 @@
-"""A member's connections to all of its peers: the production `server.network.Network`.
+"""A member's connections to all of its peers: the production `server.peers.network.Network`.
 
 ```
   runtime -- send, add, ... --> PeerNetwork --> Peer, one each --> sockets
@@ -63,7 +63,7 @@ this member but is not yet a known peer. etcd has no limit."""
 
 
 class PeerNetwork:
-    """The connections to the other members. Implements `server.network.Network`."""
+    """The connections to the other members. Implements `server.peers.network.Network`."""
 
     def __init__(
         self,
