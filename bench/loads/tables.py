@@ -8,6 +8,7 @@ from bench.report import machine, shown
 from testkit.results import write_between_marks
 
 Rows = dict[str, list[Figures]]  # by load: petcd's figures, etcd's, and those of earlier releases
+README_LOADS = ("one-put", "puts", "gets")
 
 
 def _line(cells: list[str]) -> str:
@@ -43,14 +44,14 @@ def row(setup: str, name: str, figures: list[Figures]) -> str:
 
 
 def summary(results: dict[str, Rows]) -> str:
-    """Format petcd's throughput in the three-member setups, and its ratio to etcd's."""
+    """Format petcd's throughput of `README_LOADS` on three members, and its ratio to etcd's."""
     setups = [name for name in results if SETUPS[name].is_cluster]
     trips_ms = [SETUPS[name].round_trip_s * 1000 for name in setups]
     lines = [
         _line(["Load", *(f"{ms:g} ms round trip" if ms else "Loopback" for ms in trips_ms)]),
         _line(["---", *["---:"] * len(setups)]),
     ]
-    for name in results["production"]:
+    for name in README_LOADS:
         pairs = [results[setup][name][:2] for setup in setups]
         cells = [f"{shown(a.rate, Unit.PER_SECOND)} ({_ratio(a.rate, b.rate)})" for a, b in pairs]
         lines.append(_line([LOADS[name].title, *cells]))

@@ -219,19 +219,16 @@ def test_updating_a_page_keeps_the_text_around_the_table(pages: Path) -> None:
     assert "old" not in content and content.count("| put, 10 x 20 |") == 1
 
 
-def test_the_readme_gets_the_production_loads(pages: Path) -> None:
+def test_the_readme_gets_three_loads_of_the_cluster_setups(pages: Path) -> None:
     three = [Figures(rate, 0.09, 0.2, 1e-5) for rate in (3.0, 2.0, 1.0)]
-    results = {
-        "production": {"swaps": three},
-        "regions": {"swaps": three},
-        "single": {"puts": three},
-    }
+    rows = dict.fromkeys(("one-put", "puts", "gets", "swaps"), three)
+    results = {"production": rows, "regions": rows, "single": {"puts": three}}
     loads.write_pages(pages, ["etcd 3.7.4", "petcd 0.2.0"], results, "--repeat 3")
     content = (pages / "README.md").read_text()
-    assert "stale" not in content and "old" in content and "Puts" not in content
-    assert "90 callers | 3/s (1.50x) | 3/s (1.50x) |" in content
+    assert "stale" not in content and "old" in content and "90 callers" not in content
+    assert "| Puts, 100 connections | 3/s (1.50x) | 3/s (1.50x) |\n" in content
     manual = (pages / "docs" / "reference" / "performance.md").read_text()
-    assert "Puts" in manual and "| 3/s | 2/s | 1/s | 1.50x | 81 or 121 | 90.0 / " in manual
+    assert "One member" in manual and "| 3/s | 2/s | 1/s | 1.50x | 81 or 121 | 90.0 / " in manual
 
 
 @pytest.mark.parametrize(
