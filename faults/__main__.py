@@ -142,7 +142,7 @@ def main(arguments: list[str]) -> int:
     summary: list[str] = []
     try:
         section = (
-            ResultSection("reference/fault-testing.md", name, command) if chosen.docs else None
+            ResultSection("contributing/fault-testing.md", name, command) if chosen.docs else None
         )
         code = uvloop.run(campaign(chosen, go_client(chosen.go_client), summary))
         if section:

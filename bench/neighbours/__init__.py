@@ -2,5 +2,5 @@
 
 `combinations` draws what a seed runs, `trial` runs it on one cluster, and `command` compares the
 servers. The Go program in `go_neighbours` contains all clients. See
-docs/contributing/neighbours.md.
+contributing/neighbours.md.
 """
