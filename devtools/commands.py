@@ -124,7 +124,7 @@ def traces(arguments: list[str]) -> int:
 
 def sim(arguments: list[str]) -> int:
     """Uses compiled code if there is any, unless petcd must be patched or traced."""
-    ensure("runtime")
+    ensure("runtime", *(["dev"] if "--reach" in arguments else []))
     env = with_checkout_on_path()
     if not any(word.startswith(("--bug", "--reach")) for word in arguments):
         # The other suites subclass the simulator's classes, which compiled classes do not allow.

@@ -18,12 +18,13 @@ from sim.cluster_suite import saved_regressions
 from sim.command_line import ALL, CI, parse
 from sim.features import features_of
 from sim.options import Options
+from sim.outcome import Outcome
 from sim.suites import SUITES
 from testkit.results import CannotRecord, ResultSection
 
 
 class UsageError(Exception):
-    """The arguments are well formed, but select something that does not exist."""
+    """The arguments are well formed, but cannot be carried out."""
 
 
 def main(words: Sequence[str]) -> int:
@@ -95,16 +96,37 @@ def _run_campaign(arguments: Namespace, suites: Sequence[str], command: str) -> 
         log = CampaignLog(arguments.log, [run.options for run in runs], simulated_commit())
         runs = [Run(arguments.suite, options) for options in log.left()]
     reporter = Reporter(len(runs) if isinstance(runs, list) else 0)
-    work = partial(execute, history_path=arguments.history or "")
-    for outcome in map_unordered(work, runs, arguments.jobs, suites):
+    for outcome in _outcomes(runs, arguments, suites):
         reporter.add(outcome)
         if log:
             log.add(outcome)
         if reporter.failures == arguments.max_failures:
             break
     reporter.finish()
+    if arguments.reach:
+        _print_reach()
     if section:
         section.write(reporter.totals(with_counts=False))
     if log:
         print(log.total())
     return not reporter.failures and not (log and any(row.violations for row in log.rows))
+
+
+def _outcomes(
+    runs: Iterable[Run], arguments: Namespace, suites: Sequence[str]
+) -> Iterable[Outcome]:
+    if not arguments.reach:
+        work = partial(execute, history_path=arguments.history or "")
+        return map_unordered(work, runs, arguments.jobs, suites)
+    from sim.reach import measurement  # only this option needs the development dependencies
+
+    if measurement.is_compiled():
+        raise UsageError(f"--reach cannot trace the compiled modules in {measurement.PACKAGE}")
+    traced = map_unordered(measurement.execute_traced, runs, arguments.jobs, suites)
+    return measurement.record(traced)
+
+
+def _print_reach() -> None:
+    from sim.reach import measurement, report
+
+    print(*report.report_lines(measurement.missing_by_module(), report.load_reasons()), sep="\n")

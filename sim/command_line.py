@@ -25,11 +25,11 @@ examples:
   ./dev sim all --bugs                    check that every seeded bug is detected
 
 exit code: 0 passed, 1 violation or undetected bug, 2 usage error, 3 the simulator cannot run"""
-_CAMPAIGN = {"jobs", "max_failures", "docs"}
+_CAMPAIGN = {"jobs", "max_failures", "docs", "reach"}
 _EXCLUSIVE = (
-    ("log", ("docs", "minutes")),
+    ("log", ("docs", "minutes", "reach")),
     ("hours", ("duration_s", "minutes")),
-    ("history", ("seeds", "minutes", "log", "docs")),
+    ("history", ("seeds", "minutes", "log", "docs", "reach")),
     ("bugs", ("bug",)),
 )
 
@@ -73,6 +73,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--max-failures", type=_positive_int, metavar="N", help="stop after N failed runs")
     add("--fail-fast", dest="max_failures", action="store_const", const=1, help="stop after one")
     add("--history", metavar="FILE", help="write the events of a single run to FILE")
+    switch("--reach", "report the safety-critical code that no run reached")
     switch("--docs", "write the totals and the commit into the manual")
 
     add = parser.add_argument_group(f"options of the default suite, {DEFAULT_SUITE}").add_argument

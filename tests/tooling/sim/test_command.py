@@ -1,0 +1,102 @@
+"""`./dev sim` selects the right runs, and its exit code separates violations from other errors."""
+
+import re
+import sys
+from collections import Counter
+from contextlib import nullcontext, suppress
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pytest
+
+from sim import campaign, command
+from sim.campaign import Run, ci_runs
+from sim.command import main
+from sim.outcome import BugSearch, Outcome
+from sim.suites import SUITES, Suite, seeds
+
+
+@pytest.fixture(autouse=True)
+def unchanged_garbage_collector(monkeypatch):
+    monkeypatch.setattr(command, "prepare_process", lambda suites: None)
+
+
+@pytest.fixture
+def suite(monkeypatch):
+    """Replaces all suites with one that fails for the seeds in `failing`."""
+
+    def run_seed(options, history_path=""):
+        module.ran.append(options.seed)
+        if options.seed in module.failing:
+            raise ValueError("stale\nread")
+        return Outcome(options)
+
+    module = SimpleNamespace(run_seed=run_seed, BUGS={}, ran=[], failing=set())
+    monkeypatch.setitem(sys.modules, "fake_suite", module)
+    with patch.dict(SUITES, {"backups": Suite("fake_suite", "", seeds(5))}, clear=True):
+        yield module
+
+
+def test_ci_has_every_run_once_and_starts_with_every_suite():
+    runs = ci_runs(list(SUITES))
+    assert Counter(runs) == {Run(name, each): 1 for name in SUITES for each in SUITES[name].ci}
+    assert {run.suite for run in runs[: len(runs) // 3]} == {run.suite for run in runs}
+
+
+@pytest.mark.parametrize(
+    ("line", "ran", "code"),
+    [
+        ("backups", [1], 0),
+        ("backups --seed 7 --seeds 2", [7, 8], 0),
+        ("ci", [1, 2, 3, 4, 5], 1),
+        ("ci --fail-fast", [1, 2], 1),
+        ("ci --max-failures 2", [1, 2, 3, 4], 1),
+        ("all --seed 11", [11, 12, 13, 14, 15], 0),
+        ("all --seed 11 --minutes 7", [11, 12, 13, 14, 15, 16, 17], 0),
+        ("backups --bugs", [], 2),
+    ],
+)
+def test_the_arguments_select_the_runs(suite, monkeypatch, line, ran, code):
+    monkeypatch.setattr(command, "time", SimpleNamespace(monotonic=lambda: 60 * len(suite.ran)))
+    suite.failing = {2, 4}
+    assert (main(line.split()), suite.ran) == (code, ran)
+
+
+def test_a_failure_takes_one_line_that_ends_with_its_command(suite, capsys):
+    suite.failing = {3}
+    main(["ci"])
+    [line] = re.findall("FAILED.*", capsys.readouterr().out)
+    assert line == "FAILED: ValueError: stale read; repeat with: ./dev sim backups --seed 3"
+
+
+def test_an_endless_loop_fails_even_if_it_catches_exceptions(suite, monkeypatch, capsys):
+    def spin(options, history_path):
+        while True:
+            with suppress(Exception):
+                sum(range(10_000))
+
+    suite.run_seed = spin
+    monkeypatch.setattr(campaign, "CPU_LIMIT_S", 0.01)
+    assert main(["backups"]) == 1
+    assert "FAILED: CpuLimitExceeded" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("violation", "failing", "code"), [("stale", (), 0), ("lost", (), 1), ("stale", (3,), 1)]
+)
+def test_a_seeded_bug_must_cause_its_expected_violation(suite, violation, failing, code):
+    suite.failing = failing
+    suite.BUGS["bug"] = BugSearch(
+        lambda: patch.object(suite, "failing", {3}), [violation], setup=lambda: nullcontext()
+    )
+    assert main(["backups", "--bug", "bug"]) == code
+    assert main(["backups", "--bug", "unknown"]) == 2
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["unknown", "--seeds 0", "ci --seed 2", "backups --members 5", "--seeds 2 --history file"],
+)
+def test_an_invalid_or_ineffective_argument_is_a_usage_error(line):
+    with pytest.raises(SystemExit, match="2"):
+        main(line.split())
