@@ -1,4 +1,4 @@
-"""Builds Debian and RPM packages (`./dev package`); see docs/getting-started/installation.md.
+"""Builds Debian and RPM packages (`./dev package`); see docs/operating/deployment.md.
 
     tree.py         the file tree that both packages install
     environment.py  /usr/lib/petcd: petcd, its dependencies and its commands

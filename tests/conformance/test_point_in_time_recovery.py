@@ -152,7 +152,8 @@ def test_the_examples_in_the_manual_work_while_a_member_writes_the_backup(tmp_pa
         )
         shell.run(f"until etcdctl --endpoints {client} put a b; do sleep 0.5; done")
         shell.run("until petcd backup verify backups | grep matches; do sleep 0.5; done")
-        shell.check((DOCS / "operating" / "restore.md").read_text())
+        page = (DOCS / "operating" / "restore.md").read_text()
+        shell.check(page[: page.index("## Undo a wrong delete")])  # test_runbooks.py runs the rest
 
 
 def test_a_backup_of_the_last_release_is_continued_and_that_release_then_refuses_it(

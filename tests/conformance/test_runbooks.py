@@ -73,8 +73,8 @@ def test_a_member_is_replaced(tmp_path: Path) -> None:
 
 def test_a_wrong_delete_is_undone(tmp_path: Path) -> None:
     with local_cluster(tmp_path) as shell:
-        shell.check(runbook("undo.md", "Undo from a backup"))
-        shell.check(runbook("undo.md", "Undo from the key history"))
+        shell.check(runbook("restore.md", "Undo from a backup"))
+        shell.check(runbook("restore.md", "Undo from the key history"))
         assert shell.run("etcdctl --endpoints $ENDPOINTS get greeting") == (0, "greeting\nhello\n")
 
 

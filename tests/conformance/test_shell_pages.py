@@ -12,7 +12,6 @@ PAGES = (
     "getting-started/quickstart.md",
     "getting-started/etcdctl.md",
     "getting-started/keys.md",
-    "reference/json.md",
     "reference/v2.md",
 )
 

@@ -6,14 +6,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from doc_examples import matches
 from running_member import starting
 
 start = pytest.fixture(starting, name="start")
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "getting-started/curl.md"
 BLOCKS = re.findall(r"^```console\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
-# What a member chooses.
-IDS = re.compile(r'"(cluster_id|member_id|raft_term)":"\d+"')
 
 
 def test_each_command_answers_what_the_page_says(start) -> None:
@@ -26,4 +25,4 @@ def test_each_command_answers_what_the_page_says(start) -> None:
         command = command.replace("127.0.0.1:2379", f"{host}:{port}")
         command = command.replace("curl ", "curl --silent --noproxy '*' ", 1)
         shown = subprocess.run(command, shell=True, capture_output=True, text=True, check=False)
-        assert IDS.sub("", shown.stdout).strip() == IDS.sub("", expected).strip(), command
+        assert matches(expected, shown.stdout), f"{command}\n{shown.stdout}"

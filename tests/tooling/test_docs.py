@@ -9,6 +9,9 @@ from pathlib import Path
 
 import yaml
 
+import petcd
+from tools import api_reference
+
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("contributing/*.md"), *DOCS.rglob("*.md")])
@@ -49,6 +52,37 @@ def test_a_dead_link_and_a_dead_anchor_are_detected(tmp_path: Path) -> None:
         "[a](page.md#a-title) [b](gone.md) [c](https://etcd.io) [d](#comment)"
     )
     assert broken_links(page) == ["page.md: gone.md", "page.md: #comment"]
+
+
+def dead_page_paths(text: str) -> list[str]:
+    """Return the paths of pages that `text` names, and whose file or anchor does not exist."""
+    found = re.findall(r"(?<![\w/])((?:docs|contributing)/[\w/-]+\.md)(?:#([\w-]+))?", text)
+    return [
+        name
+        for name, anchor in found
+        if not (ROOT / name).exists() or (anchor and anchor not in anchors(ROOT / name))
+    ]
+
+
+def test_messages_help_texts_and_deployment_files_name_only_pages_that_exist() -> None:
+    assert len(dead_page_paths("docs/README.md, docs/README.md#gone and docs/gone.md.")) == 2
+    files = [ROOT / "Containerfile", *PAGES]
+    for directory in ("src/petcd", "deploy", "package", "examples", "tools"):
+        files += (ROOT / directory).rglob("*")
+    texts = {
+        path: path.read_text(errors="replace")
+        for path in files
+        if path.is_file() and path.suffix not in (".pyc", ".so")
+    }
+    assert not [(path, name) for path, text in texts.items() for name in dead_page_paths(text)]
+
+
+def test_the_api_reference_is_current_and_has_every_public_class() -> None:
+    page = api_reference.PAGE.read_text()
+    assert page == api_reference.render(page), "run `./dev exec python -m tools.api_reference`"
+    classes = {name for name in petcd.__all__ if isinstance(getattr(petcd, name), type)}
+    described = set(re.findall(r"^### `.*\.(\w+)`$", page, re.MULTILINE))
+    assert {name.removeprefix("Async") for name in classes} <= described
 
 
 def test_the_index_lists_every_page() -> None:

@@ -1,4 +1,4 @@
-# See docs/operating/kubernetes.md in the petcd repository.
+# See docs/operating/helm.md in the petcd repository.
 
 # The number of members: 1, or 3 to 7. 0 stops all members and keeps their volumes.
 replicaCount: 3

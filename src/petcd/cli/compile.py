@@ -82,7 +82,7 @@ COMPILE = Command(
     "compile",
     run,
     """
-Compiles the modules on the request hot path with mypyc, which roughly doubles throughput. Requires
+Compiles the modules on the request hot path with mypyc, which increases throughput. Requires
 a C compiler.""",
     (
         ("% compile", "replace the installed petcd with a compiled build"),

@@ -10,7 +10,7 @@ number increases when an older petcd would misread the data, but not for additio
 petcd can safely ignore.
 
 Format 2 adds checksums to the database, and `lmdb.conversion` converts between the two formats.
-`docs/reference/data-directory.md` lists the requirements for a new format.
+`CONTRIBUTING.md` lists the requirements for a new format.
 """
 
 from __future__ import annotations

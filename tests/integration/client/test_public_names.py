@@ -12,13 +12,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from doc_examples import section
 
 import petcd
 from petcd.client.blocking import administration
 from petcd.client.blocking.client import Client
 
 ROOT = Path(__file__).resolve().parents[3]
-PAGE = (ROOT / "docs" / "python/client.md").read_text()
+PAGE = (ROOT / "docs" / "python/api.md").read_text()
 PAGES = "\n".join(path.read_text() for path in (ROOT / "docs").rglob("*.md"))
 SCRIPTS = [ROOT / "tests" / "support" / f"{name}_script.py" for name in ("client", "recipes")]
 SCRIPT = "\n".join(path.read_text() for path in SCRIPTS)
@@ -84,14 +85,14 @@ def test_a_public_name_is_on_a_page(name: str) -> None:
 
 @pytest.mark.parametrize("name", petcd.results.__all__)
 def test_a_type_of_results_is_on_the_page(name: str) -> None:
-    assert f"`{name}`" in PAGE
+    assert f"`petcd.results.{name}`" in PAGE
 
 
 @pytest.mark.parametrize("call", CALLS)
 def test_a_call_is_on_the_page_and_in_the_script(call: str) -> None:
     group, _, name = call.rpartition(".")
-    rows = [row for row in PAGE.splitlines() if row.startswith(f"| `{group}")] if group else [PAGE]
-    assert any(re.search(rf"`\.?(?:{group}\.|client\.)?{name}\b", row) for row in rows)
+    owner = GROUPS.get(group, Client).__name__
+    assert re.search(rf"\* `{name}\b", section(PAGE, f"`petcd.{owner}`"))
     assert re.search(rf"\.{re.escape(call.lstrip('.'))}\b", SCRIPT)
 
 

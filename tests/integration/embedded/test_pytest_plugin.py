@@ -16,6 +16,8 @@ PROGRAMS = re.findall(
     (ROOT / "docs" / "python/testing.md").read_text(),
     re.DOTALL | re.MULTILINE,
 )
+QUICKSTART = (ROOT / "docs/getting-started/quickstart.md").read_text()
+PROGRAMS += re.findall(r"```python\n(def test_.*?)```", QUICKSTART, re.DOTALL)
 
 LIGHT = """
 import sys

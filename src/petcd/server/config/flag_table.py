@@ -441,8 +441,9 @@ OTHER = (
         "config-file",
         T,
         "",
-        "Path to a YAML configuration file. ETCD_* variables and all other flags are then "
-        "ignored, except --take-over.",
+        "Path to a YAML configuration file. etcd's other flags and variables are then ignored, "
+        "except --initial-cluster-state=existing. petcd's own flags and variables, such as --join, "
+        "override the file.",
         guard=LENIENT,
     ),
     Flag("version", B, "false", "Print the version and exit.", guard=None),
