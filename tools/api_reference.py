@@ -25,10 +25,11 @@ SECTIONS = {
     "Embedded server": "Server Clock",
     "Result types": " ".join(f"results.{name}" for name in petcd.results.__all__),
 }
-# Methods that only other modules of the client call.
+# Methods and attributes that only other modules of the client use.
 INTERNAL = (
     *("take", "has_update", "tell", "claim_of", "finish", "give_back", "drop_claim", "behind"),
     *("feed_from", "check_open", "describe", "during", "explain", "below"),
+    *("what", "writer", "messages"),
 )
 # The classes that an application constructs. A client or a server returns the others.
 CONSTRUCTED = ("Client", "Tls", "Key", "Get", "Put", "Delete", "Txn", "Server")
@@ -62,7 +63,7 @@ def _fields(cls: type) -> list[str]:
     """Return the public attributes that the class annotates or assigns."""
     assigned = re.findall(r"^ +self\.(\w+)(?:: .*)? = ", inspect.getsource(cls), re.MULTILINE)
     names = dict.fromkeys([*inspect.get_annotations(cls), *assigned])
-    return [name for name in names if not name.startswith("_")]
+    return [name for name in names if not name.startswith("_") and name not in INTERNAL]
 
 
 def _markdown(name: str) -> Iterator[str]:
