@@ -18,13 +18,16 @@ from devtools.output import DevError, progress
 
 COMPILED = CACHE / "compiled"  # petcd with its hot modules compiled
 COMPILED_SIM = CACHE / "compiled-sim"  # the simulator and its own copy of petcd: sim/setup.py
+WHEEL_CACHE = CACHE / "wheel"
+WHEEL_SOURCES = ("src/petcd", "pyproject.toml", "README.md", "LICENSE")
 DIST = ROOT / "dist"
 
 
-def sources_stamp(*directories: str) -> str:
-    """Returns a hash of the files in `directories`, including data such as the console's pages."""
+def sources_stamp(*names: str) -> str:
+    """Returns a hash of these files and directories, including data such as the console's pages."""
     digest = hashlib.sha256(sys.version.encode())
-    for path in (path for name in directories for path in sorted((ROOT / name).rglob("*"))):
+    roots = [ROOT / name for name in names]
+    for path in (path for root in roots for path in [root, *sorted(root.rglob("*"))]):
         if path.is_file() and path.parent.name != "__pycache__":
             digest.update(str(path.relative_to(ROOT)).encode() + b"\0" + path.read_bytes())
     return digest.hexdigest()[:16]
@@ -115,12 +118,24 @@ def build_wheels(directory: Path, *, only_plain: bool) -> Path:
         return compiled
     ensure_build_tools()
     stamp = sources_stamp("src/petcd")
-    with progress("compiling petcd (a few minutes)"):
-        pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": "1"})
-    [compiled] = set(directory.glob("*.whl")) - {plain}
+    compiled = Path(shutil.copy(compiled_wheel(), directory))
     print(compiled, flush=True)
     keep_as_compiled_copy(compiled, stamp)
     return compiled
+
+
+def compiled_wheel() -> Path:
+    """Returns the wheel that `pip install .` builds. It is cached until its sources change."""
+    if not is_current(WHEEL_CACHE, *WHEEL_SOURCES):
+        stamp = sources_stamp(*WHEEL_SOURCES)
+        shutil.rmtree(ROOT / "build", ignore_errors=True)
+        shutil.rmtree(WHEEL_CACHE, ignore_errors=True)
+        arguments = ("--no-deps", "--wheel-dir", str(WHEEL_CACHE), str(ROOT))
+        with progress("compiling petcd (a few minutes)"):
+            pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": "1"})
+        (WHEEL_CACHE / "stamp").write_text(stamp)
+    [wheel] = WHEEL_CACHE.glob("*.whl")
+    return wheel
 
 
 def keep_as_compiled_copy(wheel: Path, stamp: str) -> None:

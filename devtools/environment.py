@@ -147,7 +147,7 @@ def pip(
     python: Path | None = None,
     variables: dict[str, str] | None = None,
 ) -> None:
-    """Runs pip with its output in PIP_LOG. Raises DevError if pip fails.
+    """Runs pip with its output in a log file. Raises DevError if pip fails.
 
     `python` is the interpreter of the environment to change, by default that of `.venv`.
     `variables` are added to pip's environment variables.
@@ -156,15 +156,16 @@ def pip(
     target = ["--python", str(python)] if python else []
     command = [str(PYTHON), "-m", "pip", *target, verb, "--no-input", "--disable-pip-version-check"]
     env = {**os.environ, **(variables or {})}
-    with open(PIP_LOG, "w") as log:
+    log_path = PIP_LOG if verb == "install" else CACHE / f"pip-{verb}.log"  # they can overlap
+    with open(log_path, "w") as log:
         done = subprocess.run([*command, *arguments], env=env, stdout=log, stderr=log, check=False)
     if done.returncode:
-        raise DevError(pip_error(PIP_LOG.read_text()))
+        raise DevError(pip_error(log_path.read_text(), log_path))
 
 
-def pip_error(log: str) -> str:
+def pip_error(log: str, log_path: Path = PIP_LOG) -> str:
     """Summarizes the log of a failed pip run in one line."""
-    where = f"(log: {PIP_LOG.relative_to(ROOT)})"
+    where = f"(log: {log_path.relative_to(ROOT)})"
     if any(error in log for error in NETWORK_ERRORS):
         return f"cannot install: the package index is unreachable; check the network {where}"
     error = log.partition(" requires compiling: ")[2] or log.partition("ERROR: ")[2]

@@ -47,11 +47,13 @@ TIER_FLAGS = {
     "--slow": SLOW_TIER,
     "--all": FAST_TIER + SLOW_TIER,
     "--compiled": ("build", "wheel"),
+    "--seeded-bugs": (BACKGROUND_PHASE,),
 }
+NO_BACKGROUND = "--no-seeded-bugs"
 WHEEL_PHASES = ("wheel", "etcd-3.7")
 NO_TESTS_COLLECTED = 5  # pytest's exit code
 USAGE = """\
-usage: ./dev test [--slow | --all | --compiled] [PATH ...] [PYTEST OPTIONS]
+usage: ./dev test [--slow | --all | --compiled | --seeded-bugs] [PATH ...] [PYTEST OPTIONS]
 
   (no flag)         the fast tier: lint, and unit, integration, tooling and smoke tests (5 minutes)
   --slow            the slow tier: tests marked slow, then the installed compiled wheel with
@@ -59,6 +61,8 @@ usage: ./dev test [--slow | --all | --compiled] [PATH ...] [PYTEST OPTIONS]
   --all             both tiers
   --extended        with a tier: also the long variants that CI omits
   --compiled        only the slow tier's tests of the installed compiled wheel with etcd 3.5
+  --seeded-bugs     only the slow tier's seeded bugs; --no-seeded-bugs omits them from a tier
+  --wheel-follows   with the fast tier: omit the tests that --slow repeats on the wheel
   PATH ...          these tests from the source, whatever their tier; with --compiled, on the wheel
   --etcd=SERIES     with PATH: compare with etcd 3.5.1, 3.5, 3.6 or 3.7
 
@@ -84,14 +88,15 @@ class Result(NamedTuple):
 
 def parse(arguments: Sequence[str]) -> Request:
     flags = [word for word in arguments if word in TIER_FLAGS]
-    rest = [word for word in arguments if word not in TIER_FLAGS]
+    rest = [word for word in arguments if word not in (*TIER_FLAGS, NO_BACKGROUND)]
     paths = [word for before, word in zip(["", *rest], rest, strict=False) if is_path(before, word)]
     if len(flags) > 1:
         raise DevError(f"{flags[0]} and {flags[1]} cannot be combined; see ./dev test --help")
-    if paths and flags in (["--slow"], ["--all"]):
+    if paths and flags not in ([], ["--compiled"]):
         raise DevError(f"{flags[0]} takes no path; ./dev test {paths[0]} runs tests of any tier")
     if flags:
-        return Request(TIER_FLAGS[flags[0]], paths, rest)
+        omitted = BACKGROUND_PHASE if NO_BACKGROUND in arguments else None
+        return Request(tuple(each for each in TIER_FLAGS[flags[0]] if each != omitted), paths, rest)
     return Request(() if paths else FAST_TIER, paths, rest)
 
 

@@ -20,7 +20,9 @@ EVIDENCE = {
 @pytest.mark.timeout(TIMEOUT_S + 60)
 @pytest.mark.parametrize("suite", [name for name, suite in SUITES.items() if suite.ci])
 def test_simulation_runs_violate_no_invariant(suite: str) -> None:
-    totals, runs = simulate(suite, "--ci"), SUITES[suite].ci
+    # This test occupies a worker, so it has priority over the seeded bugs in the background.
+    niceness = 15 if suite == "cluster" else 0
+    totals, runs = simulate(suite, "--ci", niceness=niceness), SUITES[suite].ci
     for pattern in (rf"^runs +{len(runs)}$", r"^violations +0$", *EVIDENCE.get(suite, ())):
         assert re.search(pattern, totals, re.MULTILINE), totals
     if suite == "cluster":

@@ -41,7 +41,6 @@ LONG_FIRST = (
     "robustness/test_kubernetes.py",
     "robustness/test_deployments.py",
     "robustness/test_cluster.py",
-    "smoke/test_apis.py",  # short, because the worker that runs the simulation is given this next
     "conformance/test_article.py",
     "conformance/test_etcdctl_v3.py",
     "conformance/test_etcdctl_auth.py",

@@ -171,6 +171,8 @@ def test_docs_installs_its_group_and_runs_mkdocs(
         ("-k docs -x", "lint fast"),
         ("--slow", "build slow wheel etcd-3.7 seeded-bugs"),
         ("-x --all", "lint fast build slow wheel etcd-3.7 seeded-bugs"),
+        ("--slow --no-seeded-bugs", "build slow wheel etcd-3.7"),
+        ("--seeded-bugs", "seeded-bugs"),
         ("--compiled", "build wheel"),
         ("--compiled tests/smoke", "build wheel"),
         ("tests/robustness -k kill", ""),
@@ -260,6 +262,22 @@ def test_a_run_that_stops_early_does_not_wait_for_the_background_phase(
     monkeypatch.setattr(testing, "pytest_command", lambda *_: ["sleep", "1000"])
     monkeypatch.setattr(testing, "run_phase", lambda *_: 1)
     assert len(list(testing.run_phases(testing.parse(["--slow", "-x"]), tmp_path))) == 1
+
+
+def test_the_compiled_wheel_is_rebuilt_only_after_a_source_changes(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    names = iter(["first.whl", "second.whl"])
+
+    def build(*_: str, **__: object) -> None:
+        builds.WHEEL_CACHE.mkdir()
+        (builds.WHEEL_CACHE / next(names)).touch()
+
+    for name, value in {"ROOT": tmp_path, "WHEEL_CACHE": tmp_path / "wheel", "pip": build}.items():
+        monkeypatch.setattr(builds, name, value)
+    assert [builds.compiled_wheel().name for _ in range(2)] == ["first.whl"] * 2
+    (tmp_path / "pyproject.toml").write_text("changed")
+    assert builds.compiled_wheel().name == "second.whl"
 
 
 def test_an_unknown_dependency_group_is_reported() -> None:
