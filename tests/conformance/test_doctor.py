@@ -548,10 +548,10 @@ class Released(Server):
         return ["env", f"PYTHONPATH={self.source}", *command_of("petcd"), *flags]
 
 
-def test_a_mixed_cluster_has_version_skew_and_checks_that_cannot_run(tmp_path: Path) -> None:
+def test_a_mixed_cluster_has_version_skew_and_checks_that_cannot_run() -> None:
     new, etcd = fresh_members(["petcd", etcd_kind("3.5")])
     old = Released("petcd", name="m3")
-    old.source = extract_release(tmp_path, "src") / "src"
+    old.source = extract_release("src") / "src"
     with running([new, etcd, old]):
         ctl(new, "put key value")
         for ask in (command(old), own_route(new, compare_hashes=True)):
@@ -566,9 +566,9 @@ def test_a_mixed_cluster_has_version_skew_and_checks_that_cannot_run(tmp_path: P
         )
 
 
-def test_colliding_ids_are_reported_and_a_new_member_swaps_no_results(tmp_path: Path) -> None:
+def test_colliding_ids_are_reported_and_a_new_member_swaps_no_results() -> None:
     members = new, _, old = [*fresh_members(["petcd", etcd_kind("3.7")]), Released("petcd")]
-    old.source = extract_release(tmp_path, "src", version="0.3.0") / "src"
+    old.source = extract_release("src", version="0.3.0") / "src"
     token = next(
         token
         for token in map(str, itertools.count())

@@ -138,7 +138,7 @@ def restore(member: Server, snapshot: Path) -> Server:
 
 def test_a_cluster_that_a_release_migrated_keeps_its_guests(new: New, tmp_path: Path) -> None:
     member = start_etcd(new(etcd_kind("3.5"), "a"))
-    source = extract_release(tmp_path, "src", version="0.2.0") / "src"
+    source = extract_release("src", version="0.2.0") / "src"
     member.program = ["env", f"PYTHONPATH={source}", *command_of("petcd")]
     assert anonymous_statuses(start_petcd(member, "--take-over")) == {200}
     member.program = []

@@ -159,7 +159,7 @@ def test_the_examples_in_the_manual_work_while_a_member_writes_the_backup(tmp_pa
 def test_a_backup_of_the_last_release_is_continued_and_that_release_then_refuses_it(
     tmp_path: Path,
 ) -> None:
-    source = extract_release(tmp_path / "release", "src", version="0.2.0") / "src"
+    source = extract_release("src", version="0.2.0") / "src"
     old, port = f"PYTHONPATH={source} {sys.executable} -m petcd.cli", free_port()
     url = f"http://127.0.0.1:{port}"
     flags = f"--backup-dir backups --listen-client-urls {url} --advertise-client-urls {url}"

@@ -251,10 +251,10 @@ def process(kind):
 
 @pytest.mark.real_etcd
 @pytest.mark.parametrize("kind", ["etcd", "released"])
-def test_other_servers_show_what_their_api_allows(kind, tmp_path):
+def test_other_servers_show_what_their_api_allows(kind):
     with process("etcd" if kind == "etcd" else "petcd") as other, petcd.Server() as own:
         if kind == "released":
-            command, source = other.command(), extract_release(tmp_path, "src") / "src"
+            command, source = other.command(), extract_release("src") / "src"
             other.command = lambda: ["env", f"PYTHONPATH={source}", *command]
         asyncio.run(other.start())
         endpoint = f"127.0.0.1:{other.port}"

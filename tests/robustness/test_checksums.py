@@ -153,9 +153,9 @@ def test_an_etcd_learner_is_promoted_at_the_compact_revision(server: Server) -> 
 
 @pytest.mark.parametrize("commit", ["e062f1f1", "abdf734"])
 def test_an_older_release_rejects_checksums_until_they_are_removed(
-    server: Server, tmp_path: Path, commit: str
+    server: Server, commit: str
 ) -> None:
-    source = extract_release(tmp_path, "src", version=commit) / "src"
+    source = extract_release("src", version=commit) / "src"
     older = ["env", f"PYTHONPATH={source}", sys.executable, "-m", "petcd.cli.etcd"]
     server.program = older
     start_and_put(server, ("a", "1"))

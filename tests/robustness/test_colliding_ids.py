@@ -91,7 +91,7 @@ async def upgrade(cluster: Cluster) -> None:
 
 @pytest.mark.timeout(SECONDS + 600)
 def test_the_history_is_linearizable_once_all_members_are_upgraded(tmp_path: Path) -> None:
-    authority, source = Authority(tmp_path), extract_release(tmp_path, "src", version="0.3.0")
+    authority, source = Authority(tmp_path), extract_release("src", version="0.3.0")
     members = [SecureMember("petcd", authority, f"m{number}") for number in (1, 2, 3)]
     token = next(
         token

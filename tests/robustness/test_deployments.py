@@ -97,7 +97,7 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(tmp_pat
 
 @pytest.mark.timeout(400)
 def test_the_volumes_of_the_released_compose_file_keep_working_without_authentication(tmp_path):
-    release = extract_release(tmp_path / "release", "src", "deploy", version="0.2.0")
+    release = extract_release("src", "deploy", version="0.2.0")
     older, members = compose(release / "deploy"), compose()
     for member in older:
         member.environment["PYTHONPATH"] = str(release / "src")

@@ -163,7 +163,7 @@ def test_a_joining_member_never_bootstraps_and_can_join_an_etcd_cluster(servers)
 
 async def join_the_first_release(tmp_path, servers):
     first = Server("petcd", name="m1")
-    command, source = first.command(), extract_release(tmp_path, "src") / "src"
+    command, source = first.command(), extract_release("src") / "src"
     first.command = lambda: ["env", f"PYTHONPATH={source}", *command]
     backups = tmp_path / "backups"
     flags = (f"--join=http://127.0.0.1:{first.port}", f"--backup-dir={backups}", "--log-level=info")

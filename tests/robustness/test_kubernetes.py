@@ -323,10 +323,8 @@ def test_one_member_grows_to_three_with_mutual_tls_and_existing_secrets(release)
 
 
 @on_request
-def test_a_release_of_the_previous_chart_upgrades_although_its_values_have_mistakes(
-    release, tmp_path
-):
-    old = extract_release(tmp_path / "old", "src", "deploy", version="0.3.0")
+def test_a_release_of_the_previous_chart_upgrades_although_its_values_have_mistakes(release):
+    old = extract_release("src", "deploy", version="0.3.0")
     release.certificate = release.root_secret = "own"
     release.kubelet.images["petcd:0.3.0"] = old / "src"
     create_secret(release, "own")
@@ -358,8 +356,8 @@ def test_a_second_rendering_cannot_replace_the_generated_secrets(release):
 
 
 @on_request
-def test_the_released_manifests_upgrade_to_the_new_manifests_and_to_the_chart(release, tmp_path):
-    old = extract_release(tmp_path / "old", "src", "deploy", version="0.2.0")
+def test_the_released_manifests_upgrade_to_the_new_manifests_and_to_the_chart(release):
+    old = extract_release("src", "deploy", version="0.2.0")
     release.root_secret, release.kubelet.images["petcd"] = "", old / "src"
     release.kubectl("create", "-f", old / "deploy/kubernetes/bootstrap.yaml")
     assert wait_for_job(release) == "succeeded"

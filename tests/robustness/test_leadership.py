@@ -93,11 +93,11 @@ class Older(Server):
 
 
 @pytest.mark.parametrize("kind", ["petcd", "etcd"])
-def test_leadership_stays_while_a_member_runs_etcd_or_release_0_1_0(kind, tmp_path) -> None:
+def test_leadership_stays_while_a_member_runs_etcd_or_release_0_1_0(kind) -> None:
     leader = member(1, *FLAGS, "--leader-priority=0")
     older = Older(kind, *FLAGS, name="m3")
     if kind == "petcd":
-        older.source = extract_release(tmp_path, "src") / "src"
+        older.source = extract_release("src") / "src"
 
     async def run() -> None:
         async with cluster_of([leader, member(2, *FLAGS), older]) as cluster:

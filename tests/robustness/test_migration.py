@@ -283,7 +283,7 @@ def test_a_downgrade_from_3_7_to_3_6_completes_while_petcd_leads(tmp_path: Path)
 @pytest.mark.parametrize("version", RELEASES)
 def test_a_release_is_upgraded_member_by_member(version: str, tmp_path: Path) -> None:
     members = m1, m2, m3 = cluster_of("petcd", tmp_path)
-    source = extract_release(tmp_path / "release", "src", version=version) / "src"
+    source = extract_release("src", version=version) / "src"
     for member in members:
         member.source = source
 

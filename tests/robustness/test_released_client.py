@@ -167,9 +167,8 @@ def version(request) -> str:
 
 
 @pytest.fixture(scope="module")
-def release(version: str, tmp_path_factory) -> Path:
-    directory = tmp_path_factory.mktemp("release")
-    return extract_release(directory, "src", "docs", "examples", version=version)
+def release(version: str) -> Path:
+    return extract_release("src", "docs", "examples", version=version)
 
 
 @pytest.fixture(scope="module")

@@ -33,7 +33,7 @@ async def value_at(member: Server) -> bytes:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("scheme", ["https", "http"])
 def test_a_mixed_cluster_repairs_or_says_why_it_cannot(tmp_path: Path, scheme: str) -> None:
-    source = extract_release(tmp_path, "src", version="0.3.0") / "src"
+    source = extract_release("src", version="0.3.0") / "src"
     older = ["env", f"PYTHONPATH={source}", sys.executable, "-m", "petcd.cli.etcd"]
     a, b, c = members = fresh_members(["petcd"] * 3)
     a.program = b.program = older

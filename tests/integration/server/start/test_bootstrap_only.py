@@ -91,7 +91,7 @@ def test_a_released_member_that_waits_for_its_quorum_prevents_a_bootstrap(tmp_pa
     command += [f"--{way}-client-urls={client}" for way in ("listen", "advertise")]
     command += [f"--{way}-peer-urls={peer}" for way in ("listen", "initial-advertise")]
     command += [f"--initial-cluster=default={peer},lost={lost}"]
-    source = extract_release(tmp_path / "release", "src", version=version) / "src"
+    source = extract_release("src", version=version) / "src"
     flags = (f"--join={client}", f"--initial-advertise-peer-urls=http://127.0.0.2:{peer_port}")
 
     def is_waiting():
