@@ -16,8 +16,9 @@ from typing import Final
 from petcd.api.service_host import Applied, ContextT
 from petcd.base.scheduler import CallerGone
 from petcd.core.cluster import kinds
+from petcd.core.cluster.membership import AUTOMATIC, annotation
 from petcd.core.member import Member
-from petcd.core.member.errors import NoLeader, Stopped, V2NotWritable
+from petcd.core.member.errors import NoLeader, NotLeader, Stopped, V2NotWritable
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange
 from petcd.server.cycle.cycle_trigger import CycleTrigger
@@ -223,7 +224,11 @@ class Proposals:
     def _flush_changes(self) -> None:
         while self._changes:
             change, proposal = self._changes[0]
-            if proposal.stage != DONE:
+            is_automatic = annotation(change.context, AUTOMATIC) is not None
+            if proposal.stage != DONE and is_automatic and not self._member.is_leader:
+                # The evidence for an automatic removal is valid only for the leader that has it.
+                self.pending.end(proposal, NotLeader())
+            elif proposal.stage != DONE:
                 stamp = self.ids.stamp()
                 self._member.propose_conf_change(change, stamp)
                 self._mark_proposed(proposal, encode_conf_change(change)[1] + stamp)
