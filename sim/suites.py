@@ -63,7 +63,13 @@ SUITES = {
     "convergence": Suite(
         "sim.convergence.suite",
         "machines bootstrap, join and replace members without an operator",
-        ci=seeds(15),
+        ci=seeds(20),
+        options=("history",),
+    ),
+    "startup": Suite(
+        "sim.startup.suite",
+        "whole servers on real files check their identity and repair their data",
+        ci=seeds(24),
         options=("history",),
     ),
     "initial-auth": Suite(

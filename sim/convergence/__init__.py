@@ -4,5 +4,4 @@ state     the network, the volumes, and the invariants that hold at all times
 machine   one host: its supervisor, and the production startup decisions and join steps
 faults    what happens to the machines; a quorum always keeps its data
 checks    one run, and the state that it must reach
-bugs      seeded bugs that the runs must reveal
 """

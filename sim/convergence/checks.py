@@ -5,11 +5,9 @@ from __future__ import annotations
 from functools import partial
 
 from petcd.client import methods
-from petcd.core.cluster import reconciling
 from petcd.server.engine import Engine
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.lease import LeaseGrantRequest
-from sim.bugs.switch import Patch, applied
 from sim.check.invariants import Broken
 from sim.cluster import state_of
 from sim.convergence.faults import Faults
@@ -25,8 +23,6 @@ OLD_DISK_CHANCE = 0.3
 SCALING_SEEDS = 10  # every tenth run ends with scaling, which makes it much longer
 RENAMING_SEEDS = 5  # every fifth run renames members, starting with seed 1
 WRITE_CHANCE = 0.3  # in each POLL_S
-# Production waits 300 election timeouts, which would make a run ten times as long.
-_EARLY_EXPIRY = Patch(reconciling, "ABANDONED_TIMEOUTS", 10)
 
 
 class Scenario:
@@ -42,12 +38,12 @@ class Scenario:
         self._renames = seed % RENAMING_SEEDS == 1
         self._retired: set[str] = set()
 
-    def run(self, limit_s: float = CONVERGENCE_S) -> None:
+    def run(self) -> None:
         """Raises Broken if an invariant is violated, or if the cluster does not converge."""
         state, random = self.state, self.state.random
         kinds = random.sample(list(self._faults.kinds), random.randint(3, 7))
         kinds += ["deaths", "wipes"]  # these are often impossible, so they get more tries
-        with applied([_EARLY_EXPIRY]):
+        with state.automatic.checked_decisions():
             self._poll()
             self._advance(random.choice((0.3, 1.2, 4.0, 4.0, 4.0, 7.0)))
             for _ in range(random.randint(*FAULTS)):
@@ -55,19 +51,19 @@ class Scenario:
                 self._advance(random.choice(PAUSES_S) * random.uniform(0.8, 1.2))
             self._faults.heal()
             state.log.info("healed")
-            self._converge(limit_s)
+            self._converge()
             if random.random() < OLD_DISK_CHANCE:
                 self._return_old_disk(random.choice(self._voters()))
-                self._converge(limit_s)
+                self._converge()
             if self._renames:
-                self._rename(limit_s)
+                self._rename()
             if self._scales:
-                self._scale(limit_s)
+                self._scale()
         state.counts["acknowledged writes"] += len(self._acknowledged)
-        state.counts["simulated seconds"] += round(state.schedule.now_s)
+        state.counts["removals and promotions"] += state.automatic.changes
 
-    def _converge(self, limit_s: float) -> None:
-        deadline_s = self.state.schedule.now_s + limit_s
+    def _converge(self) -> None:
+        deadline_s = self.state.schedule.now_s + CONVERGENCE_S
         while why := self._obstacle() or self._check_writes() or self._obstacle():
             if self.state.schedule.now_s > deadline_s:
                 raise Broken("no convergence", why)
@@ -87,7 +83,7 @@ class Scenario:
             self._advance(4.0)
         victim.down_until_s = 0.0
 
-    def _rename(self, limit_s: float) -> None:
+    def _rename(self) -> None:
         """Restart a majority with new names and URLs, in turn or at once, and undo that."""
         state, voters = self.state, self._voters()
         renamed = state.random.sample(voters, len(voters) // 2 + 1)
@@ -99,15 +95,15 @@ class Scenario:
         for machine in renamed:
             machine.kill()
             machine.is_renamed = False
-        self._converge(limit_s)
+        self._converge()
         state.counts["renamed majorities"] += 1
 
-    def _scale(self, limit_s: float) -> None:
+    def _scale(self) -> None:
         """Add two machines, drop them during a fault, and add them again with their volumes."""
         state = self.state
         extra = [Machine(state, self._machines, name) for name in ("extra1", "extra2")]
         self._machines += extra
-        self._converge(limit_s)
+        self._converge()
         self._retired = {machine.name for machine in extra}
         self._faults.inject(["partitions", "outages", "lossy networks"])
         for machine in extra:
@@ -116,10 +112,10 @@ class Scenario:
             self._advance(state.random.choice(PAUSES_S))
         self._faults.heal()
         if state.random.random() < 0.7:  # otherwise, the machines return during their removal
-            self._converge(limit_s)
+            self._converge()
         self._retired = set()
         self._machines += extra
-        self._converge(limit_s)
+        self._converge()
         state.counts["scale-downs"] += 1
 
     def log_lines(self) -> list[str]:
@@ -139,6 +135,7 @@ class Scenario:
             if machine.run and (engine := machine.run.engine):
                 members = engine.member.membership.members()
                 engine.reconciler.retired = [m.id for m in members if m.name in self._retired]
+                state.automatic.retired.update(engine.reconciler.retired)
         if state.random.random() < WRITE_CHANCE:
             self._write(state.random.choice(self._machines))
         state.process.call_later(POLL_S, self._poll)

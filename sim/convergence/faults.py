@@ -9,6 +9,7 @@ from petcd.client import methods
 from petcd.core.cluster.joining import is_meant_to_vote
 from petcd.core.cluster.quorum_check import quorum, voters_of
 from petcd.wire.cluster import MemberAddRequest
+from sim.cluster import Slot
 from sim.convergence.machine import Machine
 from sim.convergence.state import CLOSED, CORRECT, OUTBOUND_BLOCKED, State
 from sim.network import FAIR, Weather
@@ -16,6 +17,7 @@ from sim.network import FAIR, Weather
 # The durations of faults: shorter and longer than the leader waits before it removes a member.
 DURATIONS_S = (0.0, 2.0, 8.0, 12.0)
 EXTRA_MACHINES_MAX = 2
+INTERRUPTION_S = 3.0  # long enough for a leader to step down
 
 
 class Faults:
@@ -39,7 +41,10 @@ class Faults:
             "partitions": self._partition,
             "outages": self._stop,
             "lossy networks": self._lose_messages,
+            "rare responses": self._respond_rarely,
         }
+        self._interruptions = self._random.choice((0, 1, 2, 3))
+        state.on_change = self._interrupt_change
 
     def inject(self, kinds: list[str]) -> None:
         """Inject one of `kinds`, if any is possible."""
@@ -193,6 +198,33 @@ class Faults:
     def _partition(self, victim: Machine) -> bool:
         self._state.partition({victim.name, self._random.choice(self._machines).name})
         self._later(lambda: self._state.partition(set()))
+        return True
+
+    def _interrupt_change(self, leader: Slot) -> None:
+        """Isolate a leader before it can commit its membership change, also after `heal`."""
+        state = self._state
+        if self._interruptions and not state.isolated:
+            self._interruptions -= 1
+            state.counts["interrupted changes"] += 1
+            state.partition({leader.info.name})
+            state.process.call_later(INTERRUPTION_S, state.partition, set())
+
+    def _respond_rarely(self, victim: Machine) -> bool:
+        """Let a member's messages pass only briefly, but too often for it to count as dead."""
+        state = self._state
+
+        def mute(name: str) -> None:
+            state.muted = name
+            state.partition(state.isolated)
+
+        if state.muted or not (state.removes_dead and victim.serves and self._has_room()):
+            return False
+        self._add()  # The cluster can now do without `victim`.
+        at_s = 0.0
+        for _ in range(3):
+            state.process.call_later(at_s, mute, victim.name)
+            at_s += self._random.uniform(4.0, 7.0)
+            state.process.call_later(at_s - 0.25, mute, "")
         return True
 
     def _lose_messages(self, _: Machine) -> bool:

@@ -14,6 +14,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.start.first_start import FirstStart
 from petcd.server.start.joining import JoinRecord
 from sim.calls import Connection
+from sim.check.automatic import AutomaticChanges
 from sim.check.invariants import Broken, Invariants
 from sim.cluster import Run, RunLog, Slot
 from sim.loop import Process, Schedule
@@ -49,24 +50,29 @@ class State:
 
     Attributes:
         views: For each member ID, the member list that the member last had.
+        muted: The name of a machine whose peer messages are all lost.
+        on_change: Called when a leader has appended an automatic removal or a promotion.
     """
 
     def __init__(self, seed: int) -> None:
         self.random = random = Random(f"convergence {seed}")
-        self.size = random.choice((3, 3, 3, 3, 5))
+        self.size = random.choice((2, 3, 3, 3, 4, 5))
         self.removes_dead = random.random() < 0.6
         self.schedule = Schedule()
         self.process = Process(self.schedule, 0)
         self.invariants = Invariants(None, self.size)
+        self.automatic = AutomaticChanges(self.schedule)
         self.wires = Wires(random)
         self.wires.look, self.wires.route = self.invariants.sent, self._route
         self.wires.exited_ports_refuse = random.random() < 0.3
         self.slots: list[Slot] = []
         self.views: dict[int, list[MemberInfo]] = {}
         self.isolated: set[str] = set()
+        self.muted = ""
         self.counts: Counter[str] = Counter()
         self.log = RunLog("run", self.schedule)
         self.is_healed = False
+        self.on_change: Callable[[Slot], None] = lambda leader: None
         self._ports: dict[int, int] = {}
         self._seen: dict[int, tuple[int, int]] = {}
         self.schedule.ran, self.schedule.killed = self._ran, self._killed
@@ -98,6 +104,7 @@ class State:
         self.isolated = isolated
         pairs = [(one.info, other.info) for one in self.slots for other in self.slots]
         cut = {(one.id, other.id) for one, other in pairs if not self.reaches(one.name, other.name)}
+        cut |= {(one.id, other.id) for one, other in pairs if one.name == self.muted}
         self.wires.cut_links(cut, self.schedule.now_s)
 
     def reaches(self, one: str, other: str) -> bool:
@@ -129,8 +136,14 @@ class State:
             return
         slot = self.slots[process.number - 1]
         slot.look()
-        if (engine := slot.engine) is None:
+        if slot.run is None or (engine := slot.engine) is None:
             return
+        if (port := slot.run.port) and port.events is engine.mailbox:
+            port.events = self.automatic.tap(engine.member, engine.mailbox)
+        changes = self.automatic.changes
+        self.automatic.look(engine.member, slot.config)
+        if changes != self.automatic.changes:
+            self.on_change(slot)
         membership = engine.member.membership
         if self._seen.get(slot.number) != (version := (slot.runs, membership.changes)):
             self._seen[slot.number], self.views[slot.id] = version, membership.members()

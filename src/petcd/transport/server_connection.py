@@ -126,7 +126,7 @@ class ServerConnection(ScheduledConnection):
             self.transport.abort()
             return
         self.transport.set_write_buffer_limits(high=_SOCKET_BUFFER_BYTES)
-        listener.connections.add(self)
+        listener.connections[self] = None
         name = transport.get_extra_info("peername")
         self.peer = address_text(name) if isinstance(name, tuple) else str(name or "")
         tls = transport.get_extra_info("ssl_object")
@@ -342,13 +342,14 @@ class ConnectionGroup:
         self.refused = 0
         self.on_rejected: Callable[[str, str, int], None] | None = None
         self._rejections: dict[str, tuple[str, int]] = {}
-        self.connections: set[ServerConnection] = set()
+        # Unlike a set, a dict has an order that does not depend on memory addresses.
+        self.connections: dict[ServerConnection, None] = {}
         self.handshakes = Handshakes(self.loop)
         self.sources = SourceAddresses()
         """Resolves the DNS names in client certificates, to check that a TLS client connects from
         an address that its certificate names."""
         self._dirty: list[ServerConnection] = []
-        self._timed: set[ServerConnection] = set()
+        self._timed: dict[ServerConnection, None] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
         self._gone_received = 0
@@ -401,8 +402,8 @@ class ConnectionGroup:
     def forget(self, connection: ServerConnection) -> None:
         """Remove a closed connection, and keep its byte counts."""
         if connection in self.connections:
-            self.connections.discard(connection)
-            self._timed.discard(connection)
+            del self.connections[connection]
+            self._timed.pop(connection, None)
             engine = connection.engine
             if isinstance(engine, Http2ServerEngine):
                 self._gone_received += engine.message_bytes_received
@@ -438,7 +439,7 @@ class ConnectionGroup:
     def note_deadline(self, connection: ServerConnection, at: float) -> None:
         """Schedule a deadline check for a connection that has a call whose deadline is `at`, a time
         on the event loop's clock."""
-        self._timed.add(connection)
+        self._timed[connection] = None
         self._set_timer(min(at + DEADLINE_GRACE_S, self.loop.time() + _DEADLINE_TICK_S))
 
     def _set_timer(self, at: float) -> None:
@@ -452,16 +453,16 @@ class ConnectionGroup:
     def _expire(self) -> None:
         self._timer = None
         cutoff = self.loop.time() - DEADLINE_GRACE_S
-        timed, self._timed = self._timed, set()
+        timed, self._timed = self._timed, {}
         stopwatch_s = self.scheduler.stopwatch_s
         until_s = stopwatch_s() + STEP_S
         while timed:
-            connection = timed.pop()
+            connection, _ = timed.popitem()
             engine = connection.engine
             assert isinstance(engine, Http2ServerEngine)
             following = engine.expire(cutoff)
             if following is not None:
-                self._timed.add(connection)
+                self._timed[connection] = None
                 self._set_timer(following + DEADLINE_GRACE_S + _TIMER_SLACK_S)
             if timed and stopwatch_s() > until_s:
                 timed |= self._timed

@@ -76,7 +76,7 @@ async def _obstacle_at_peers(
     own_id = own.NodeID if urls else 0
     urls |= initial_peer_urls(config)
     for _ in range(2):  # The second round reaches the members that were added later.
-        await asyncio.gather(*map(ask, urls - asked))
+        await asyncio.gather(*map(ask, sorted(urls - asked)))
         asked |= urls
         urls = urls_of(member for members in lists.values() for member in members)
     return force_obstacle(own_id, lists)

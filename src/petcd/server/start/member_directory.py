@@ -63,7 +63,7 @@ def write_member_dir(
     """Write a member's database and WAL into the directories of `lock`, which have no member yet.
 
     Args:
-        buckets: Rows by bucket, as from `storage.snapshot_file.read_buckets`. The membership and
+        buckets: Rows by bucket, as from `storage.snapshots.file.read_buckets`. The membership and
             the applied index stored in these rows are replaced by `records` and `position`.
         identity: The member ID and cluster ID.
         tail: WAL entries to write after `position`.

@@ -1,0 +1,192 @@
+"""What has really happened in a run, and the invariants of startup and repair.
+
+Each check runs at the step that it concerns, and uses no report or decision of a server. The checks
+are called from inside a server, so they record a violation, and `look` raises it after the step.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from petcd.core.cluster import MemberInfo
+from petcd.core.member import Member
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig
+from petcd.server.start.identity import MemberRemoved
+from petcd.server.start.opening import Opened
+from petcd.storage.backend import KEY
+from petcd.storage.errors import BackendCorrupt
+from petcd.wire.kv import KeyValue
+from sim.check.automatic import AutomaticChanges
+from sim.check.invariants import Broken, Invariants
+from sim.startup.tcp import Network
+from sim.startup.volume import Facts
+
+
+@dataclass
+class Life:
+    """One server process.
+
+    Attributes:
+        member: Set once the process runs Raft, which it has done since `raft_s`.
+        terms: The synced term of each member at the start of the process.
+        donor_id: The member whose database the process has copied, or 0.
+    """
+
+    host: str
+    config: ServerConfig
+    facts: Facts
+    started_s: float
+    terms: dict[int, int] = field(default_factory=dict)
+    member: Member | None = None
+    raft_s: float = 0.0
+    donor_id: int = 0
+
+
+class Evidence:
+    """The record of one history.
+
+    Attributes:
+        members: The most recent member list that any member has applied.
+        dismissed: The IDs whose removal the operator has requested.
+        written: The value of each key that the client has tried to write.
+        acknowledged: The revision of each acknowledged write.
+    """
+
+    def __init__(self, network: Network, size: int) -> None:
+        self.raft = Invariants(None, size)
+        self.automatic = AutomaticChanges(network.schedule)
+        self.lives: dict[str, Life] = {}
+        self.members: list[MemberInfo] = []
+        self.dismissed: set[int] = set()
+        self.written: dict[bytes, bytes] = {}
+        self.acknowledged: dict[bytes, int] = {}
+        self.counts: Counter[str] = Counter()
+        self.violation: Broken | None = None
+        self._network = network
+        self._first_flags: dict[int, ServerConfig] = {}
+        self._cluster_id = self._timeline_id = self._applied_index = 0
+        self._foreign_s = -1.0
+
+    def _require(self, holds: object, invariant: str, life: Life, detail: object = "") -> None:
+        if not holds and self.violation is None:
+            self.violation = Broken(invariant, f"{life.host} ({life.facts.member_id:x}) {detail}")
+
+    def started(self, life: Life) -> None:
+        """Record the start of a process."""
+        self.lives[life.host] = life
+        life.terms = {each: self.raft.durable(each).term for each in self._first_flags}
+
+    def look(self, life: Life) -> None:
+        """Check a process after one of its steps. Raises Broken."""
+        if life.facts.is_foreign:
+            self._foreign_s = self._network.schedule.now_s
+        elif self.violation is None and (member := life.member) is not None:
+            self.raft.look(member.id, member.node.raft)
+            self.automatic.look(member, life.config)
+            if member.applied_index > self._applied_index:
+                self._applied_index = member.applied_index
+                self._timeline_id = self._timeline_id or member.timeline_id
+                self.members = member.membership.members()
+        if self.violation is not None:
+            raise self.violation
+
+    def opened(self, life: Life, opened: Opened) -> None:
+        """Check a process that has passed its startup checks, and is about to run Raft."""
+        member, facts = opened.member, life.facts
+        if opened.forced is not None:
+            self._forced(life)
+        if not facts.is_foreign:
+            self._check_identity(life, member)
+            self._check_data(life, opened)
+        life.member, life.raft_s = member, self._network.schedule.now_s
+        facts.member_id, facts.is_corrupt = member.id, False
+
+    def _check_identity(self, life: Life, member: Member) -> None:
+        cluster_id = member.membership.cluster_id
+        self._cluster_id = self._cluster_id or cluster_id
+        self._require(cluster_id == self._cluster_id, "two clusters", life)
+        is_own = life.facts.member_id == member.id or member.id not in self._first_flags
+        is_running = any(each.facts.member_id == member.id for each in self._running())
+        self._require(is_own and not is_running, "an ID is used twice", life)
+        self._require(not life.facts.is_unsafe, "outdated data runs Raft", life)
+        self._first_flags.setdefault(member.id, life.config)
+
+    def _check_data(self, life: Life, opened: Opened) -> None:
+        member = opened.member
+        is_same = member.timeline_id in (0, self._timeline_id) or not self._timeline_id
+        self._require(is_same, "another history is accepted", life)
+        if life.donor_id:
+            is_adopted = member.term >= life.terms.get(life.donor_id, 0)
+            self._require(is_adopted, "a repair keeps an old term", life, member.term)
+        if not life.facts.has_wrong_rows:
+            rows = opened.backend.scan(KEY, b"", None)
+            wrong = self.wrong_key((KeyValue.decode(row) for _, row in rows), member.store.revision)
+            self._require(not wrong, "a member has wrong data", life, wrong)
+
+    def wrong_key(self, kvs: Iterable[KeyValue], revision: float) -> bytes:
+        """Return a key that is wrong or missing in a store at `revision`, or b""."""
+        found = {kv.key: kv.value for kv in kvs}
+        due = {key for key, at in self.acknowledged.items() if at <= revision}
+        return min(
+            (k for k in due | set(found) if found.get(k) != self.written.get(k)), default=b""
+        )
+
+    def _running(self) -> list[Life]:
+        return [each for each in self.lives.values() if each.member and not each.facts.is_foreign]
+
+    def _forced(self, life: Life) -> None:
+        self.counts["forced starts"] += 1
+        network, voters = self._network, {m.id for m in self.members if not m.is_learner}
+        reachable = {
+            each.facts.member_id
+            for each in self._running()
+            if max(each.raft_s, network.changed_s) <= life.started_s
+            if network.reaches(life.host, each.host)
+        }
+        if reachable and not life.facts.is_foreign:
+            has_quorum = 2 * len(voters & {*reachable, life.facts.member_id}) > len(voters)
+            self._require(not has_quorum, "a working cluster is split", life)
+        life.facts.is_foreign = True
+
+    def repaired(self, life: Life, donor_id: int) -> None:
+        """Check the replacement of a database. `opened` checks the new data."""
+        self.counts["repairs"] += 1
+        facts, life.donor_id = life.facts, donor_id
+        self._require(facts.is_corrupt or facts.has_wrong_rows, "a repair without a cause", life)
+        facts.has_wrong_rows = False
+
+    def setting_aside(self, life: Life) -> None:
+        """Check a process that is about to give up its data."""
+        self.counts["rejoins"] += 1
+        facts, config = life.facts, life.config
+        first = self._first_flags.get(facts.member_id, config)
+        has_moved = first.initial_advertise_peer_urls != config.initial_advertise_peer_urls
+        has_cause = facts.is_unsafe or facts.is_outdated or self._is_removed(life)
+        has_cause = has_cause or (has_moved and first.name != config.name)
+        is_allowed = config.join.urls and facts.member_id not in self.dismissed
+        self._require(has_cause and is_allowed, "data is set aside without a cause", life)
+        has_quorum = self.automatic.quorum_s >= life.started_s
+        self._require(has_quorum, "data is set aside without a quorum", life)
+        self.automatic.replaceable.add(facts.member_id)
+
+    def _is_removed(self, life: Life) -> bool:
+        return all(each.id != life.facts.member_id for each in self.members)
+
+    def exiting(self, life: Life, error: BaseException) -> None:
+        """Check a process that exits by itself."""
+        facts = life.facts
+        if isinstance(error, MemberRemoved):
+            has_cause = self._is_removed(life)
+        elif isinstance(error, BackendCorrupt):
+            has_cause = facts.is_corrupt
+        elif isinstance(error, ConfigError):
+            has_cause = life.config.force_new_cluster
+        elif "another history" in str(error):
+            has_cause = self._foreign_s >= life.started_s
+        else:
+            has_cause = facts.is_unsafe or facts.is_outdated or facts.has_wrong_rows
+            has_cause = has_cause or bool(facts.member_id and self._is_removed(life))
+        self._require(has_cause or facts.is_foreign, "a healthy member exits", life, repr(error))

@@ -1,0 +1,99 @@
+"""A real data directory, what the run knows about its contents, and its corruption."""
+
+from __future__ import annotations
+
+import mmap
+import shutil
+import tempfile
+from contextlib import closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+from random import Random
+
+from petcd.core.raft.types import HardState
+from petcd.storage.backend import KEY
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.wal.log import Wal
+from petcd.storage.wal.reader import valid_snapshots
+
+
+@dataclass
+class Facts:
+    """The truth about the member in a data directory.
+
+    Attributes:
+        member_id: The ID with which the data has run Raft, or 0.
+        is_foreign: The data has another history than the cluster that the client uses.
+        is_unsafe: The data may lack a vote or an entry of its ID, so it must not run Raft.
+        is_outdated: The data was rolled back, perhaps in a way that no member can detect.
+        has_wrong_rows: The database has a wrong value with a valid checksum.
+    """
+
+    member_id: int = 0
+    is_foreign: bool = False
+    is_unsafe: bool = False
+    is_outdated: bool = False
+    is_corrupt: bool = False
+    has_wrong_rows: bool = False
+
+
+class Volume:
+    """A new, empty data directory under `root`."""
+
+    def __init__(self, root: Path) -> None:
+        self.path = Path(tempfile.mkdtemp(dir=root))
+        self.facts = Facts()
+        self._database, self._wal = self.path / "member/snap/db", self.path / "member/wal"
+
+    def copy(self) -> Volume:
+        """Return a copy of the files as they are now."""
+        other = Volume(self.path.parent)
+        shutil.copytree(self.path, other.path, copy_function=shutil.copyfile, dirs_exist_ok=True)
+        other.facts = replace(self.facts)
+        return other
+
+    def segments(self) -> list[Path]:
+        """Return the WAL's files."""
+        return sorted(self._wal.glob("*.wal"))
+
+    def corrupt_rows(self, text: bytes, random: Random) -> None:
+        """Flip a bit wherever the database contains `text`. Free pages have old copies of rows."""
+        self.facts.is_corrupt |= _flip(self._database, text, random)
+
+    def corrupt_header(self) -> None:
+        """Zero both meta pages of a stopped member's database, so that no row is readable."""
+        with self._database.open("r+b") as file:
+            file.write(bytes(2 * mmap.PAGESIZE))
+        self.facts.is_corrupt = True
+
+    def corrupt_wal(self, text: bytes, random: Random) -> None:
+        """Flip a bit in the WAL entry that contains `text`."""
+        for segment in self.segments():
+            self.facts.is_unsafe |= _flip(segment, text, random)
+
+    def falsify(self, value: bytes) -> None:
+        """Swap the case of a value in a stopped member's database, with a valid checksum."""
+        with closing(LmdbBackend(str(self._database))) as backend:
+            for key, row in list(backend.scan(KEY, b"", None)):
+                if value in row:
+                    backend.put(KEY, key, row.replace(value, value.swapcase()))
+                    self.facts.has_wrong_rows = not self.facts.has_wrong_rows
+            backend.commit()
+
+    def raise_term(self, term: int) -> None:
+        """Give a stopped member a later term, as a long series of lost elections would."""
+        start = max((each.index, each.term) for each in valid_snapshots(str(self._wal)))
+        wal, replay = Wal.open(str(self._wal), start, background=False)
+        with closing(wal):
+            if term > replay.hard_state.term:
+                wal.save(HardState(term, 0, replay.hard_state.commit), [])
+
+
+def _flip(path: Path, text: bytes, random: Random) -> bool:
+    flipped = bytearray(text)
+    flipped[random.randrange(len(text))] ^= 1 << random.randrange(8)
+    with path.open("r+b") as file:
+        data = file.read()
+        file.seek(0)
+        file.write(data.replace(text, flipped))
+    return text in data
