@@ -8,6 +8,7 @@ import time
 from argparse import Namespace
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
@@ -54,9 +55,9 @@ def score(counts: Counter[Status]) -> str:
 
 
 def run(options: Namespace) -> int:
-    with temporary_copy(CHECKOUT) as workspace:
+    with temporary_copy(CHECKOUT) as workspace, ExitStack() as processes:
         sites = [] if options.patches else select_sites(options, workspace.root)
-        checks = Checks(workspace, options)
+        checks = Checks(workspace, options, processes)
         work = [(str(patch), partial(checks.check_patch, patch)) for patch in options.patches]
         work += [(site.name(), partial(checks.check_site, site)) for site in sites]
         counts = Counter(

@@ -4,6 +4,7 @@ import enum
 import textwrap
 from argparse import Namespace
 from collections.abc import Iterable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,6 +12,7 @@ from tools.mutation import patches
 from tools.mutation.generator import Site, equivalent_mutants
 from tools.mutation.line_map import LineMap
 from tools.mutation.mutant import Mutant
+from tools.mutation.pytest_process import collected
 from tools.mutation.simulation import Simulator, name_of, replay_command
 from tools.mutation.testing import Selection, Tests, nearest_directories
 from tools.mutation.workspace import Workspace
@@ -33,13 +35,15 @@ class Verdict(NamedTuple):
 class Checks:
     """The tests and the simulator of one workspace, with the options of the command."""
 
-    def __init__(self, workspace: Workspace, options: Namespace) -> None:
+    def __init__(self, workspace: Workspace, options: Namespace, processes: ExitStack) -> None:
         self._workspace = workspace
         self._options = options
-        self._tests = Tests(workspace)
         self._simulator = Simulator(workspace, options.jobs)
         needs_map = not options.patches and not options.simulator_only
-        self._line_map = LineMap(self._tests) if needs_map else None
+        self._line_map = LineMap(workspace) if needs_map else None
+        files = self._line_map.files() if self._line_map else []
+        shared = processes.enter_context(collected(workspace, files)) if files else None
+        self._tests = Tests(workspace, shared)
 
     def check_patch(self, patch: Path) -> Verdict:
         """Runs the tests of the patched packages, the simulator, and then the other tests."""
@@ -63,7 +67,8 @@ class Checks:
         if reason := equivalent_mutants(root).get(site.id):
             return Verdict(Status.EQUIVALENT, reason)
         mutant, budget_s = site.mutant(root), self._options.test_budget
-        selections = self._line_map.selections(site, budget_s) if self._line_map else ()
+        limits_s = self._line_map.select(site, budget_s) if self._line_map else {}
+        selections = [Selection(limits_s=limits_s)] if limits_s else []
         verdict = self._test(mutant, selections) or self._simulate(mutant)
         if verdict.status is Status.CAUGHT:
             return verdict

@@ -160,7 +160,8 @@ def can_drop(node: ast.stmt, function: Function, bound: set[str]) -> bool:
         is_new = any(isinstance(name, ast.Name) and name.id not in bound for name in names)
         return not is_new and function.name != "__init__"
     if isinstance(node, ast.Expr):
-        return not isinstance(node.value, ast.Constant)
+        # Without `super()`, a method has another closure, which code_swap.py cannot replace.
+        return not isinstance(node.value, ast.Constant) and "super()" not in ast.unparse(node)
     if isinstance(node, ast.Return):
         return node is not function.body[-1]
     return isinstance(node, ast.AugAssign | ast.Delete | ast.Raise | ast.Break | ast.Continue)

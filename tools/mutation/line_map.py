@@ -7,11 +7,12 @@ mutated module that the file executes. A test that the map misses can only lower
 import functools
 import hashlib
 import json
-from collections.abc import Iterator
 from pathlib import Path
 
 from tools.mutation.generator import Site, target_paths
-from tools.mutation.testing import Result, Selection, Tests, file_of, nearest_directories, only
+from tools.mutation.pytest_process import Request, Result, collected
+from tools.mutation.testing import file_of, nearest_directories
+from tools.mutation.workspace import Workspace
 
 # The tests that run the mutated modules in pytest's own process.
 TEST_FILES = (
@@ -21,46 +22,45 @@ TEST_FILES = (
     *(f"integration/server/test_{name}.py" for name in ("large_requests", "server", "v2_*")),
     *(f"integration/server/{package}/test_*.py" for package in ("autopilot", "cycle", "start")),
 )
-SHORT_TEST_S = 0.3
-HANG_S, HANG_FACTOR = 5, 3  # a test hangs after HANG_S plus this multiple of its measured time
+HANG_S, HANG_FACTOR = 3, 3  # a test hangs after HANG_S plus this multiple of its measured time
 
 
 class LineMap:
     """Measures the test files that are not in the cache, and selects tests for mutants."""
 
-    def __init__(self, tests: Tests) -> None:
-        self._tests = tests
-        self._root = root = tests.workspace.root
+    def __init__(self, workspace: Workspace) -> None:
+        self._workspace = workspace
+        self._root = root = workspace.root
         found = (file for pattern in TEST_FILES for file in root.glob(f"tests/{pattern}"))
         files = sorted(str(file.relative_to(root)) for file in found)
         cached = {file: self._load(file) for file in files}
         self._results = [result for results in cached.values() for result in results or ()]
-        missing = [file for file in files if cached[file] is None]
-        for directory in sorted({Path(file).parent for file in missing}):
-            print(f"measuring the coverage of {directory}", flush=True)
-            self._results += self._measure([f for f in missing if Path(f).parent == directory])
-        tests.unreliable.update(each.test for each in self._results if not each.has_passed)
+        if missing := [file for file in files if cached[file] is None]:
+            print(f"measuring the coverage of {len(missing)} test files", flush=True)
+            self._results += self._measure(missing)
 
-    def selections(self, site: Site, budget_s: float) -> Iterator[Selection]:
-        """Yields the tests that execute `site`, in batches: the nearest and shortest first.
+    def files(self) -> list[str]:
+        """Returns the test files that execute any mutated module."""
+        return sorted({file_of(each.test) for each in self._results if each.lines})
 
-        Tests are omitted, the longest first, until their measured time fits into `budget_s`.
+    def select(self, site: Site, budget_s: float) -> dict[str, float]:
+        """Returns the tests that execute `site` and fit into `budget_s`, with their CPU limits.
+
+        The tests of the same package come first, and the shortest of them first.
         """
         lines, nearest = set(site.lines()), tuple(nearest_directories(site.path))
         covering = [each for each in self._results if lines & set(each.lines.get(site.path, ()))]
         covering.sort(key=lambda each: (not each.test.startswith(nearest), each.elapsed_s))
-        batches: dict[tuple[bool, bool], dict[str, float]] = {}
-        for test, _, elapsed_s, _ in covering:
-            if elapsed_s <= budget_s:
+        limits_s = {}
+        for test, has_passed, elapsed_s, _ in covering:
+            if has_passed and elapsed_s <= budget_s:
                 budget_s -= elapsed_s
-                rank = (elapsed_s > SHORT_TEST_S, not test.startswith(nearest))
-                batches.setdefault(rank, {})[test] = HANG_S + HANG_FACTOR * elapsed_s
-        for _, limits_s in sorted(batches.items()):
-            files = list(dict.fromkeys(map(file_of, limits_s)))  # a file's tests share fixtures
-            yield only(dict(sorted(limits_s.items(), key=lambda t: files.index(file_of(t[0])))))
+                limits_s[test] = HANG_S + HANG_FACTOR * elapsed_s
+        return limits_s
 
     def _measure(self, files: list[str]) -> list[Result]:
-        results = self._tests.run(Selection(files), measured=target_paths(self._root))
+        with collected(self._workspace, files) as pytest:
+            results = pytest.run(Request(measured=target_paths(self._root)))
         for file in files:
             own = [result for result in results if file_of(result.test) == file]
             if own or not results or results[-1].has_passed:  # otherwise pytest may have died
@@ -79,7 +79,7 @@ class LineMap:
         return [Result(*result) for result in results] if is_current else None
 
     def _entry(self, file: str) -> Path:
-        return self._tests.workspace.cache / "coverage" / f"{file}.json"
+        return self._workspace.cache / "coverage" / f"{file}.json"
 
 
 @functools.cache

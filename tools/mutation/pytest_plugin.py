@@ -1,80 +1,74 @@
-"""Runs inside pytest: selects and orders tests, limits their CPU time, and records their lines.
+"""Runs inside pytest: collects the tests once, and then forks a process for each request.
 
-The plugin reads REQUEST and writes EVENTS in the working directory. EVENTS gets one JSON line when
-a test starts and one when it ends, so a test that kills the process can be identified.
+A byte on stdin announces a request in the file REQUEST. The forked process writes a JSON line to
+EVENTS when a test starts and when it ends, so a test that kills the process can be identified.
 """
 
 import json
+import os
 import signal
 import time
-from collections.abc import Generator
+import traceback
 from pathlib import Path
-from typing import Any
 
 import pytest
+from coverage import Coverage
 
-from tools.mutation.testing import EVENTS, REQUEST, TEST_CPU_S_MAX
-
-
-class Recorder:
-    def __init__(self, root: Path) -> None:
-        request = json.loads((root / REQUEST).read_text())
-        self.root = root
-        self.limits_s: dict[str, float] = request["limits_s"]
-        self.excluded = set(request["excluded"])
-        self.failed: set[str] = set()
-        self.coverage = None
-        if request["measured"]:
-            from coverage import Coverage  # only some runs need it, and it is slow to import
-
-            self.coverage = Coverage(data_file=None, config_file=False, include=request["measured"])
-            self.coverage.set_option("run:disable_warnings", ["no-data-collected"])
-
-    @pytest.hookimpl(trylast=True)
-    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        by_id = {item.nodeid: item for item in items if item.nodeid not in self.excluded}
-        items[:] = [by_id[test] for test in self.limits_s or by_id if test in by_id]
-
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if report.failed:
-            self.failed.add(report.nodeid)
-
-    @pytest.hookimpl(wrapper=True)
-    def pytest_runtestloop(self) -> Generator[None, object, object]:
-        if self.coverage is None:
-            return (yield)
-        with self.coverage.collect():
-            return (yield)
-
-    @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
-        test, start_s = item.nodeid, time.monotonic()
-        self.write(test=test, has_passed=False, elapsed_s=0, lines={})
-        # SIGPROF has no handler, so it ends the process whatever the test is doing.
-        signal.setitimer(signal.ITIMER_PROF, self.limits_s.get(test, TEST_CPU_S_MAX))
-        result = yield
-        signal.setitimer(signal.ITIMER_PROF, 0)
-        has_passed, elapsed_s = test not in self.failed, time.monotonic() - start_s
-        self.write(test=test, has_passed=has_passed, elapsed_s=elapsed_s, lines=self.take_lines())
-        return result
-
-    def take_lines(self) -> dict[str, list[int]]:
-        if self.coverage is None:
-            return {}
-        data = self.coverage.get_data()
-        lines = {
-            str(Path(file).relative_to(self.root)): executed
-            for file in data.measured_files()
-            if (executed := data.lines(file))
-        }
-        if lines:
-            data.purge_files([str(self.root / path) for path in lines])
-        return lines
-
-    def write(self, **event: Any) -> None:
-        with open(self.root / EVENTS, "a") as file:
-            print(json.dumps(event), file=file)
+from tools.mutation.code_swap import functions_by_file, swap_code
+from tools.mutation.pytest_process import EVENTS, READY, REQUEST, TEST_CPU_S_MAX, Request, Result
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(Recorder(config.rootpath))
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop(session: pytest.Session) -> bool | None:
+    if session.testsfailed:
+        return None  # pytest reports the collection error
+    root, functions = session.config.rootpath, functions_by_file()
+    os.write(1, f"\n{READY}0\n".encode())
+    while os.read(0, 1):
+        if child := os.fork():
+            code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+            os.write(1, f"\n{READY}{code}\n".encode())
+            continue
+        try:
+            os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+            request = Request(*json.loads((root / REQUEST).read_text()))
+            for path, original in request.originals.items():
+                swap_code(functions.get(str(root / path), []), original, root / path)
+            run_tests(session, request)
+        except BaseException:
+            os.write(1, traceback.format_exc().encode())
+            os._exit(pytest.ExitCode.INTERNAL_ERROR)
+        os._exit(0)
+    return True
+
+
+def run_tests(session: pytest.Session, request: Request) -> None:
+    root, coverage = session.config.rootpath, None
+    by_id = {item.nodeid: item for item in session.items if item.nodeid not in request.excluded}
+    items = [by_id[test] for test in request.limits_s or by_id if test in by_id]
+    if request.measured:
+        coverage = Coverage(data_file=None, config_file=False, include=request.measured)
+        coverage.set_option("run:disable_warnings", ["no-data-collected"])
+        coverage.start()
+    with open(root / EVENTS, "a", buffering=1) as events:
+        for item, following in zip(items, [*items[1:], None], strict=False):
+            test, failures, start_s = item.nodeid, session.testsfailed, time.monotonic()
+            print(json.dumps(Result(test, False, 0, {})), file=events)
+            # SIGPROF has no handler, so it ends the process whatever the test is doing.
+            signal.setitimer(signal.ITIMER_PROF, request.limits_s.get(test, TEST_CPU_S_MAX))
+            session.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+            signal.setitimer(signal.ITIMER_PROF, 0)
+            has_passed, elapsed_s = session.testsfailed == failures, time.monotonic() - start_s
+            lines = take_lines(coverage, root) if coverage else {}
+            print(json.dumps(Result(test, has_passed, elapsed_s, lines)), file=events)
+            if not has_passed and not coverage:
+                return
+
+
+def take_lines(coverage: Coverage, root: Path) -> dict[str, list[int]]:
+    """Returns the lines that were executed since the previous call."""
+    data = coverage.get_data()
+    executed = {file: lines for file in data.measured_files() if (lines := data.lines(file))}
+    if executed:
+        data.purge_files(executed)
+    return {str(Path(file).relative_to(root)): lines for file, lines in executed.items()}

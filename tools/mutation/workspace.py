@@ -29,11 +29,12 @@ class Workspace:
         self.cache = cache
 
     @contextlib.contextmanager
-    def mutated(self, mutant: Mutant) -> Iterator[None]:
+    def mutated(self, mutant: Mutant) -> Iterator[dict[str, str]]:
+        """Applies `mutant`, and yields the original text of its files."""
         originals = {path: (self.root / path).read_text() for path in mutant.sources}
         try:
             self._write(mutant.sources)
-            yield
+            yield originals
         finally:
             self._write(originals)
 
@@ -51,7 +52,7 @@ class Workspace:
             [sys.executable, *arguments],
             cwd=self.root,
             env=dict(os.environ, PYTHONPATH=path, **VARIABLES),
-            stdin=subprocess.DEVNULL,
+            stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -68,13 +69,8 @@ class Workspace:
     def run(self, *arguments: str) -> tuple[int, str]:
         """Runs Python in the copy, and returns the exit code and the output."""
         with self.start(*arguments) as process:
-            while True:
-                try:
-                    output, _ = process.communicate(timeout=1)
-                    return process.returncode, output
-                except subprocess.TimeoutExpired:
-                    if process.poll() is not None:  # a child still holds the pipe open
-                        return process.returncode, ""
+            output, _ = process.communicate()
+            return process.returncode, output
 
     def check_is_imported(self) -> None:
         _, output = self.run("-c", "import petcd; print(petcd.__file__)")

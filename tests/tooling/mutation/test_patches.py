@@ -1,0 +1,68 @@
+"""A patch applies wherever its place is unambiguous, and is otherwise reported as stale."""
+
+from pathlib import Path
+
+import pytest
+
+from tools.mutation.mutant import Mutant, MutationError
+from tools.mutation.patches import read_patch, record
+
+ROOT = Path(__file__).resolve().parents[3]
+HEADER = "A description.\n\n--- a/src/m.py\n+++ b/src/m.py\n"
+REPLACE = HEADER + "@@ -1,3 +1,3 @@\n a\n-b\n+B\n c\n"
+INSERT = HEADER + "@@ -1,2 +1,3 @@\n a\n+B\n c\n"
+TWO_CHANGES = HEADER + "@@ -1,3 +1,2 @@\n-a\n b\n-c\n+C\n"
+
+
+def patched(root: Path, patch: str, lines: str) -> Mutant:
+    """Each character of `lines` is a line of the source file."""
+    (root / "src").mkdir()
+    (root / "src/m.py").write_text("".join(f"{line}\n" for line in lines))
+    (root / "m.patch").write_text(patch)
+    return read_patch(root / "m.patch", root)
+
+
+@pytest.mark.parametrize(
+    ("patch", "before", "after"),
+    [
+        (REPLACE, "abc", "aBc"),
+        (REPLACE, "xxabc", "xxaBc"),
+        (REPLACE, "xby", "xBy"),
+        (REPLACE, "abxabc", "abxaBc"),
+        (INSERT, "axac", "axaBc"),
+        (TWO_CHANGES, "axbc", "xbC"),
+    ],
+)
+def test_a_patch_tolerates_moved_lines_and_changed_context(tmp_path, patch, before, after):
+    assert patched(tmp_path, patch, before).sources["src/m.py"].split() == list(after)
+
+
+@pytest.mark.parametrize(
+    ("patch", "lines", "message"),
+    [
+        (REPLACE, "axc", "stale: its change of line 2 matches nothing"),
+        (REPLACE, "abcabc", "stale.* matches 2 places"),
+        (INSERT, "axc", "stale.* matches 2 places"),
+        (INSERT, "xy", "stale.* matches nothing"),
+        (REPLACE.replace("m.py", "n.py"), "abc", "stale: src/n.py does not exist"),
+        (REPLACE.replace("m.py", "../m.py"), "abc", "only existing files in src/"),
+        (REPLACE.removesuffix(" c\n"), "abc", "shorter than its header"),
+        ("only prose", "abc", "no changes"),
+    ],
+)
+def test_a_patch_that_does_not_apply_is_an_error(tmp_path, patch, lines, message):
+    with pytest.raises(MutationError, match=message):
+        patched(tmp_path, patch, lines)
+
+
+def test_recording_replaces_the_runs_and_keeps_the_change(tmp_path):
+    before = patched(tmp_path, "Caught by: cluster 1\n" + REPLACE, "abc")
+    record(tmp_path / "m.patch", ["cluster 2", "backups 3"])
+    after = read_patch(tmp_path / "m.patch", tmp_path)
+    assert after == before._replace(caught_by=("cluster 2", "backups 3"))
+
+
+@pytest.mark.parametrize("name", sorted(each.name for each in ROOT.glob("sim/mutations/*.patch")))
+def test_every_checked_in_patch_applies(name):
+    for path, source in read_patch(ROOT / "sim/mutations" / name, ROOT).sources.items():
+        compile(source, path, "exec")

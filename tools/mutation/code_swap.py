@@ -1,0 +1,37 @@
+"""Replaces the code of imported functions, so that a mutant needs no new Python process.
+
+This works for generated mutants, which change only the body of one function.
+"""
+
+import gc
+import inspect
+from collections.abc import Iterator
+from pathlib import Path
+from types import CodeType, FunctionType
+
+
+def functions_by_file() -> dict[str, list[FunctionType]]:
+    """Returns all functions in this process, including those that decorators have wrapped."""
+    found: dict[str, list[FunctionType]] = {}
+    gc.unfreeze()
+    for each in gc.get_objects():
+        if type(each) is FunctionType:
+            found.setdefault(each.__code__.co_filename, []).append(each)
+    gc.freeze()
+    return found
+
+
+def swap_code(functions: list[FunctionType], original: str, file: Path) -> None:
+    """Gives `functions`, which were compiled from `original`, the code that is now in `file`."""
+    old, new = (bodies(compile(text, file, "exec")) for text in (original, file.read_text()))
+    codes = {(a.co_qualname, a.co_firstlineno): b for a, b in zip(old, new, strict=True)}
+    for function in functions:
+        code = function.__code__
+        function.__code__ = codes.get((code.co_qualname, code.co_firstlineno), code)
+
+
+def bodies(scope: CodeType) -> Iterator[CodeType]:
+    """Yields the code of the functions and methods of a module or class."""
+    for code in scope.co_consts:
+        if isinstance(code, CodeType):
+            yield from [code] if code.co_flags & inspect.CO_OPTIMIZED else bodies(code)
