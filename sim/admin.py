@@ -96,7 +96,7 @@ class Admin:
     def remove(self) -> bool:
         """Any member, the leader too."""
         slots = self._world.slots
-        if self._changing() or len(slots) <= MEMBERS_MIN:
+        if self._changing() or len(slots) <= 2:
             return False
         self._ask_to_remove(self._random.choice(slots))
         return True

@@ -43,10 +43,11 @@ State = dict[bytes, dict[bytes, bytes]]
 class BackupRecord:
     """What the backups of all members have seen in one simulation run."""
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: History, first_index: int) -> None:
+        self.first_index = first_index
         self._history = history
         self.states: dict[int, tuple[int, int]] = {}  # (revision, digest) by index
-        self.applied_ms = [0]  # by index: when a member first applied the entry
+        self.applied_ms = [0]  # from `first_index` on: when a member first applied the entry
         self.snapshots = 0  # the number of snapshots that were compared
 
     def are_clocks_right(self) -> bool:
@@ -55,7 +56,7 @@ class BackupRecord:
 
     def note_applied(self, index: int, now_ms: int) -> None:
         """Note that a member has applied all entries up to `index`."""
-        self.applied_ms += [now_ms] * (index + 1 - len(self.applied_ms))
+        self.applied_ms += [now_ms] * (index - self.first_index + 1 - len(self.applied_ms))
 
 
 class CheckingSink:
@@ -108,7 +109,7 @@ class CheckingSink:
         elif isinstance(item, Batch):
             self._replay(item)
         elif record.are_clocks_right():
-            index = bisect_left(record.applied_ms, item) - 1
+            index = record.first_index + bisect_left(record.applied_ms, item) - 1
             if self._mark.index < index:
                 raise Broken(TIME_LAW, f"confirmed at {item} with {self._mark}, not {index}")
 
@@ -153,10 +154,11 @@ class CheckingSink:
 
     def _check_time(self, batch: Batch) -> None:
         applied_ms, mark = self._record.applied_ms, self._mark
-        if batch.is_empty or mark.index >= len(applied_ms) or not self._record.are_clocks_right():
+        position = mark.index - self._record.first_index
+        if batch.is_empty or position >= len(applied_ms) or not self._record.are_clocks_right():
             return
-        if mark.earliest_ms > applied_ms[mark.index] + TOLERANCE_MS:
-            raise Broken(TIME_LAW, f"{mark} was applied at {applied_ms[mark.index]}")
+        if mark.earliest_ms > applied_ms[position] + TOLERANCE_MS:
+            raise Broken(TIME_LAW, f"{mark} was applied at {applied_ms[position]}")
 
     def _share(self, index: int, revision: int) -> None:
         assert self._state is not None

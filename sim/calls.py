@@ -27,6 +27,8 @@ FORM = [(b"content-type", b"application/x-www-form-urlencoded")]
 
 Message = Callable[[bytes], object]
 Ended = Callable[[int, str], object]
+Observer = Callable[[bytes, bytes], Callable[[], None] | None]
+"""Gets the path and body of an arriving request, and may return a callback for its response."""
 
 
 class Head(NamedTuple):
@@ -61,6 +63,7 @@ class ServerCall:
         "on_drain",
         "on_half_close",
         "on_message",
+        "on_success",
         "read_paused",
         "sent_s",
     )
@@ -84,6 +87,7 @@ class ServerCall:
         self.sent_s: deque[float] = deque()
         """When the member sent what has not arrived yet."""
         self.on_message: Message | None = None
+        self.on_success: Callable[[], None] | None = None
         self.on_cancel: Callable[[], object] | None = None
         self.on_half_close: Callable[[], object] | None = None
         self.on_drain: Callable[[], object] | None = None
@@ -137,6 +141,8 @@ class ServerCall:
         """One message to the client."""
         assert not self._parts_missing, "a message was sent in the middle of another message"
         if not self._over and not self.cancelled:
+            if self.on_success is not None:
+                self.on_success()
             self.sent_s.append(self._connection.server_s())
             self._to_client(len(body), self._message, body)
 
@@ -271,6 +277,7 @@ class Connection:
         self.token = b""
         self.share = server.shares[number % len(server.shares)] if server.shares else None
         self.on_broken: Callable[[], object] = lambda: None
+        self.observe: Observer = lambda path, body: None
         self._client = client
         self._server = server
         self._router = router
@@ -358,6 +365,7 @@ class Connection:
         method = self._router.find(path)
         assert method is not None, path
         self._calls.append(call)
+        call.on_success = self.observe(path, body)
         if method.kind == UNARY:
             method.handler(call, body)
         else:

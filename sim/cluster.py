@@ -33,6 +33,7 @@ from petcd.api.v3.watch import WatchService
 from petcd.core.cluster import MemberInfo
 from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
+from petcd.server.cycle.watch_catch_up import CREDIT_S_MAX
 from petcd.server.engine import Engine
 from petcd.server.login.passwords import PasswordHashing
 from petcd.server.membership.cluster_version import assume_same_version
@@ -52,6 +53,8 @@ from sim.backup import BackupRecord, start_backup
 from sim.check.alarms import AlarmRecord
 from sim.check.durable import RecordingWal
 from sim.check.invariants import Invariants
+from sim.check.lease_rules import LeaseChecks, LeaseRecord
+from sim.check.member import MemberChecks
 from sim.check.user_record import UsersRecord
 from sim.comparing import compare_with_others, counts, hash_of
 from sim.disk import Disk
@@ -62,7 +65,6 @@ from sim.wal_thread import WalThread
 WAL_DIR = "/wal"
 # Since 1970, when a world begins.
 EPOCH_S = 1_700_000_000
-WORLD_BEGINS_NS = EPOCH_S * 1_000_000_000
 # Duration of a commit of the backend, at most.
 COMMIT_S = 0.02
 # Each run of a member chooses one of these limits on the entries that one step applies.
@@ -72,6 +74,11 @@ ENTRIES_PER_STEP = (1, 3, 1_000)
 SHARES = 2
 # The longest duration of an apply step that leaves entries in the queue.
 APPLY_STEP_S = 0.002
+# The duration of a Raft cycle while applying is suspended.
+SUSPENDED_STEP_S = 0.03
+CHECKPOINT_INTERVAL_S = 1.0
+# Uptimes of a machine: just booted, and shortly before 31 and 32 bits of milliseconds overflow.
+RARE_UPTIMES_S = (0.0, 2**31 / 1000 - 5, 2**32 / 1000 - 5)
 # How long a password is compared.
 CHECK_S = 0.06
 # The least that bcrypt does.
@@ -132,9 +139,13 @@ class Run:
         self.slot = slot
         self.number = number
         self.ready = False
-        self._is_stopping = False
+        self._is_stopping = self._was_suspended = False
         rate = 1.0 + slot.drift * random.uniform(-1.0, 1.0)
-        self.process = Process(slot.schedule, slot.number, rate, random.uniform(1.0, 1e6))
+        uptime_s = (
+            random.choice(RARE_UPTIMES_S) if slot.draws_boundaries else random.uniform(1, 1e6)
+        )
+        self.process = Process(slot.schedule, slot.number, rate, uptime_s)
+        self.started_wall_s = slot.schedule.now_s + slot.wall_offset_s
         self.wal_worker = WalThread(self.process, random, slot.disk)
         self.backend_worker = Executor(self.process, random, 2, lambda: random.uniform(0, COMMIT_S))
         self.password_worker = Executor(self.process, random, 1, lambda: CHECK_S)
@@ -144,6 +155,8 @@ class Run:
         self.engine: Engine | None = None
         self.v2: V2Endpoints | None = None
         self.port: Port | None = None
+        self._checks: MemberChecks | None = None
+        self._lease_checks: LeaseChecks | None = None
         self.on_end: list[Callable[[], object]] = []
         self.config = config
         self._wires = wires
@@ -184,11 +197,10 @@ class Run:
             ask_hash=self.port.ask_hash if slot.checks_integrity else None,
             passwords=SeededHashing(process, slot.random),
         )
-        engine.member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
+        self._observe(engine, self.port)
+        self._lower_limits(engine)
         engine.cycles.hooks.append(self._spend_step)
         process.shares = [engine.scheduler.new_share() for _ in range(SHARES)]
-        if slot.fragment_bytes:
-            engine.hub.fragment_bytes = slot.fragment_bytes
         self.port.events, self.port.timeline = engine.mailbox, engine.member.applier.timeline
         self.port.version = engine.cluster_version.peer_version
         self.port.answer = engine.peer_requests.handle
@@ -211,10 +223,50 @@ class Run:
         engine.start(self._published, slot.hosts)
         self._prepare_segment()
 
+    def _lower_limits(self, engine: Engine) -> None:
+        """Make a small load reach the limits that only a large load reaches in production."""
+        slot, member = self.slot, engine.member
+        member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
+        member.lessor._checkpoint_interval_s = CHECKPOINT_INTERVAL_S
+        if slot.fragment_bytes:
+            engine.hub.fragment_bytes = slot.fragment_bytes
+        if slot.has_small_appends:
+            member.node.raft.max_msg_size = 0
+
+    def _observe(self, engine: Engine, port: Port) -> None:
+        slot, process = self.slot, self.process
+        checks = MemberChecks(engine, process, slot.invariants, self._wires.confirmations)
+        self._checks = port.checks = checks
+        if slot.leases is not None:
+            timeout_s = self.config.election_ms / 1000
+            self._lease_checks = LeaseChecks(engine, process, checks, slot.leases, timeout_s)
+
+    def requested(self, path: bytes, body: bytes) -> Callable[[], None] | None:
+        """Show an arriving request to the checks. Implements `sim.calls.Observer`."""
+        assert self._checks is not None
+        if self._lease_checks is not None:
+            self._lease_checks.requested(path, body)
+        return self._checks.requested(path, body)
+
+    def look(self) -> None:
+        """Check the step that the process has just taken. Raises Broken."""
+        assert self._checks is not None
+        if self._lease_checks is not None:
+            self._lease_checks.look()
+        self._checks.look()
+
     def _spend_step(self) -> None:
         """Let time pass between two apply steps, so that messages and faults arrive meanwhile."""
-        if self.engine is not None and self.engine.member.has_unapplied:
-            self.process.stall(self.slot.random.uniform(0, APPLY_STEP_S))
+        engine, slot = self.engine, self.slot
+        assert engine is not None
+        # A member suspends applying while its watchers have credit for catching up.
+        is_suspended = self.ready and slot.schedule.now_s < slot.applies_from_s
+        if is_suspended or self._was_suspended:
+            engine._watch_catch_up._credit_s = CREDIT_S_MAX if is_suspended else 0.0
+            self._was_suspended = is_suspended
+        if engine.member.has_unapplied:
+            step_s = SUSPENDED_STEP_S if is_suspended else APPLY_STEP_S
+            self.process.stall(slot.random.uniform(0, step_s))
 
     def _serve_users(self, engine: Engine, watches: WatchService, record: UsersRecord) -> None:
         """What stands between users and the services, and a record of what they may."""
@@ -281,13 +333,18 @@ class Run:
         self.process.call_later(0.5, self._prepare_segment)
 
     def _randrange(self, count: int) -> int:
-        """With `has_same_ids`, all short draws are equal, such as the prefix of the request IDs."""
-        number = self.slot.random.randrange(count)
-        return 0 if self.slot.has_same_ids and count <= 1 << 16 else number
+        """Draw a number. Long draws stay random, because process and lease IDs rely on that."""
+        slot = self.slot
+        number = slot.random.randrange(count)
+        if count > 1 << 16:
+            return number
+        if slot.has_same_ids and count >= 256:  # the prefix and the counter of the request IDs
+            return 0
+        return slot.random.choice((0, count - 1, number)) if slot.draws_boundaries else number
 
     def _wall_ns(self) -> int:
         slot = self.slot
-        return WORLD_BEGINS_NS + int((slot.schedule.now_s + slot.wall_offset_s) * 1e9)
+        return slot.epoch_s * 10**9 + round((slot.schedule.now_s + slot.wall_offset_s) * 1e9)
 
     def http(self, request: HttpRequest, respond: HttpResponder) -> None:
         """What clients of API 2 ask."""
@@ -396,9 +453,12 @@ class Slot:
         self.fragment_bytes = 0
         # What is known of users and their rights; None: there are none.
         self.users: UsersRecord | None = None
+        self.leases: LeaseRecord | None = None
         # Whether the member requests the other members' versions, or assumes that all run 3.5.
         self.asks_versions = False
-        self.has_same_ids = False
+        self.has_same_ids = self.draws_boundaries = self.has_small_appends = False
+        self.epoch_s = EPOCH_S
+        self.applies_from_s = 0.0  # until this time, committed entries stay in the apply queue
         # What the members' continuous backups contain; None if the members make no backups.
         self.backups: BackupRecord | None = None
         self.drift = 0.0
@@ -455,6 +515,7 @@ class Slot:
             member = run.engine.member
             self.invariants.look(self.info.id, member.node.raft)
             self.invariants.compare(self.info.id, member.node.raft, member.membership)
+            run.look()
 
     def look_at_users(self, record: UsersRecord) -> None:
         """A snapshot may have brought others. Raises `sim.check.invariants.Broken`."""

@@ -105,10 +105,10 @@ def misplaced_write(disk: Disk, directory: str, random: Random) -> list[Harm]:
 
 def rotten_row(store: MemoryStore, random: Random) -> RottenRow | None:
     """A changed row with a valid checksum, which only a hash reveals; None if there is no row."""
-    rows = store.buckets[KEY]
+    rows = [row for row in store.buckets[KEY].items() if len(row[1]) > CHECKSUM_BYTES]
     if not rows:
         return None
-    row, before = random.choice(list(rows.items()))
+    row, before = random.choice(rows)
     after = bytearray(before[:-CHECKSUM_BYTES])
     after[random.randrange(len(after))] ^= 1 << random.randrange(8)
     ((_, sealed),), _ = seal([(row, bytes(after))])

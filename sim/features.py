@@ -1,22 +1,25 @@
 """Optional features of a simulation run, chosen by the seed or by the options.
 
-    backup          members that capture a continuous backup; only on request
-    conditions      the latency, client links and clock step of the test kit; only on request
+    backup          members that capture a continuous backup
+    checkpoints     leaders that checkpoint the remaining TTLs of leases every second
+    conditions      the latency, client links and clock step of the test kit
+    no-pre-vote     members that run with `--pre-vote=false`
+    pipelining      clients that share connections, which so have several requests in flight
     priorities      members with random leader priorities, and disks that stay slow for seconds
     quota           a backend that reaches its quota, and an operator who frees space
-    refused-ports   exited processes and firewalls that refuse connections, and so fast failovers
+    rare-values     IDs, counters and clocks at boundaries
+    refused-ports   exited processes that refuse connections, and so fast failovers
     same-ids        members that use the same request IDs at the same time, also after a restart
+    shared-leases   clients that use each other's leases, and reuse lease IDs
     slow-watchers   watch clients that temporarily stop reading
+    small-limits    appends of one entry, and snapshots after a few entries
     small-steps     members that apply entries in tiny steps, and requests for many keys
+    users           clients with changing permissions, and anonymous clients
     v2              v2 API clients that use conditional writes, TTLs and watches
-    users           clients with changing permissions, and anonymous clients; excludes v2
-    versions        an operator who raises and lowers the cluster version; only on request
+    versions        an operator who raises and lowers the cluster version
 
-Most runs have three members, and some have one or five. Features are chosen with a separate random
-generator, so that adding a feature does not change the runs without it.
-
-A new feature needs its own clients or operator, a checker, and seeded bugs that show what the
-checker detects.
+Each feature has its own random generator, so adding a feature does not change the runs without it.
+A new feature needs its own clients or operator, a checker, and mutations that the checker detects.
 """
 
 from __future__ import annotations
@@ -29,111 +32,75 @@ from petcd.server.config.settings import ServerConfig
 from sim.options import Options
 from testkit.conditions import Conditions, draw_conditions
 
-# How often a world has a feature, when the seed chooses.
-CHANCES = {"quota": 0.25, "slow-watchers": 0.4, "v2": 0.4}
-SMALL_STEPS = "small-steps"
-SMALL_STEPS_CHANCE = 0.5
-REFUSED_PORTS = "refused-ports"
-REFUSED_PORTS_CHANCE = 0.6
-SAME_IDS = "same-ids"
-SAME_IDS_CHANCE = 0.5
-PRIORITIES = "priorities"
-PRIORITIES_CHANCE = 0.25
+# The share of runs that have each feature, if the seed chooses.
+CHANCES = {
+    "backup": 0.1,
+    "checkpoints": 0.3,
+    "conditions": 0.5,
+    "no-pre-vote": 0.15,
+    "pipelining": 0.4,
+    "priorities": 0.1,
+    "quota": 0.2,
+    "rare-values": 0.5,
+    "refused-ports": 0.6,
+    "same-ids": 0.5,
+    "shared-leases": 0.6,
+    "slow-watchers": 0.4,
+    "small-limits": 0.4,
+    "small-steps": 0.4,
+    "users": 0.2,
+    "v2": 0.4,
+    "versions": 0.1,
+}
+# The features whose clients cannot log in.
+ANONYMOUS = {"pipelining", "shared-leases", "v2", "versions"}
 LEADER_PRIORITIES = (0, 1, 1, 2, 5)
 HOLD_DOWN_S = 1.0
-USERS = "users"
-USERS_CHANCE = 0.35
-VERSIONS = "versions"
-BACKUP = "backup"
-CONDITIONS = "conditions"
-NONE = "none"
-# What a usual load fills in some ten seconds, or in half a minute.
+# The default load fills these quotas in 10 to 30 seconds.
 QUOTA_BYTES = (8_000, 15_000, 30_000)
-MEMBERS = (3, 5, 1)
-MEMBERS_WEIGHTS = (80, 10, 10)
+# Consecutive seeds have these cluster sizes.
+MEMBERS = (1, 3, 5, 2, 4, 3, 5, 2, 4, 3, 5, 2, 4)
 
 
 class Features(NamedTuple):
-    """`quota_bytes` is 0 for a world that never becomes full."""
+    """The cluster size and the features of a run. `quota_bytes` is 0 without a quota."""
 
     members: int
+    names: frozenset[str]
     quota_bytes: int
-    slow_watchers: bool
-    v2: bool
-    users: bool
-    small_steps: bool = False
-    versions: bool = False
-    refused_ports: bool = False
-    backup: bool = False
-    priorities: bool = False
-    conditions: Conditions | None = None
-    same_ids: bool = False
+    conditions: Conditions | None
+
+    def has(self, name: str) -> bool:
+        """Whether the run has a feature."""
+        assert name in CHANCES, name
+        return name in self.names
 
     def text(self) -> str:
-        """For the story of a world."""
+        """Describe the run."""
         parts = [f"{self.members} members" if self.members > 1 else "one member"]
-        if self.quota_bytes:
-            parts.append(f"a quota of {self.quota_bytes} bytes")
-        if self.slow_watchers:
-            parts.append("slow watchers")
-        if self.v2:
-            parts.append("v2 API clients")
-        if self.users:
-            parts.append("users with changing permissions")
-        if self.small_steps:
-            parts.append("entries applied in small steps")
-        if self.versions:
-            parts.append("cluster version changes")
-        if self.refused_ports:
-            parts.append("ports that refuse connections")
-        if self.backup:
-            parts.append("continuous backup")
-        if self.priorities:
-            parts.append("leader priorities")
-        if self.same_ids:
-            parts.append("colliding request IDs")
+        parts.append(",".join(sorted(self.names)) or "no features")
         if self.conditions is not None:
             parts.append(self.conditions.text())
-        return ", ".join(parts)
+        return "; ".join(parts)
 
 
 def features_of(options: Options) -> Features:
-    """What a world has. Raises ValueError when the options name a feature that there is not."""
-    random = Random(f"features {options.seed}")
-    drawn = {name for name, chance in CHANCES.items() if random.random() < chance}
-    quota_bytes = random.choice(QUOTA_BYTES)
-    members = random.choices(MEMBERS, MEMBERS_WEIGHTS)[0]
-    if "v2" not in drawn and Random(f"users {options.seed}").random() < USERS_CHANCE:
-        drawn.add(USERS)
-    if Random(f"small steps {options.seed}").random() < SMALL_STEPS_CHANCE:
-        drawn.add(SMALL_STEPS)
-    if Random(f"refused ports {options.seed}").random() < REFUSED_PORTS_CHANCE:
-        drawn.add(REFUSED_PORTS)
-    if Random(f"priorities {options.seed}").random() < PRIORITIES_CHANCE:
-        drawn.add(PRIORITIES)
-    if Random(f"same IDs {options.seed}").random() < SAME_IDS_CHANCE:
-        drawn.add(SAME_IDS)
+    """Return the features of a run. Raises ValueError for unknown or incompatible features."""
+    seed = options.seed
     if options.features:
-        drawn = set() if options.features == NONE else set(options.features.split(","))
-    by_chance = {*CHANCES, USERS, SMALL_STEPS, REFUSED_PORTS, PRIORITIES, SAME_IDS}
-    unknown = sorted(drawn - by_chance - {VERSIONS, BACKUP, CONDITIONS})
-    if unknown:
+        names = set(options.features.split(",")) - {"none"}
+    else:
+        names = {n for n, chance in CHANCES.items() if Random(f"has {n} {seed}").random() < chance}
+        names -= ANONYMOUS if "users" in names else set()
+    if unknown := sorted(names - CHANCES.keys()):
         raise ValueError(f"no such feature: {', '.join(unknown)}")
-    if drawn >= {"v2", USERS}:
-        raise ValueError("the features v2 and users cannot be combined: choose one")
+    if "users" in names and names & ANONYMOUS:
+        raise ValueError(f"the features {min(names & ANONYMOUS)} and users cannot be combined")
     return Features(
-        options.members or members,
-        quota_bytes if "quota" in drawn else 0,
-        "slow-watchers" in drawn,
-        "v2" in drawn,
-        USERS in drawn,
-        SMALL_STEPS in drawn,
-        VERSIONS in drawn,
-        REFUSED_PORTS in drawn,
-        BACKUP in drawn,
-        PRIORITIES in drawn,
-        draw_conditions(options.seed)._replace(memory_cap_bytes=0) if CONDITIONS in drawn else None,
-        SAME_IDS in drawn,
+        options.members or MEMBERS[seed % len(MEMBERS)],
+        frozenset(names),
+        Random(f"quota {seed}").choice(QUOTA_BYTES) if "quota" in names else 0,
+        draw_conditions(seed)._replace(memory_cap_bytes=0) if "conditions" in names else None,
     )
 
 

@@ -5,9 +5,11 @@ This module imports none of those actors. `sim.world` creates them and drives th
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 
 from petcd.core.cluster import MemberInfo, cluster_id, member_id
+from petcd.core.member import Member
 from petcd.server.config.auth_token import AuthConfig
 from petcd.server.config.settings import default_config
 from petcd.server.peers.rafthttp.messages import decode_message, encode_message
@@ -17,12 +19,14 @@ from sim.check import history as h
 from sim.check.alarms import AlarmRecord
 from sim.check.invariants import Invariants
 from sim.check.lease_ends import LeaseEnds, Step
+from sim.check.lease_rules import LeaseRecord
 from sim.cluster import BCRYPT_COST, Slot
 from sim.environment import Environment
 from sim.features import features_of, with_priority
 from sim.loop import Process, Schedule
 from sim.network import Wires
 from sim.options import Options
+from sim.rare_values import Origin, draw_origin, restore
 from sim.small_steps import SmallSteps
 from sim.users import Users
 from sim.witness import Witness
@@ -31,8 +35,8 @@ TOKEN = "sim"
 # Clients ask whenever they like, or all upon a common beat, which makes their requests meet.
 BEATS_S = (0.0, 0.05, 0.1, 0.2)
 PROGRESS_S = 5.0
-# `--remove-dead-members-after`, in the runs that have the fault `member-died`.
-DEAD_AFTER_S = 6.0
+# The snapshot count, and the entries retained for followers, with the feature `small-limits`.
+SMALL_LOG = (20, 3)
 # Tokens end now and then.
 TOKEN_TTL_S = 20.0
 # What fits into one watch response where watchers want fragments: an event or two.
@@ -54,18 +58,27 @@ class WorldState:
         self.options = options
         self.features = features_of(options)
         self.schedule = Schedule()
+        is_rare = self.features.has("rare-values")
+        self.origin = draw_origin(options.seed, self.features.members) if is_rare else Origin()
         self.history = h.History()
+        if is_rare:  # the restore has compacted the earlier revisions
+            self.history.begin(0, 0, 0, 0.0, h.Compact(self.origin.revision))
+        # Each is called after every step of a member, until it returns True.
+        self.triggers: list[Callable[[Slot], bool]] = []
+        self.shared_connections: dict[int, Connection | None] = {}
         self.lease_ends = LeaseEnds(self._step)
         self.invariants = Invariants(self.lease_ends, self.features.members)
+        self.leases = LeaseRecord(self.invariants, self.members)
         quota_bytes = self.features.quota_bytes
         self.alarm_record = AlarmRecord(quota_bytes) if quota_bytes else None
-        self.users = Users() if self.features.users else None
-        self.backups = BackupRecord(self.history) if self.features.backup else None
+        self.users = Users() if self.features.has("users") else None
+        has_backup = self.features.has("backup")
+        self.backups = BackupRecord(self.history, self.origin.log_index) if has_backup else None
         self.errors: dict[str, int] = {}
         self.written: dict[bytes, int] = {}
         self.random = Random(f"world {options.seed}")
         self.wires = Wires(Random(f"network {options.seed}"))
-        self.wires.exited_ports_refuse = self.features.refused_ports
+        self.wires.exited_ports_refuse = self.features.has("refused-ports")
         self.wires.look = self.invariants.sent
         self.wires.encode, self.wires.decode = encode_message, decode_message
         self.clients_process = Process(self.schedule, 0)
@@ -79,7 +92,7 @@ class WorldState:
         self._by_number = {slot.number: slot for slot in self.slots}
         self._connections = 0
         self._looked_at = self.clients_process
-        self.witness = Witness()
+        self.witness = Witness(self.origin.revision)
         self.small_steps = SmallSteps(Random(f"steps {options.seed}"))
         self.schedule.ran = self._ran
 
@@ -87,34 +100,44 @@ class WorldState:
         infos = []
         for number in range(1, self.features.members + 1):
             urls = (f"http://m{number}:2380",)
-            infos.append(MemberInfo(member_id(urls, TOKEN), urls, f"m{number}"))
+            ids = self.origin.member_ids
+            infos.append(
+                MemberInfo(ids[number - 1] if ids else member_id(urls, TOKEN), urls, f"m{number}")
+            )
         cluster = self.cluster_id = cluster_id(info.id for info in infos)
-        return [
+        slots = [
             self.make_slot(number, info, cluster, tuple(infos))
             for number, info in enumerate(infos, 1)
         ]
+        if self.origin.log_index:
+            for slot in slots:
+                restore(slot, infos, self.origin)
+        return slots
 
     def make_slot(
         self, number: int, info: MemberInfo, cluster: int, founders: tuple[MemberInfo, ...]
     ) -> Slot:
         """A place for a member that has never run."""
         options = self.options
+        is_small = self.features.has("small-limits")
+        count, kept = SMALL_LOG if is_small else (options.snapshot_count, options.catchup_entries)
         config = default_config(
             "/",
             name=info.name,
             initial_advertise_peer_urls=info.peer_urls,
             advertise_client_urls=(f"http://{info.name}:2379",),
-            snapshot_count=options.snapshot_count,
-            snapshot_catchup_entries=options.catchup_entries,
+            snapshot_count=count,
+            snapshot_catchup_entries=kept,
             backend_batch_interval_s=0.1,
             watch_progress_interval_s=PROGRESS_S,
             auto_compaction_retention="0",
             quota_backend_bytes=self.features.quota_bytes,
-            remove_dead_members_after_s=DEAD_AFTER_S if "member-died" in options.kinds else 0.0,
+            pre_vote=not self.features.has("no-pre-vote"),
+            lease_checkpoint=self.features.has("checkpoints"),
             max_learners=1 + number % 2,  # applying an entry must not depend on a local flag
             auth=AuthConfig(BCRYPT_COST, TOKEN_TTL_S, None),
         )
-        if self.features.priorities:
+        if self.features.has("priorities"):
             config = with_priority(config, options.seed)
         random = Random(f"member {number} {options.seed}")
         slot = Slot(
@@ -122,11 +145,19 @@ class WorldState:
             options.segment_bytes, self.invariants,
         )  # fmt: skip
         slot.users = None if self.users is None else self.users.record
+        slot.leases = self.leases
         slot.backups = self.backups
-        slot.asks_versions = self.features.versions
-        slot.has_same_ids = self.features.same_ids
-        slot.fragment_bytes = FRAGMENT_BYTES if self.features.slow_watchers else 0
+        slot.asks_versions = self.features.has("versions")
+        slot.has_same_ids = self.features.has("same-ids")
+        slot.draws_boundaries = self.features.has("rare-values")
+        slot.has_small_appends = is_small and number % 3 > 0
+        slot.epoch_s = self.origin.epoch_s
+        slot.fragment_bytes = FRAGMENT_BYTES if self.features.has("slow-watchers") else 0
         return slot
+
+    def members(self) -> list[Member]:
+        """Return the running members."""
+        return [slot.engine.member for slot in self.slots if slot.engine is not None]
 
     def _ran(self, process: Process) -> None:
         if process.is_unchanged:
@@ -143,8 +174,11 @@ class WorldState:
                 slot.look_at_alarms(self.alarm_record)
             if self.users is not None:
                 slot.look_at_users(self.users.record)
-            if self.features.small_steps:
+            if self.features.has("small-steps"):
                 self.small_steps.look(slot)
+            for trigger in tuple(self.triggers):
+                if trigger(slot):
+                    self.triggers.remove(trigger)
 
     def _step(self) -> Step:
         return Step(self.schedule.now_s, self._looked_at.now_s())
@@ -163,6 +197,7 @@ class WorldState:
             self._connections, slot.number, self.clients_process, run.process, run.router,
             run.http, random,
         )  # fmt: skip
+        connection.observe = run.requested
         patience_s = random.choice((0.001, 0.5, 5.0))
         run.on_end.append(lambda: connection.break_off(patience_s))
         return connection

@@ -48,16 +48,11 @@ def seeds(count: int, first: int = 1, **options: Any) -> list[Options]:
     return [Options(seed=seed, **options) for seed in range(first, first + count)]
 
 
-_JOINING = "member-joined,disk-wiped,member-died,kill,power-cut,leader-isolated,bad-weather"
-
 SUITES = {
     "cluster": Suite(
         "sim.cluster_suite",
         "clients and faults on a cluster, with invariants and history checks",
-        ci=[
-            *seeds(40, duration_s=126.0, operations_per_s=12.0),
-            *seeds(10, duration_s=40.0, operations_per_s=12.0, interval_s=2.0, kinds=_JOINING),
-        ],
+        ci=seeds(100, duration_s=30.0, operations_per_s=20.0),
         options=(*Options._fields, "history"),
     ),
     "convergence": Suite(

@@ -7,7 +7,6 @@ from random import Random
 
 from sim.calls import Connection, HttpClient
 from sim.check.v2_records import CLEARED, V2Watch
-from sim.cluster import EPOCH_S
 from sim.state import WorldState
 from sim.v2_requests import event, sent
 from sim.workload import RECONNECT_S, V2_KEYS
@@ -77,7 +76,7 @@ class V2Watching:
 
     def _heard(self, place: int, body: bytes) -> None:
         history = self._world.history
-        happened, expirations = event(json.loads(body), EPOCH_S)
+        happened, expirations = event(json.loads(body), self._world.origin.epoch_s)
         watch = history.v2_watches[place]
         history.v2_watches[place] = watch._replace(events=(*watch.events, happened))
         history.expirations += expirations

@@ -14,7 +14,6 @@ from typing import Any
 from sim.calls import Connection
 from sim.check import history as h
 from sim.check.v2_records import V2Delete, V2Get, V2Response, V2Set
-from sim.cluster import EPOCH_S
 from sim.requests import failure_text
 from sim.state import WorldState
 from sim.v2_requests import answer, sent
@@ -48,7 +47,7 @@ class V2Client(Client):
     def _told(self, operation: h.Operation, request: Any, body: bytes) -> None:
         if operation is not self._operation:
             return
-        response, revision, expirations = answer(body, EPOCH_S)
+        response, revision, expirations = answer(body, self._world.origin.epoch_s)
         if response is None:
             self._failed(operation, failure_text(body))
             return

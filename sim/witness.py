@@ -23,9 +23,9 @@ EVERYTHING = b"\0"
 class Witness:
     """`watchers` follow each other: a new one begins behind what a compaction took first."""
 
-    def __init__(self) -> None:
+    def __init__(self, first_revision: int = 1) -> None:
         self.watchers: list[h.Watcher] = []
-        self._newest = 1  # of an empty store
+        self._newest = first_revision
 
     def look(self, store: Store, now_s: float) -> None:
         """A member has taken a step."""

@@ -30,6 +30,7 @@ PATIENCE_S = 3.0
 RECONNECT_S = 0.2
 LEASE_TTL_S = (2, 3, 5, 10)
 LEASES_KEPT = 8
+SHARED_CONNECTIONS = 3  # with the feature `pipelining`
 # The share of requests for many keys, in runs that apply entries in small steps.
 WIDE_CHANCE = 0.15
 
@@ -71,6 +72,12 @@ class Client(ClientState):
         """Any of the few keys."""
         return EVERY_KEY[int(self.random.random() * len(EVERY_KEY))]
 
+    def usable_leases(self) -> list[int]:
+        """Return the client's own leases, or the latest lease of each client if they are shared."""
+        if self._world.features.has("shared-leases"):
+            return [lease for each in self._world.client_states for lease in each.leases[-1:]]
+        return self.leases
+
     def last_write(self, key: bytes) -> int:
         """The revision of the last write of a key that any client has heard of, or 0."""
         return self._world.written.get(key, 0)
@@ -94,7 +101,7 @@ class Client(ClientState):
         if connection is None or connection.broken or self.random.random() < reconnect_chance:
             if connection is not None:
                 connection.close()
-            connection = self._connection = world.connect(self.random)
+            connection = self._connection = self._connect()
             if connection is None:
                 self._later(RECONNECT_S)
                 return
@@ -116,6 +123,16 @@ class Client(ClientState):
         self._send(connection, operation, request)
         world.environment.impair(self.number, connection)
 
+    def _connect(self) -> Connection | None:
+        world = self._world
+        if not world.features.has("pipelining"):
+            return world.connect(self.random)
+        group = self.number % SHARED_CONNECTIONS
+        connection = world.shared_connections.get(group)
+        if connection is None or connection.broken:
+            connection = world.shared_connections[group] = world.connect(self.random)
+        return connection
+
     def _send(self, connection: Connection, operation: h.Operation, request: Any) -> None:
         path, body = encoded(request)
 
@@ -128,7 +145,7 @@ class Client(ClientState):
             connection.call(path, body, answered, lambda _, text: self._failed(operation, text))
 
     def _next_request(self) -> Any:
-        if self._world.features.small_steps and self.random.random() < WIDE_CHANCE:
+        if self._world.features.has("small-steps") and self.random.random() < WIDE_CHANCE:
             return _wide(self)
         make: Maker = self.random.choices(MAKERS, cum_weights=WEIGHTS)[0]
         return make(self)
@@ -263,7 +280,7 @@ def with_lease(make: Callable[[Client, int], Any]) -> Maker:
     def made(client: Client) -> Any:
         if not client.leases:
             return _grant(client)
-        return make(client, client.random.choice(client.leases))
+        return make(client, client.random.choice(client.usable_leases()))
 
     return made
 
@@ -271,6 +288,7 @@ def with_lease(make: Callable[[Client, int], Any]) -> Maker:
 MIX: tuple[tuple[float, Maker], ...] = (
     (36, _put),
     (26, _get),
+    (2, lambda client: h.Txn((), (_get(client), _get(client)))),
     (6, _serializable),
     (4, _list),
     (5, _delete),

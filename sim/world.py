@@ -21,9 +21,11 @@ from sim.check.judge import Judgement, judge
 from sim.check.user_model import ROOT
 from sim.check.v2_records import LEASE_BASE
 from sim.cluster import Slot, leader_of, running, state_of
-from sim.faults import RESTART_S, Nemesis
+from sim.faults import Nemesis
+from sim.faults.injector import RESTART_S
 from sim.keeper import Keeper
 from sim.leadership import DegradingDisks
+from sim.lease_holders import HOLDERS, TTLS_S, LeaseHolder
 from sim.loop import Process
 from sim.options import Options
 from sim.state import WorldState
@@ -62,6 +64,7 @@ class World(WorldState):
     def __init__(self, options: Options) -> None:
         super().__init__(options)
         self.clients: list[Client] = []
+        self.holders: list[LeaseHolder] = []
         self.keeper: Keeper | None = None
         self.warden: Warden | None = None
         self.version_operator: VersionOperator | None = None
@@ -93,12 +96,12 @@ class World(WorldState):
     def run(self) -> None:
         """The whole of it. Raises Failed."""
         options = self.options
-        self._start()
         if options.faults:
             self.admin = Admin(self, Random(f"admin {options.seed}"))
             self.nemesis = Nemesis(self, Random(f"faults {options.seed}"), self.admin)
-            if self.features.priorities:
+            if self.features.has("priorities"):
                 self.degrading_disks = DegradingDisks(self, Random(f"disks {options.seed}"))
+        self._start()
         self._sample()
         if self.features.conditions is not None:
             self.environment.start(self.features.conditions)
@@ -117,12 +120,12 @@ class World(WorldState):
     def _start(self) -> None:
         """Members, clients, watchers."""
         options = self.options
-        if self.features.versions:
+        if self.features.has("versions"):
             self.version_operator = VersionOperator(self, Random(f"versions {options.seed}"))
         for slot in self.slots:
             slot.start()
         pause_s = max(0.0, options.clients / options.operations_per_s - self.beat_s / 2)
-        client = V2Client if self.features.v2 else Client
+        client = V2Client if self.features.has("v2") else Client
         if self.users is not None:
             client = UserClient
             self._name_users(self.users)
@@ -131,15 +134,18 @@ class World(WorldState):
             for number in range(1, options.clients + 1)
         ]
         self.client_states.extend(self.clients)
+        if self.features.has("shared-leases"):
+            randoms = [Random(f"holder {number} {options.seed}") for number in range(HOLDERS)]
+            self.holders = [LeaseHolder(self, random) for random in randoms]
         if self.features.quota_bytes:
             self.keeper = Keeper(self, options.clients + 1, Random(f"keeper {options.seed}"))
         if self.users is not None:
             random = Random(f"warden {options.seed}")
             self.warden = Warden(self, options.clients + 2, random, self.users)
-        if self.features.v2:
+        if self.features.has("v2"):
             numbers = range(2001, 2001 + V2_WATCHERS)
             self.v2_watchings = [V2Watching(self, number) for number in numbers]
-        watching = SlowWatching if self.features.slow_watchers else Watching
+        watching = SlowWatching if self.features.has("slow-watchers") else Watching
         self.watchings = [
             watching(self, 1000 + number, Random(f"watching {number} {options.seed}"))
             for number in range(1, options.watchers + 1)
@@ -285,6 +291,7 @@ class World(WorldState):
         drift = 0.0 if self.nemesis is None else self.nemesis.drift
         found = judge(
             self.history,
+            first_revision=self.origin.revision,
             drift=drift,
             alarm_record=self.alarm_record,
             lease_ends=self.lease_ends.wanted,
@@ -302,6 +309,7 @@ class World(WorldState):
         drift = 0.0 if self.nemesis is None else self.nemesis.drift
         self.judgement = judge(
             self.history,
+            first_revision=self.origin.revision,
             drift=drift,
             calm_since_s=CALM_S if self.nemesis is None else self.healed_s,
             alive={watching.watcher_id for watching in self.watchings},
@@ -327,9 +335,9 @@ class World(WorldState):
             if any(other != rows[0] for other in rows):
                 raise Failed(f"bucket {bucket.decode()} differs: {rows}")
 
-    def _everybody(self) -> list[Client]:
+    def _everybody(self) -> list[Client | LeaseHolder]:
         others = (self.keeper, self.warden)
-        return [*self.clients, *(client for client in others if client is not None)]
+        return [*self.clients, *self.holders, *(client for client in others if client is not None)]
 
     @property
     def answered(self) -> int:
@@ -358,4 +366,4 @@ class World(WorldState):
 
 def _leases_left(member: Member) -> int:
     """Leases but those of API 2, whose nodes end by the time of day: some tomorrow."""
-    return sum(lease >> 48 != LEASE_BASE >> 48 for lease in member.lessor.leases())
+    return sum(each in TTLS_S or each & LEASE_BASE != LEASE_BASE for each in member.lessor.leases())

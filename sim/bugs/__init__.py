@@ -1,6 +1,6 @@
 """Seeded bugs: defects that other systems have shipped, as switchable patches of petcd's code.
 
-    with switched("vote not persisted"):
+    with switched("torn tail accepted"):
         World(options).run()            # must fail, or the simulator has missed the bug
 
 Each `Exhibit` temporarily patches one or two production functions, in this process only. petcd has
@@ -8,7 +8,7 @@ none of these bugs. They show that the simulator would detect them. A patch whos
 or has different parameters raises `Rotten`, so that no seeded bug becomes stale unnoticed.
 
 `exhibit` defines a seeded bug, and `switch` applies and reverts patches. Each of the other modules
-holds the bugs of one area. `sim.museum` runs them.
+holds the bugs of one area. `sim.bug_search` runs them.
 
 Each seeded bug names its source. Most come from the bug lists of etcd's robustness tests, from
 Jepsen reports, or from the issue trackers of Raft implementations.
@@ -22,13 +22,11 @@ from sim.bugs import (
     leadership,
     membership,
     quotas,
-    reading,
     rights,
     slow_watching,
     snapshots,
     storing,
     v2,
-    voting,
     watching,
 )
 from sim.bugs.exhibit import Exhibit
@@ -37,7 +35,7 @@ from sim.bugs.switch import Rotten, applied
 __all__ = ["EXHIBITS", "Exhibit", "Rotten", "expected", "names", "switched"]
 
 _ROOMS = (
-    *(voting, reading, storing, damage, applying, watching, snapshots, membership),
+    *(storing, damage, applying, watching, snapshots, membership),
     *(quotas, slow_watching, v2, rights, large_entries, backup, leadership),
 )
 EXHIBITS: dict[str, Exhibit] = {

@@ -5,15 +5,12 @@ from __future__ import annotations
 from itertools import accumulate
 
 from petcd.core.lease import LeaseNotFound, Lessor
-from petcd.core.member.apply import LEASE_REVOKE, Applier, Outcome
+from petcd.core.member.apply import Applier, Outcome
 from petcd.core.member.errors import TooManyRequests
-from petcd.core.member.member import AppliedRequest, Member
-from petcd.core.raft.types import Entry, EntryType, Message
-from petcd.server.cycle.mailbox import Mailbox
+from petcd.core.member.member import Member
+from petcd.core.raft.types import Entry, EntryType
 from petcd.server.cycle.pending_requests import PendingRequests
-from petcd.server.timers import Timers
 from petcd.wire.fast.hot import parse_put
-from petcd.wire.lease import LeaseRevokeRequest
 from sim import workload
 from sim.bugs.exhibit import DIVERGED, Exhibit
 from sim.bugs.switch import Patch
@@ -21,7 +18,6 @@ from sim.check.history import KeepAlive, Put
 
 _put = Applier._put
 _enqueue = Member._enqueue
-_promote = Lessor.promote
 
 
 def _apply_looks_at_the_clock() -> list[Patch]:
@@ -50,22 +46,6 @@ def _entries_applied_out_of_order() -> list[Patch]:
     return [Patch(Member, "_enqueue", enqueue)]
 
 
-def _forwarded_twice_applied_twice() -> list[Patch]:
-    def is_copy(self: Mailbox, message: Message) -> bool:
-        return False
-
-    return [Patch(Mailbox, "_is_copy", is_copy)]
-
-
-def _result_matched_by_id_alone() -> list[Patch]:
-    def deliver(self: PendingRequests, outcomes: list[AppliedRequest]) -> None:
-        for request_id, _, outcome in outcomes:
-            if request_id in self.by_id:
-                self.end(self.by_id[request_id], outcome)
-
-    return [Patch(PendingRequests, "deliver", deliver)]
-
-
 def _late_means_not_done() -> list[Patch]:
     """A request that was not applied in time is said to have failed for certain."""
 
@@ -75,29 +55,6 @@ def _late_means_not_done() -> list[Patch]:
                 self.end(proposal, TooManyRequests())
 
     return [Patch(PendingRequests, "expire", expire)]
-
-
-def _old_leader_revokes() -> list[Patch]:
-    """Nobody asks whether this member still leads, and what it wants goes to whoever does."""
-
-    def lead(self: Timers) -> None:
-        runtime = self._runtime
-        self._expire_v2_nodes(self._wall_ns())
-        if not runtime.member.is_leader:
-            return
-        for lease_id in runtime.member.lessor.expired(self._loop.time(), 100):
-            self._propose(LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id).encode())
-
-    return [Patch(Timers, "_begin_expiry", lead)]
-
-
-def _new_leader_gives_no_time() -> list[Patch]:
-    """All leases count as old when somebody begins to lead."""
-
-    def promote(self: Lessor, now_s: float, extend_s: float) -> None:
-        _promote(self, now_s - 60.0, 0.0)
-
-    return [Patch(Lessor, "promote", promote)]
 
 
 def _old_lease_keeps_the_key() -> list[Patch]:
@@ -142,46 +99,12 @@ EXHIBITS = (
         _entries_applied_out_of_order,
     ),
     Exhibit(
-        "forwarded twice, applied twice",
-        "zhebrak/raftos#2",
-        "A proposal that the network delivers twice is applied twice.",
-        DIVERGED,
-        _forwarded_twice_applied_twice,
-        options={"kinds": "bad-weather", "interval_s": 1.0},
-    ),
-    Exhibit(
-        "result matched by request ID alone",
-        "petcd 0.2.0 and 0.3.0",
-        "A client gets the result of another member's entry that has the same request ID.",
-        (*DIVERGED, "AssertionError"),
-        _result_matched_by_id_alone,
-        options={"features": "same-ids", "members": 3},
-    ),
-    Exhibit(
         "late means not done",
         "Jepsen's report on etcd 3.4.3, unknown outcomes",
         "A client is told that its write failed, and later the write takes effect.",
         DIVERGED,
         _late_means_not_done,
-        options={"kinds": "split,bad-weather,slow-disk,pause", "interval_s": 1.0},
-    ),
-    Exhibit(
-        "old leader revokes leases",
-        "etcd-io/etcd#16822",
-        "A leader that was paused ends leases which were renewed at its successor.",
-        ("a lease ended early",),
-        _old_leader_revokes,
-        options={"kinds": "pause", "interval_s": 3.0},
-        stage=_leases_in_use,
-    ),
-    Exhibit(
-        "new leader gives leases no time",
-        "etcd's lease promise after a change of leader",
-        "A change of leader ends leases before their time.",
-        ("a lease ended early",),
-        _new_leader_gives_no_time,
-        options={"kinds": "leader-isolated,pause,kill", "interval_s": 3.0},
-        stage=_leases_in_use,
+        options={"kinds": "split,lossy-network,slow-disk,pause", "interval_s": 1.0},
     ),
     Exhibit(
         "a key goes with its old lease",

@@ -31,7 +31,7 @@ class Exhibit(NamedTuple):
     the words by which the simulator tells it, any of them. `seeds`: in so many worlds it must be
     found. `options`: of the worlds, where the usual ones would meet the defect too seldom.
     `stage`: further patches, of the simulator, that make its circumstances more frequent.
-    `first_seed`: where the search starts. Set it to the seed that `./dev sim --museum` reports, so
+    `first_seed`: where the search starts. Set it to the seed that `./dev sim --bugs` reports, so
     that the suite needs only one run with the bug.
     """
 

@@ -26,7 +26,7 @@ def _slow_leader_stays() -> list[Patch]:
 
 
 _UNSETTLED = ("leadership does not settle",)
-_OPTIONS = {"features": "priorities", "kinds": "lead-moved", "duration_s": 5.0}
+_OPTIONS = {"features": "priorities", "kinds": "leadership-transfer", "duration_s": 5.0}
 
 EXHIBITS = (
     Exhibit(

@@ -8,13 +8,11 @@ from petcd.base.buckets import Buckets
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import member
 from petcd.core.member.meta import load_conf_state
-from petcd.core.raft import changer, membership
+from petcd.core.raft import changer
 from petcd.core.raft.changer import Changer
-from petcd.core.raft.core import Raft
-from petcd.core.raft.roles import leader
 from petcd.core.raft.tracking.progress import Progress
-from petcd.core.raft.tracking.tracker import GroupConfig, Tracker
-from petcd.core.raft.types import ConfChangeSingle, ConfChangeType, ConfState, Entry
+from petcd.core.raft.tracking.tracker import GroupConfig
+from petcd.core.raft.types import ConfChangeSingle, ConfChangeType, ConfState
 from petcd.server.snapshots import sender
 from petcd.server.start import joining
 from sim import admin, network
@@ -23,15 +21,6 @@ from sim.bugs.switch import Patch
 from sim.network import Weather
 
 _apply = Changer._apply
-
-
-def _snapshot_keeps_stale_membership() -> list[Patch]:
-    """A snapshot brings data and log, and the member goes on with the configuration it had."""
-
-    def load(r: Raft, state: ConfState) -> None:
-        return
-
-    return [Patch(membership, "load_conf_state", load)]
 
 
 def _snapshot_lacks_the_last_change() -> list[Patch]:
@@ -45,24 +34,6 @@ def _snapshot_lacks_the_last_change() -> list[Patch]:
         return known[max(0, known.index(state) - 1)]
 
     return [Patch(sender, "load_conf_state", load)]
-
-
-def _two_changes_at_once() -> list[Patch]:
-    def admit(r: Raft, entry: Entry, index: int) -> bool:
-        r.pending_conf_index = index
-        return True
-
-    return [Patch(leader, "_admit_conf_change", admit)]
-
-
-def _learner_counts() -> list[Patch]:
-    """As many acknowledgements as a majority has voters, whoever sent them."""
-
-    def committed(self: Tracker) -> int:
-        matches = sorted([each.match for each in self.progress.values()], reverse=True)
-        return matches[len(self.config.voters.incoming) // 2]
-
-    return [Patch(Tracker, "committed", committed)]
 
 
 def _update_promotes() -> list[Patch]:
@@ -121,20 +92,12 @@ def _replaced_member_keeps_its_id() -> list[Patch]:
 
 
 _CHANGES = {
-    "kinds": "learner-added,voter-added,member-removed,disk-lost,lead-moved,kill,leader-isolated",
+    "kinds": "learner-added,voter-added,member-removed,disk-lost,kill,leader-isolated",
     "interval_s": 1.0,
 }
 _DISAGREE = ("members disagree about the configuration", "raft and the list of members disagree")
 
 EXHIBITS = (
-    Exhibit(
-        "snapshot keeps stale membership",
-        "databendlabs/openraft#1808",
-        "After an install a member counts majorities of a configuration that is gone.",
-        _DISAGREE,
-        _snapshot_keeps_stale_membership,
-        options={**_CHANGES, "snapshot_count": 20, "catchup_entries": 5},
-    ),
     Exhibit(
         "snapshot lacks the last change of members",
         "lni/dragonboat, by way of matrixorigin/matrixone#23279",
@@ -142,23 +105,6 @@ EXHIBITS = (
         (*_DISAGREE, "members do not agree", "no leader after healing"),
         _snapshot_lacks_the_last_change,
         options={**_CHANGES, "snapshot_count": 20, "catchup_entries": 5},
-    ),
-    Exhibit(
-        "two changes of members at once",
-        "the bug in single-server changes, raft-dev 2015",
-        "Two changes under way may leave two majorities without a common member.",
-        ("two changes of the configuration under way", "a leader lacks a committed entry"),
-        _two_changes_at_once,
-        options=_CHANGES,
-        first_seed=8,
-    ),
-    Exhibit(
-        "learner counts for the majority",
-        "etcd-io/etcd's learner design, Raft dissertation section 4.2.1",
-        "What a learner holds is taken for committed.",
-        ("committed without a majority",),
-        _learner_counts,
-        options={**_CHANGES, "kinds": "learner-added,member-removed,disk-lost,bad-weather"},
     ),
     Exhibit(
         "update promotes a learner",

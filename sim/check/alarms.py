@@ -36,7 +36,7 @@ from sim.check.history import (
     Violation,
 )
 from sim.check.invariants import broken
-from sim.check.model import has_written
+from sim.check.model import FIRST_REVISION, has_written
 from sim.check.user_records import USER_REQUESTS
 from sim.check.v2_records import V2Set
 
@@ -141,7 +141,9 @@ def takes_space(request: Any) -> bool:
     return type(request) in (Put, Grant, V2Set)
 
 
-def settled(operations: Sequence[Operation], seen: Iterable[int]) -> Sequence[Operation]:
+def settled(
+    operations: Sequence[Operation], seen: Iterable[int], first_revision: int = FIRST_REVISION
+) -> Sequence[Operation]:
     """The operations, with each refused write that may have been done as one that is open.
 
     It may have been when a revision that nobody answered for lies between what had returned before
@@ -156,7 +158,7 @@ def settled(operations: Sequence[Operation], seen: Iterable[int]) -> Sequence[Op
     }
     if not doubtful:
         return operations
-    windows = _Windows(operations, seen)
+    windows = _Windows(operations, seen, first_revision)
     found = []
     for op in operations:
         if id(op) not in doubtful:
@@ -169,11 +171,11 @@ def settled(operations: Sequence[Operation], seen: Iterable[int]) -> Sequence[Op
 class _Windows:
     """Which revisions may be the work of an operation that has ended, by real time."""
 
-    def __init__(self, operations: Sequence[Operation], seen: Iterable[int]) -> None:
+    def __init__(self, operations: Sequence[Operation], seen: Iterable[int], first: int) -> None:
         ranked = [op for op in operations if _has_rank(op)]
         written = {op.revision for op in ranked if has_written(op.response)}
         last = max([0, *(op.revision for op in ranked), *seen])
-        self._gaps = [revision for revision in range(2, last + 1) if revision not in written]
+        self._gaps = sorted(set(range(first + 1, last + 1)) - written)
         returns = sorted((op.return_s or 0.0, op.revision) for op in ranked)
         self._return_s = [return_s for return_s, _ in returns]
         self._highest = _running([revision for _, revision in returns], max)

@@ -58,7 +58,9 @@ class Case:
         v2: V2Evidence,
         patience: int = 1,
         lease_ends: Mapping[int, Step] | None = None,
+        first_revision: int = FIRST_REVISION,
     ) -> None:
+        self.first_revision = first_revision
         self.v2 = v2
         self.patience = patience
         self.writers: dict[int, Operation] = {}
@@ -84,7 +86,7 @@ class Case:
         for lease, called_s in self._leases.items():
             self.open.append(Operation(NOBODY, 0, 0, called_s, Revoke(lease)))
         known = (self.writers, self.readers, self.seen, self.shown, v2.events, v2.nodes)
-        self.last_revision = max([FIRST_REVISION, *(revision for by in known for revision in by)])
+        self.last_revision = max([first_revision, *(revision for by in known for revision in by)])
         self.deadlines = self._deadlines()
         shown = (value for _, value, _ in self._facts())
         self.unseen = unseen_values(operations, self.open, shown)
@@ -144,7 +146,7 @@ class Case:
         self.ranked.append(op)
         if not has_written(op.response):
             self.readers[op.revision].append(op)
-        elif op.revision <= FIRST_REVISION:
+        elif op.revision <= self.first_revision:
             self.violations.append(Violation("a write has no revision of its own", str(op)))
         elif op.revision in self.writers:
             twins = f"{self.writers[op.revision]}\n  and {op}"
@@ -152,14 +154,14 @@ class Case:
         else:
             self.writers[op.revision] = op
 
-    def _deadlines(self) -> list[tuple[float, Operation | None]]:
+    def _deadlines(self) -> dict[int, tuple[float, Operation | None]]:
         """By revision: when it was first seen, or a later one; it must have been asked for then."""
-        first: list[tuple[float, Operation | None]] = [(inf, None)] * (self.last_revision + 2)
+        first: dict[int, tuple[float, Operation | None]] = defaultdict(lambda: (inf, None))
         for op in self.ranked + self.stale:
             revision = min(op.revision, self.last_revision)
             if op.return_s is not None and op.return_s < first[revision][0]:
                 first[revision] = (op.return_s, op)
-        for revision in range(self.last_revision - 1, -1, -1):
+        for revision in range(self.last_revision - 1, self.first_revision - 1, -1):
             if first[revision + 1][0] < first[revision][0]:
                 first[revision] = first[revision + 1]
         return first
@@ -195,7 +197,7 @@ class Case:
 
     def written_s(self, revision: int) -> float:
         """When the last answered write up to this revision was asked for."""
-        while revision > FIRST_REVISION and revision not in self.writers:
+        while revision > self.first_revision and revision not in self.writers:
             revision -= 1
         return self.writers[revision].call_s if revision in self.writers else 0.0
 
@@ -209,7 +211,7 @@ class Case:
         pasts: dict[int, list[int]] = {}
         place = 0
         active: list[int] = []
-        for revision in range(FIRST_REVISION + 1, self.last_revision + 1):
+        for revision in range(self.first_revision + 1, self.last_revision + 1):
             if revision in self.writers:
                 continue
             first = place

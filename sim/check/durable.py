@@ -23,13 +23,14 @@ class Durable:
     `terms[i]` is the term of the entry `base + 1 + i`; up to `base` a snapshot stands in.
     """
 
-    __slots__ = ("_pending", "base", "base_term", "forgotten", "term", "terms", "vote")
+    __slots__ = ("_pending", "base", "base_term", "commit", "forgotten", "term", "terms", "vote")
 
     def __init__(self) -> None:
         self.forgotten = ""
         """What was synced and not found again, for people."""
         self.term = 0
         self.vote = 0
+        self.commit = 0
         self.base = 0
         self.base_term = 0
         self.terms: list[int] = []
@@ -44,6 +45,7 @@ class Durable:
         for hard_state, entries in self._pending:
             if hard_state is not None and not hard_state.is_empty():
                 self.term, self.vote = hard_state.term, hard_state.vote
+                self.commit = hard_state.commit
             if entries:
                 self._append(entries)
         self._pending.clear()
@@ -53,7 +55,7 @@ class Durable:
         self._take_what_survived(replay.entries)
         self._compare(start, replay)
         hard = replay.hard_state
-        self.term, self.vote = hard.term, hard.vote
+        self.term, self.vote, self.commit = hard.term, hard.vote, hard.commit
         if start[0] > self.last_index or start[0] < self.base:
             self.base, self.base_term = start
             self.terms = []
@@ -84,7 +86,7 @@ class Durable:
     def snapshot(self, index: int, term: int) -> None:
         """A snapshot record is on the disk; behind our entries it takes their place."""
         self.synced()
-        if index > self.last_index:
+        if not self.holds(index, term):
             self.base, self.base_term = index, term
             self.terms = []
 

@@ -2,15 +2,20 @@
 
     election safety       there is at most one leader per term                    (Raft figure 3)
     votes                 a member votes at most once per term, even across crashes; a leader
-                          has the votes of a majority                                      (5.2)
+                          has the votes of a majority; a candidate counts only real votes; no
+                          member votes for a less recent log                        (5.2, 5.4.1)
+    campaigns             only a voter campaigns, and only with all committed configuration
+                          changes applied                                                  (4.1)
     log matching          entries with equal (index, term) are identical on all members, and so
                           are their predecessors; a leader only appends                    (5.3)
     leader completeness   a new leader's log contains all previously committed entries     (5.4)
     commitment            a leader commits only an entry of its own term that is on disk at a
-                          majority of its voters                                  (5.4.2, 10.2.1)
+                          majority of its voters, and counts only what they acknowledged in its
+                          term; a follower commits only what a leader did         (5.4.2, 10.2.1)
     state machine safety  no two members commit different entries at one index             (5.4.3)
     promises              a vote or acknowledgment is on disk before it is sent     (figure 2, 3.8)
-    memory                synced data survives a restart; term and vote never regress
+    memory                synced data survives a restart; term and vote never regress; only a
+                          conflicting entry or snapshot shortens a log
     order                 applied <= committed <= last; terms never decrease along a log; the
                           commit index never decreases between restarts
     configuration         all members have the same configuration at the same index, and it
@@ -30,12 +35,13 @@ from petcd.core.cluster import Membership
 from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import NO_LIMIT, EntryType, MessageType, StateType
 from petcd.core.raft.tracking.tracker import GroupConfig
-from petcd.core.raft.types import Message
+from petcd.core.raft.types import Entry, Message
 from sim.check.durable import Durable
 from sim.check.history import Violation
 from sim.check.lease_ends import LeaseEnds
 
 _LEADER: Final = StateType.LEADER
+_CAMPAIGNING: Final = (StateType.PRE_CANDIDATE, StateType.CANDIDATE)
 _VOTE_RESP: Final = MessageType.VOTE_RESP
 _APP_RESP: Final = MessageType.APP_RESP
 
@@ -98,11 +104,20 @@ class Invariants:
         self._leaders: dict[int, int] = {}
         self._votes: dict[tuple[int, int], int] = {}
         """(voter, term) -> whom it promised its vote."""
-        self._entries: dict[tuple[int, int], tuple[int, int, int]] = {}
-        """(index, term) -> (term before it, type, hash of its data), on every member."""
+        self._candidates: dict[tuple[int, int], tuple[int, int]] = {}
+        """(candidate, term) -> the term and index of its last entry."""
+        self._acknowledged: dict[tuple[int, int], int] = {}
+        """(member, term) -> the highest index that it acknowledged."""
+        self._announced = 0
+        """The highest commit index in a message."""
+        self._entries: dict[tuple[int, int], tuple[int, Entry]] = {}
+        """(index, term) -> (the preceding entry's term, the entry), on every member."""
+        self.appended: list[Entry] = []
+        """Every entry that any log has had, in the order of appearance."""
+        self.committed: list[Entry] = []
         self._committed: dict[int, tuple[int, int]] = {}
         """index -> (term of the entry, term in which it was first seen committed)."""
-        self._last_committed = 0
+        self.last_committed = 0
         self._conf_indexes: list[int] = []
         """Committed configuration changes, ascending."""
         self._configurations: dict[int, Configuration] = {}
@@ -111,6 +126,11 @@ class Invariants:
     def durable(self, member: int) -> Durable:
         """The record of a member's disk."""
         return self._view(member).durable
+
+    def committed_entry(self, index: int) -> Entry | None:
+        """Return the entry that is known to be committed at `index`."""
+        known = self._committed.get(index)
+        return None if known is None else self._entries[index, known[0]][1]
 
     @property
     def leaders_seen(self) -> int:
@@ -147,6 +167,8 @@ class Invariants:
             self._look_at_log(member, view, raft, last)
         if raft.state == _LEADER and (view.state != _LEADER or raft.term != view.term):
             self._look_at_new_leader(member, view, raft)
+        elif raft.state in _CAMPAIGNING:
+            self._look_at_candidate(member, view, raft)
         if log.committed != view.committed:
             self._look_at_commit(member, view, raft)
         if log.applied != view.applied or raft.tracker.config is not view.config:
@@ -180,6 +202,10 @@ class Invariants:
         if raft.term == view.term and view.vote != 0:
             detail = f"{member:x}: {view.vote:x} to {raft.vote:x} in term {raft.term}"
             broken("a vote was changed", detail)
+        own = (raft.log.last_term(), raft.log.last_index())
+        candidate = self._candidates.get((raft.vote, raft.term), own)
+        if raft.vote != member and candidate < own == (view.last_term, view.last_index):
+            broken("a vote for a less recent log", f"{member:x} with {own} for {candidate}")
 
     # ---- the log ----
 
@@ -196,6 +222,9 @@ class Invariants:
         if start <= view.last_index and _has_led(view, raft):
             detail = f"{member:x} replaced {start} to {view.last_index} in term {raft.term}"
             broken("a leader changed its own log", detail)
+        if last < view.last_index and view.term_at(last) == log.last_term():
+            detail = f"{member:x} dropped {last + 1} to {view.last_index} in term {raft.term}"
+            broken("entries were discarded without a conflict", detail)
         if start <= view.conf_index:
             view.conf_index = 0
         if start == first and view.term_at(first - 1) < 0:
@@ -214,11 +243,14 @@ class Invariants:
             if entry.index != index or term < before or term > raft.term:
                 detail = f"{member:x} in term {raft.term} holds {entry} at {index} behind {before}"
                 broken("a log out of order", detail)
-            content = (before, entry.type, hash(entry.data))
-            if (index, term) not in self._entries and self._lease_ends is not None:
-                self._lease_ends.appended(entry)
-            known = self._entries.setdefault((index, term), content)
-            if known != content and (known[1:] != content[1:] or 0 not in (known[0], before)):
+            if (index, term) not in self._entries:
+                self._entries[index, term] = before, entry
+                self.appended.append(entry)
+                if self._lease_ends is not None:
+                    self._lease_ends.appended(entry)
+            known_before, known = self._entries[index, term]
+            is_same = (known.type, known.data) == (entry.type, entry.data)
+            if not is_same or (known_before != before and 0 not in (known_before, before)):
                 detail = f"{member:x} holds another entry {index} of term {term}: {entry}"
                 broken("logs do not match", detail)
             if entry.type != EntryType.NORMAL:
@@ -232,11 +264,24 @@ class Invariants:
         The founding entries are of term 1, and no leader has proposed them.
         """
         before, view.conf_index = view.conf_index, index
-        if term == raft.term and _has_led(view, raft) and raft.log.applied < before < index:
+        if term == raft.term and raft.state == _LEADER and raft.log.applied < before < index:
             detail = f"{member:x} proposed {index} and had applied {raft.log.applied}"
             broken("two changes of the configuration under way", f"{detail}, behind {before}")
 
-    # ---- leaders ----
+    # ---- candidates and leaders ----
+
+    def _look_at_candidate(self, member: int, view: _View, raft: Raft) -> None:
+        if view.state == StateType.FOLLOWER and view.config is not None:
+            change = self.last_change(view.committed)
+            if change > raft.log.applied:
+                detail = f"{member:x} has applied {raft.log.applied}, but not {change}"
+                broken("a campaign with an unapplied membership change", detail)
+            if member not in view.config.voters.ids() | raft.tracker.config.voters.ids():
+                broken("a campaign by a non-voter", f"{member:x} in {raft.tracker.config}")
+        if raft.state == StateType.CANDIDATE:
+            counted = {voter for voter, is_granted in raft.tracker.votes.items() if is_granted}
+            if uncast := counted - self._voted_for(member, raft.term):
+                broken("a vote was counted but not cast", f"{member:x} counts {uncast}")
 
     def _look_at_new_leader(self, member: int, view: _View, raft: Raft) -> None:
         term = raft.term
@@ -244,14 +289,16 @@ class Invariants:
         if other != member:
             broken("two leaders in one term", f"{member:x} and {other:x} in term {term}")
         log = raft.log
-        index = self._last_committed
-        while index and (index not in self._committed or self._committed[index][1] >= term):
-            index -= 1
+        earlier = (e.index for e in reversed(self.committed) if self._committed[e.index][1] < term)
+        index = next(earlier, 0)
         if index and index >= log.first_index():
             held, wanted = log.maybe_term(index), self._committed[index][0]
             if held != wanted:
                 detail = f"{member:x} leads term {term} without entry {index} of term {wanted}"
                 broken("a leader lacks a committed entry", f"{detail}; its own is of {held}")
+        if view.conf_index > max(log.applied, raft.pending_conf_index):
+            detail = f"{member:x} leads term {term}, and would not wait for {view.conf_index}"
+            broken("a new leader overlooks a membership change", detail)
         if not self._is_quorum(raft.tracker.config, view.config, self._voted_for(member, term)):
             voters = sorted(self._voted_for(member, term))
             detail = f"{member:x} leads term {term} with the votes of {voters}"
@@ -273,8 +320,8 @@ class Invariants:
         self, config: GroupConfig, before: GroupConfig | None, members: set[int]
     ) -> bool:
         """Of the present configuration, or of the one at the last look: it may have changed."""
-        return _has_majorities(config, members) or (
-            before is not None and before is not config and _has_majorities(before, members)
+        return has_majorities(config, members) or (
+            before is not None and before is not config and has_majorities(before, members)
         )
 
     # ---- committing and applying ----
@@ -285,15 +332,19 @@ class Invariants:
         if committed < view.committed or committed > log.last_index():
             detail = f"{member:x}: {view.committed} to {committed} of {log.last_index()}"
             broken("a commit index out of order", detail)
+        is_following = view.config is not None and view.state == raft.state == StateType.FOLLOWER
+        if is_following and committed > max(self.last_committed, self._announced):
+            broken("a follower committed before a leader", f"{member:x}: {committed}")
         for index in range(max(view.committed + 1, log.first_index()), committed + 1):
             term = log.maybe_term(index)
             known = self._committed.get(index)
             if known is None:
                 self._committed[index] = (term, raft.term)
-                self._last_committed = max(self._last_committed, index)
+                self.last_committed = max(self.last_committed, index)
                 if self._lease_ends is not None:
                     self._lease_ends.committed(index, term)
-                if self._entries[index, term][1] != EntryType.NORMAL:
+                self.committed.append(self._entries[index, term][1])
+                if self.committed[-1].type != EntryType.NORMAL:
                     insort(self._conf_indexes, index)
             elif known[0] != term:
                 detail = f"{member:x} committed entry {index} of term {term}, others of {known[0]}"
@@ -313,6 +364,10 @@ class Invariants:
         if not self._is_quorum(raft.tracker.config, view.config, held):
             detail = f"{member:x} committed entry {index}, which only {sorted(held)} hold"
             broken("committed without a majority", f"{detail} of {raft.tracker.config}")
+        for peer, progress in raft.tracker.progress.items():
+            if peer != member and progress.match > self._acknowledged.get((peer, term), 0):
+                detail = f"{member:x} in term {term} has {progress} for {peer:x}"
+                broken("an acknowledgement was counted but not sent", detail)
 
     def _look_at_applied(self, member: int, view: _View, raft: Raft) -> None:
         log = raft.log
@@ -326,7 +381,7 @@ class Invariants:
         view.config = config
         snapshot = log.unstable.snapshot
         index = applied if snapshot is None else max(applied, snapshot.metadata.index)
-        change = self._last_change(index)
+        change = self.last_change(index)
         if index < self._bootstrap_index:
             return
         found = _plain(config)
@@ -335,7 +390,7 @@ class Invariants:
             detail = f"{member:x} has {found} at {index}, others had {wanted} since {change}"
             broken("members disagree about the configuration", detail)
 
-    def _last_change(self, index: int) -> int:
+    def last_change(self, index: int) -> int:
         """The last committed configuration change up to an index, 0 if there was none."""
         for change in reversed(self._conf_indexes):
             if change <= index:
@@ -368,6 +423,10 @@ class Invariants:
         Called from within the member, so what is found is raised by the next look.
         """
         kind = message.type
+        if message.commit > self._announced:
+            self._announced = message.commit
+        if kind == MessageType.VOTE:
+            self._candidates[member, message.term] = message.log_term, message.index
         if message.reject or kind not in (_VOTE_RESP, _APP_RESP) or message.to == member:
             return
         durable = self._view(member).durable
@@ -390,6 +449,8 @@ class Invariants:
             broken("a vote before it is on disk", detail)
 
     def _look_at_acknowledgement(self, member: int, message: Message, durable: Durable) -> None:
+        key = member, message.term
+        self._acknowledged[key] = max(message.index, self._acknowledged.get(key, 0))
         if durable.term < message.term:
             detail = f"{member:x} sends {message} and has synced term {durable.term}"
             broken("an acknowledgement before the term is on disk", detail)
@@ -411,7 +472,7 @@ def _has_led(view: _View, raft: Raft) -> bool:
     return raft.state == _LEADER and view.state == _LEADER and raft.term == view.term
 
 
-def _has_majorities(config: GroupConfig, members: set[int]) -> bool:
+def has_majorities(config: GroupConfig, members: set[int]) -> bool:
     """Own arithmetic on purpose: what is checked does not check itself."""
     return all(
         2 * sum(voter in members for voter in half) > len(half)

@@ -20,7 +20,7 @@ from sim.check import alarms, hashes, leases, linear, rights, v2_judge, watching
 from sim.check.alarms import AlarmRecord, Embargo
 from sim.check.history import Compact, Event, History, Violation, Watcher
 from sim.check.lease_ends import Step
-from sim.check.model import has_written
+from sim.check.model import FIRST_REVISION, has_written
 from sim.check.silence import Silence
 from sim.check.user_record import UsersRecord
 from sim.check.v2_evidence import V2Evidence
@@ -50,8 +50,9 @@ def judge(
     lease_ends: Mapping[int, Step] | None = None,
     witnesses: Sequence[Watcher] = (),
     users: UsersRecord | None = None,
+    first_revision: int = FIRST_REVISION,
 ) -> Judgement:
-    """Judge the history of a cluster that began empty.
+    """Judge the history of a cluster that began empty, at `first_revision`.
 
     `drift`, `calm_since_s` and `lease_slack_s` are explained in `leases`, `alive` and
     `final_revision` in `watching`. `alarm_record`: in a world with a quota. `v2_resting`: see
@@ -62,14 +63,14 @@ def judge(
     watchers = [*history.watchers, *witnesses]
     answered = {op.revision for op in history.operations if has_written(op.response)}
     seen = watching.seen_events(watchers, answered)
-    operations = alarms.settled(history.operations, seen)
+    operations = alarms.settled(history.operations, seen, first_revision)
     v2 = V2Evidence(history.v2_watches, history.operations, v2_resting)
     silence, embargo = Silence(watchers, alive, final_revision), Embargo(alarm_record)
 
     def denies(revision: int, changes: Sequence[Event]) -> bool:
         return any(evidence.denies(revision, changes) for evidence in (silence, embargo))
 
-    verdict = linear.check(operations, seen, denies, v2, patience, lease_ends)
+    verdict = linear.check(operations, seen, denies, v2, patience, lease_ends, first_revision)
     violations = list(verdict.violations)
     truth = None if verdict.violations or verdict.undecided else verdict.changes
     compacted = max(

@@ -162,8 +162,10 @@ class Lineage:
         operations: Sequence[Operation],
         seen: Mapping[int, Iterable[Event]],
         v2: V2Evidence | None = None,
+        first_revision: int = FIRST_REVISION,
     ) -> None:
         """The arguments are those of `linear.check`."""
+        self._first_revision = first_revision
         self._writes: dict[bytes, dict[int, _Write]] = defaultdict(dict)
         self._absent: dict[bytes, set[int]] = defaultdict(set)
         self._alone = Spans()
@@ -260,8 +262,8 @@ class Lineage:
         writers = {op.revision: op for op in operations if has_written(op.response)}
         every = list(self._writes)
         gaps: dict[bytes, list[int]] = {key: [] for key in every}
-        last = max([FIRST_REVISION, *self._certain, *(op.revision for op in operations)])
-        for revision in range(FIRST_REVISION + 1, last + 1):
+        last = max([self._first_revision, *self._certain, *(op.revision for op in operations)])
+        for revision in range(self._first_revision + 1, last + 1):
             certain = {key: self._writes[key][revision] for key in self._certain.get(revision, ())}
             writer = writers.get(revision)
             if writer is not None:

@@ -81,6 +81,7 @@ def check(
     v2: V2Evidence | None = None,
     patience: int = 1,
     lease_ends: Mapping[int, Step] | None = None,
+    first_revision: int = FIRST_REVISION,
 ) -> Verdict:
     """Judge a history that begins with an empty store.
 
@@ -91,7 +92,7 @@ def check(
     told, where it is no more than a `denies`, too. `patience`: how many times as long as usual the
     search may take. `lease_ends`: see `Case`.
     """
-    case = Case(operations, seen or {}, v2 or V2Evidence(), patience, lease_ends)
+    case = Case(operations, seen or {}, v2 or V2Evidence(), patience, lease_ends, first_revision)
     violations = case.check_times() + check_sessions(operations)
     if violations:
         return Verdict(violations, {}, {})
@@ -100,10 +101,10 @@ def check(
         verdict = Verdict([Violation("nobody wrote a revision", f"revision {orphan}")], {}, {})
         return _told_by_replay(case, verdict)
     if denies is not None:
-        verdict = _search(case, Lineage(operations, case.seen, case.v2), denies)
+        verdict = _search(case, Lineage(operations, case.seen, case.v2, first_revision), denies)
         if _is_good(verdict):
             return verdict
-    verdict = _search(case, Lineage(operations, case.seen), None)
+    verdict = _search(case, Lineage(operations, case.seen, None, first_revision), None)
     if _is_good(verdict) or verdict.undecided:
         return verdict
     return _told_by_replay(case, verdict)
@@ -162,7 +163,7 @@ class _Replay:
         self.case = case
         self.lineage = lineage
         self.denies = denies
-        self.model = Model(case.unseen)
+        self.model = Model(case.unseen, case.first_revision)
         self.pool = Pool(case)
         self.dues = case.dues()
         self.pasts = case.pasts() if with_pasts else defaultdict(list)
@@ -176,15 +177,15 @@ class _Replay:
         self.prints: dict[int, int] = {}
         """The data's fingerprint at each revision so far."""
         self.deepest: tuple[int, Violation] | None = None
-        gaps = case.last_revision - FIRST_REVISION - len(case.writers)
-        self.steps_max = case.last_revision + case.patience * STEPS_MAX
+        gaps = case.last_revision - case.first_revision - len(case.writers)
+        self.steps_max = case.last_revision - case.first_revision + case.patience * STEPS_MAX
         self.tries_max = gaps * self.pool.size + case.patience * TRIES_MAX
 
     def run(self) -> Verdict:
         """Replay everything."""
-        if not self._look(FIRST_REVISION):
+        if not self._look(self.case.first_revision):
             return self._verdict()
-        revision = FIRST_REVISION + 1
+        revision = self.case.first_revision + 1
         steps = 0
         while revision <= self.case.last_revision:
             steps += 1

@@ -61,9 +61,11 @@ class Model:
     `unseen` values count as one.
     """
 
-    def __init__(self, unseen: Collection[bytes] = frozenset()) -> None:
+    def __init__(
+        self, unseen: Collection[bytes] = frozenset(), revision: int = FIRST_REVISION
+    ) -> None:
         self._unseen = unseen
-        self.revision = FIRST_REVISION
+        self.revision = revision
         self.compact_revision = 0
         self.fingerprint = 0
         self.kvs: dict[bytes, KeyValue] = {}
@@ -72,7 +74,7 @@ class Model:
         self._past: dict[bytes, list[tuple[int, KeyValue | None]]] = {}
         self._journal: list[tuple[bytes, KeyValue | None]] = []
         self._changes: list[Event] = []
-        self._newest_readable = FIRST_REVISION
+        self._newest_readable = revision
         # Of pairs that API 2 rewrote: modified index -> created index, and the former in order.
         self._created: dict[int, int] = {}
         self._rewritten: list[int] = []

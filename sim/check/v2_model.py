@@ -62,7 +62,7 @@ def run(model: Keys, request: Any) -> V2Response | V2Error | None:
 
 def has_time(kv: KeyValue) -> bool:
     """Whether a key is attached to the lease of a v2 TTL."""
-    return kv.lease >> 48 == LEASE_BASE >> 48
+    return kv.lease & LEASE_BASE == LEASE_BASE
 
 
 def node_of(model: Keys, kv: KeyValue) -> V2Node:

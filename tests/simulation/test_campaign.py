@@ -5,13 +5,14 @@ import re
 import pytest
 from sim_runs import TIMEOUT_S, simulate
 
+from sim.faults import FAULTS
 from sim.suites import SUITES
 
 # Patterns in a suite's totals which show that its runs had something to check.
 EVIDENCE = {
     "cluster": (
         r"\(([4-9]|\d\d+) per simulated second\)",
-        *(rf"{fault} [1-9]" for fault in ("member joined", "disk wiped", "member died")),
+        *(rf"{fault} [1-9]" for fault in FAULTS),
     ),
     "bit-rot": ("running: detected",),
 }

@@ -1,5 +1,6 @@
 """Harm to what a disk had synced: no reader may miss it, and a member that meets it is replaced."""
 
+from collections import Counter
 from collections.abc import Callable
 from random import Random
 
@@ -22,7 +23,7 @@ from sim.damage import (
     rotten_row,
 )
 from sim.disk import Disk, Harm
-from sim.faults import FAULTS, LATER_KINDS, NAMED_KINDS, Nemesis
+from sim.faults import FAULTS, draw_kinds
 from sim.options import Options
 from sim.world import World
 
@@ -158,13 +159,6 @@ def test_one_member_alone_is_not_damaged() -> None:
     assert (outcome.failure, outcome.faults) == ("", {})
 
 
-def test_later_kinds_are_drawn_apart_from_the_others() -> None:
-    drawn: dict[str, int] = {}
-    for seed in range(1, 61):
-        world = World(Options(seed=seed))
-        kinds = Nemesis(world, Random(f"faults {seed}")).kinds
-        assert len(set(kinds) - set(LATER_KINDS)) >= 3
-        for kind in kinds:
-            drawn[kind] = drawn.get(kind, 0) + 1
-    assert all(5 <= drawn[kind] <= 30 for kind in LATER_KINDS)
-    assert set(drawn) == set(FAULTS) - set(NAMED_KINDS)
+def test_each_fault_kind_is_enabled_in_some_runs_and_not_in_most() -> None:
+    drawn = Counter(kind for seed in range(1, 101) for kind in draw_kinds(seed))
+    assert all(10 <= drawn[kind] <= 40 for kind in FAULTS)

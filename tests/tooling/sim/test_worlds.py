@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import sys
+from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from sim.campaign_report import Reporter, command_of, failure_lines
 from sim.cluster import running
 from sim.cluster_suite import run_seed, saved_regressions
 from sim.disk import Disk, Inode
-from sim.features import features_of
+from sim.features import CHANCES, features_of
 from sim.options import Options
 from sim.world import World
 
@@ -130,15 +131,14 @@ def test_snapshots_are_sent_and_received_in_the_middle_of_entries() -> None:
 
 
 def test_the_seed_draws_members_and_features() -> None:
-    drawn = [features_of(Options(seed=seed)) for seed in range(1, 101)]
-    assert {each.members for each in drawn} == {1, 3, 5}
-    shares = (lambda f: f.quota_bytes, lambda f: f.slow_watchers, lambda f: f.v2, lambda f: f.users)
-    for has in shares:
-        assert 10 < sum(bool(has(each)) for each in drawn) < 90
+    drawn = [features_of(Options(seed=seed)) for seed in range(1, 105)]
+    assert Counter(each.members for each in drawn) == {1: 8, 2: 24, 3: 24, 4: 24, 5: 24}
+    for name in CHANCES:
+        assert 3 < sum(each.has(name) for each in drawn) < 90, name
     plain = features_of(Options(seed=1, members=4, features="none"))
     assert plain.members == 4 and not any(plain[1:])
     chosen = features_of(Options(seed=1, features="v2,quota"))
-    assert (chosen.quota_bytes > 0, chosen.slow_watchers, chosen.v2) == (True, False, True)
+    assert chosen.quota_bytes > 0 and chosen.names == {"v2", "quota"}
     with pytest.raises(ValueError, match="no such feature: v4"):
         features_of(Options(features="v2,v4"))
     with pytest.raises(ValueError, match="v2 and users cannot be combined"):

@@ -61,11 +61,11 @@ def test_a_switch_goes_in_and_comes_out_without_a_trace(name: str) -> None:
 
 
 def test_a_switch_comes_out_after_an_error_too() -> None:
-    before = RaftLog.is_up_to_date
-    with pytest.raises(ZeroDivisionError), switched("stale log wins"):
-        assert RaftLog.is_up_to_date is not before
+    before = state()
+    with pytest.raises(ZeroDivisionError), switched("torn tail accepted"):
+        assert state() != before
         raise ZeroDivisionError
-    assert RaftLog.is_up_to_date is before
+    assert state() == before
 
 
 def test_a_function_is_replaced_under_every_name() -> None:

@@ -1,53 +1,18 @@
-"""Each Raft invariant detects its violation, in simulated Raft groups and in constructed states."""
+"""Raft invariants detect their violations in constructed states. `sim/mutations` has more cases."""
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
-from raft_world import Violation, World
 
 from petcd.core.cluster import MemberInfo
 from petcd.core.raft import Config, ConfState, MemoryStorage, RawNode, Snapshot, SnapshotMetadata
 from petcd.core.raft.log import RaftLog
 from petcd.core.raft.types import Entry, HardState, Message, MessageType
 from petcd.storage.wal.reader import Replay
-from sim.bugs import EXHIBITS, switched
 from sim.check.durable import Durable
 from sim.check.invariants import Broken, Invariants
 
 pytestmark = pytest.mark.slow
-
-# The seeded bugs that show without clients, backends and disks, and the settings that expose them.
-RAFT_EXHIBITS: dict[str, dict[str, Any]] = {
-    "seen vote counts as granted": {"hurry": 0.1},
-    "stale log wins": {"hurry": 0.1, "conf_changes": False},
-    "old entries committed by counting": {
-        "hurry": 0.1, "max_size_per_msg": 0, "max_inflight_msgs": 1, "loss": 0.05,
-        "check_quorum": False, "pre_vote": False,
-    },
-    "conflicts not truncated": {"hurry": 0.1},
-    "leader counts itself before its own sync": {"async_storage_writes": True},
-    "snapshot keeps stale membership": {"conf_changes": True},
-    "two changes of members at once": {"conf_changes": True},
-    "learner counts for the majority": {"conf_changes": True},
-}  # fmt: skip
-
-
-@pytest.mark.parametrize("name", RAFT_EXHIBITS)
-def test_a_seeded_raft_bug_violates_its_invariant(name: str) -> None:
-    found = []
-    with switched(name):
-        for seed in range(100):
-            try:
-                World(seed, **RAFT_EXHIBITS[name]).run(8_000)
-            except Broken as broken:
-                if any(law in str(broken) for law in EXHIBITS[name].laws):
-                    return
-                found.append(str(broken))
-            except (Violation, AssertionError) as other:
-                found.append(str(other))
-    raise AssertionError(f"not found in 100 worlds, but {found[:5]}")
 
 
 def test_a_check_reads_only_new_entries(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,189 @@
+"""Checks the rules that a member adds to Raft, at the step where each rule applies.
+
+    reads        a linearizable read is served only with a quorum's confirmation that began after
+                 its arrival, and only after everything that was committed by then is applied
+    writes       each response is the result of its own entry, committed after the request arrived
+    forwarding   a stable leader drops no forwarded proposal, except for a duplicate
+    applying     an applied entry is in the member's own WAL; so is the commit index of an applied
+                 membership change; Raft counts no entry as applied before it is
+    campaigns    a vote request describes a term and a log that are on disk
+
+`invariants` checks Raft itself, and `lease_rules` checks leases. A hook that runs inside the member
+only records, because the member would handle an exception. `look` raises.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import lru_cache, partial
+from typing import NamedTuple
+
+from petcd.core.raft.kinds import EntryType, MessageType
+from petcd.core.raft.types import Message
+from petcd.server.engine import Engine
+from petcd.wire.fast.hot import parse_internal
+from petcd.wire.kv import RangeRequest, TxnRequest
+from sim.check.confirmations import Confirmations
+from sim.check.invariants import Invariants, broken
+from sim.loop import Process
+
+_KV = b"/etcdserverpb.KV/"
+
+
+class Arrival(NamedTuple):
+    """The time, the member's term and the cluster's commit index when a request arrived."""
+
+    time_s: float
+    term: int
+    committed: int
+
+
+class MemberChecks:
+    """Observes one process of one member."""
+
+    def __init__(
+        self, engine: Engine, process: Process, invariants: Invariants, confirmations: Confirmations
+    ) -> None:
+        self._engine = engine
+        self._member = member = engine.member
+        self._raft = member.node.raft
+        self._process = process
+        self._invariants = invariants
+        self._confirmations = confirmations
+        self._durable = invariants.durable(member.id)
+        self._applied = member.applied_index
+        self._due: list[Callable[[], None]] = []
+        self._delivered_indexes: set[int] = set()  # the entries whose results clients received
+        self._forwarded: list[tuple[int, Message]] = []  # in the inbox, with the leader's term
+        self._ever_forwarded: set[bytes] = set()
+
+    def look(self) -> None:
+        """Check the step that the member has just taken. Raises Broken."""
+        self._confirmations.follow(self._raft, self._process.now_s())
+        if self._forwarded:
+            self._check_forwarded()
+        if self._raft.log.applied > self._member.applied_index:
+            self.report("Raft counts an entry as applied too early", f"{self._raft.log.applied}")
+        if self._member.applied_index != self._applied:
+            self._check_applied()
+        while self._due:
+            self._due.pop(0)()
+
+    def after_step(self, check: Callable[[], None]) -> None:
+        """Run `check` in the next `look`, when the step's entries have been recorded."""
+        self._due.append(check)
+
+    def report(self, invariant: str, detail: str) -> None:
+        """Make the next `look` fail."""
+        where = f"{self._member.id:x} at {self._process.now_s():.3f} s"
+        self.after_step(partial(broken, invariant, f"{where}: {detail}"))
+
+    # -- client requests ---------------------------------------------------------------------------
+
+    def arrival(self) -> Arrival:
+        """Describe the present moment, for a request that is arriving."""
+        committed = max(self._invariants.last_committed, self._applied)  # also after a restore
+        return Arrival(self._process.schedule.now_s, self._raft.term, committed)
+
+    def is_confirmed(self, first_term: int, since_s: float) -> bool:
+        """Whether this member knows that a leader of `first_term` or later led at `since_s`."""
+        self._confirmations.follow(self._raft, self._process.now_s())
+        terms = range(first_term, self._raft.term + 1)
+        return self._confirmations.is_confirmed(self._member.id, terms, since_s)
+
+    def requested(self, path: bytes, body: bytes) -> Callable[[], None] | None:
+        """Record a client's request. Return the function to call if the request succeeds."""
+        method = path.removeprefix(_KV)
+        if _is_write(method, body):
+            return partial(self.after_step, partial(self._check_write, body, self.arrival()))
+        if _is_linearizable_read(method, body):
+            return partial(self._check_read, self.arrival())
+        return None
+
+    def _check_read(self, arrival: Arrival) -> None:
+        if not self.is_confirmed(arrival.term, arrival.time_s):
+            self.report("a read without a quorum", f"{arrival}")
+        if self._member.applied_index < arrival.committed:
+            detail = f"{arrival}, applied {self._member.applied_index}"
+            self.report("a read before a committed entry is applied", detail)
+
+    def _check_write(self, body: bytes, arrival: Arrival) -> None:
+        for index in range(arrival.committed + 1, self._member.applied_index + 1):
+            entry = self._invariants.committed_entry(index)
+            if entry is None or entry.type != EntryType.NORMAL or index in self._delivered_indexes:
+                continue
+            if body in entry.data and parse_internal(entry.data)[2] == body:
+                self._delivered_indexes.add(index)
+                return
+        self.report("a response without its own entry", f"{body!r}, {arrival}")
+
+    # -- peer messages -----------------------------------------------------------------------------
+
+    def sent(self, message: Message) -> None:
+        """Check a message that the member is about to send."""
+        durable = self._durable
+        if message.type == MessageType.READ_INDEX_RESP:
+            self._confirmations.follow(self._raft, self._process.now_s())
+        elif message.type == MessageType.VOTE:
+            is_stored = durable.term >= message.term and (
+                durable.holds(message.index, message.log_term)
+                or durable.term_at(durable.last_index) > message.log_term
+                or self._raft.lead != 0  # the winner may have replaced the entry
+            )
+            if not is_stored:
+                self.report("a vote request before it is on disk", f"{message}")
+
+    def received(self, message: Message) -> None:
+        """Record a message that has reached the member's inbox."""
+        if message.type == MessageType.PROP and message.entries[0].type == EntryType.NORMAL:
+            data = message.entries[0].data
+            if data not in self._ever_forwarded and self._must_accept(self._raft.term, message):
+                self._forwarded.append((self._raft.term, message))
+            self._ever_forwarded.add(data)
+
+    def _must_accept(self, term: int, proposal: Message) -> bool:
+        raft = self._raft
+        return (
+            (raft.lead, raft.term, raft.lead_transferee) == (raft.id, term, 0)
+            and {raft.id, proposal.from_} <= raft.tracker.progress.keys()
+            and not self._engine.trigger.is_stopped
+        )
+
+    def _check_forwarded(self) -> None:
+        self._forwarded = [each for each in self._forwarded if self._must_accept(*each)]
+        while self._forwarded and not self._engine.mailbox.has_received:
+            _, message = self._forwarded.pop()
+            data = message.entries[0].data
+            if not any(entry.data == data for entry in reversed(self._invariants.appended)):
+                self.report("a forwarded proposal was dropped", f"{message}")
+
+    # -- applying ----------------------------------------------------------------------------------
+
+    def _check_applied(self) -> None:
+        member, durable = self._member, self._durable
+        before, index = self._applied, member.applied_index
+        self._applied = index
+        if not durable.holds(index, member.applied_term):
+            detail = f"applied {index}, synced {durable.last_index}"
+            self.report("an entry was applied before it is on disk", detail)
+        change = self._invariants.last_change(index)
+        if change > max(before, durable.commit):
+            detail = f"applied {change}, synced the commit index {durable.commit}"
+            self.report("an applied membership change is not durable", detail)
+
+
+def _is_write(method: bytes, body: bytes) -> bool:
+    return method in (b"Put", b"DeleteRange") or (method == b"Txn" and _txn_writes(body))
+
+
+def _txn_writes(body: bytes) -> bool:
+    request = TxnRequest.decode(body)
+    return any(op.request_put or op.request_delete_range for op in request.success)
+
+
+@lru_cache(maxsize=256)
+def _is_linearizable_read(method: bytes, body: bytes) -> bool:
+    if method == b"Txn":
+        ranges = [op.request_range for op in TxnRequest.decode(body).success]
+        return bool(ranges) and all(each is not None and not each.serializable for each in ranges)
+    return method == b"Range" and not RangeRequest.decode(body).serializable

@@ -1,0 +1,158 @@
+"""Faults that strike at a certain step of an election, a membership change or a snapshot.
+
+Independent faults would need many hours to coincide with these steps. Each function returns whether
+it applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from petcd.core.raft.core import Raft
+from petcd.core.raft.kinds import MessageType
+from petcd.core.raft.types import Message, Snapshot
+from sim.admin import Admin
+from sim.cluster import Slot, running
+from sim.faults import links, machines
+from sim.faults.injector import Injector, between, from_to
+from sim.small_steps import prolong_entry
+
+CHANGES = (Admin.add_learner, Admin.add_voter, Admin.remove, Admin.update, Admin.update)
+# The steps of a membership change on one member, each as the index that passes the change's entry.
+CHANGE_STEPS: tuple[Callable[[Raft], int], ...] = (
+    lambda raft: raft.log.last_index(),
+    lambda raft: raft.log.committed,
+    lambda raft: raft.log.applied,
+)
+
+
+def delay_across_an_election(faults: Injector, leader: Slot) -> bool:
+    """Delay one direction of a member's links, so that its messages arrive in a later term."""
+    random, late = faults.random, faults.random.choice([leader.id, *faults.others()])
+    direction = from_to(*random.sample([[late], faults.others(late)], 2))
+    faults.delay(direction, random.choice((0.05, 1.0, 4.0)) * random.random(), random.uniform(1, 4))
+    faults.after(random.random(), _depose, faults, leader)
+    return True
+
+
+def elect_while_applying_is_slow(faults: Injector, leader: Slot) -> bool:
+    """Hold an election while the apply queues have writes and a membership change."""
+    for slot in faults.world.slots:
+        if slot is not leader and faults.random.random() < 0.8:
+            slot.applies_from_s = faults.world.schedule.now_s + faults.random.uniform(1.0, 4.0)
+    _change_membership(faults)
+    faults.after(faults.random.uniform(0.0, 0.5), _depose, faults, leader)
+    faults.after(faults.random.uniform(0.5, 2.5), _change_membership, faults)
+    return True
+
+
+def crash_after_a_membership_change(faults: Injector, leader: Slot) -> bool:
+    """Cut the power when a member has just appended, committed or applied a membership change.
+
+    The administrator then requests the next change, which waits for the next leader.
+    """
+    random, first = faults.random, _raft(leader).log.last_index() + 1
+    index_of = random.choice(CHANGE_STEPS)
+    watched = random.choice((leader, random.choice(faults.world.slots)))
+    victims = random.choice(([leader], [watched], list(faults.world.slots)))
+
+    def has_passed(slot: Slot) -> bool:
+        raft = _raft(slot)
+        start, end = max(first, raft.log.first_index()), index_of(raft) + 1
+        return slot is watched and start < end and raft.log.has_conf_change(start, end)
+
+    def crash(_: Slot) -> None:
+        for slot in victims:
+            faults.crash(slot, power_lost=True)
+        faults.after(random.uniform(0.0, 2.0), _change_membership, faults)
+
+    faults.when(has_passed, crash)
+    return _change_membership(faults)
+
+
+def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
+    """Replace two leaders in a row, the second before it commits (figure 8 of the Raft paper)."""
+    term, delay_s = _raft(leader).term, faults.random.choice((0.0, 0.01)) * faults.random.random()
+    faults.when(
+        lambda slot: _raft(slot).term > term and _raft(slot).lead == slot.id,
+        lambda slot: faults.after(delay_s, _depose, faults, slot),
+    )
+    _depose(faults, leader)
+    return True
+
+
+def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
+    """Deliver a snapshot to a follower that already has entries beyond the snapshot.
+
+    Snapshots have their own connection. A leader sends one whenever it has compacted the entries
+    after the last acknowledgement that it received, which this fault does not wait for.
+    """
+    followers = [slot for slot in running(faults.world.slots) if slot is not leader]
+    if not followers:
+        return False
+    follower, wires = faults.random.choice(followers), faults.wires
+    faults.delay(from_to(faults.others(), [leader.id]), faults.random.uniform(0.2, 0.6), 3.0)
+
+    def has_uncommitted(slot: Slot) -> bool:
+        return slot is follower and _raft(slot).log.last_index() > _raft(slot).log.committed + 1
+
+    def stall_appends(_: Slot) -> None:
+        committed = _raft(follower).log.committed
+        wires.stalled_streams.add((leader.id, follower.id))
+        faults.after(faults.random.uniform(0.5, 1.5), wires.stalled_streams.clear)
+        faults.when(lambda slot: slot is leader and _raft(slot).log.applied > committed, send)
+
+    def send(_: Slot) -> None:
+        assert leader.run is not None and leader.engine is not None
+        raft = _raft(leader)
+        if raft.lead == leader.id and follower.id in raft.tracker.progress:
+            message = Message(MessageType.SNAP, follower.id, leader.id, raft.term)
+            message.snapshot = Snapshot()
+            leader.run.process.call_soon(leader.engine._sender.send, message)
+
+    faults.after(0.5, faults.when, has_uncommitted, stall_appends)
+    return True
+
+
+def delay_snapshots(faults: Injector, slot: Slot) -> bool:
+    """Let a member fall behind, and then deliver its snapshots seconds late."""
+    isolated_s = faults.random.uniform(1.0, 4.0)
+    faults.wires.snapshot_delay_s = faults.random.uniform(0.5, 3.0)
+    faults.after(isolated_s + 1.0, setattr, faults.wires, "snapshot_delay_s", 0.0)
+    return faults.cut(between([slot.id], faults.others(slot.id)), isolated_s)
+
+
+def isolate_while_applying(faults: Injector, slot: Slot) -> bool:
+    """Make a member's next entry of several steps take seconds, and start with an isolation.
+
+    The member falls behind meanwhile, so a snapshot arrives in the middle of the entry.
+    """
+    world = faults.world
+
+    def isolate() -> None:
+        if not faults.is_stopped:
+            faults.cut(between([slot.id], faults.others(slot.id)), 0.9)
+            until_s = world.schedule.now_s + 3.0
+            prolong_entry(slot, lambda: world.schedule.now_s < until_s)
+
+    world.small_steps.when_paused[slot.number] = isolate
+    return world.features.has("small-steps")
+
+
+def _depose(faults: Injector, leader: Slot) -> None:
+    """Cause an election, in one of the ways in which leaders are lost."""
+    if faults.admin is not None and faults.random.random() < 0.2:
+        faults.admin.move_the_lead()
+    elif leader.engine is not None:
+        ways = (machines.kill, machines.pause, links.isolate, links.refuse_connections)
+        faults.random.choice(ways)(faults, leader)
+
+
+def _change_membership(faults: Injector) -> bool:
+    admin = faults.admin
+    return admin is not None and (faults.random.choice(CHANGES)(admin) or admin.update())
+
+
+def _raft(slot: Slot) -> Raft:
+    assert slot.engine is not None
+    return slot.engine.member.node.raft

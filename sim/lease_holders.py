@@ -1,0 +1,72 @@
+"""The feature `shared-leases`: clients that keep the same few leases alive, as sessions do.
+
+A holder sends its requests on a timer, without waiting for responses. It grants a lease again as
+soon as a renewal reports that the lease is gone, so IDs are reused. The leases have no keys and are
+not in the history: `sim.check.lease_rules` checks them inside the members.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+from petcd.wire.lease import LeaseKeepAliveResponse
+from sim.calls import Connection, ServerCall
+from sim.check import history as h
+from sim.requests import encoded
+from sim.state import WorldState
+
+# The TTL of each lease ID. Clients revoke only `REVOKED`, so every other revocation is an expiry.
+REVOKED = 1 << 32
+TTLS_S = {1: 2, -1: 2, (1 << 63) - 1: 3, -(1 << 63): 5, REVOKED: 3}
+HOLDERS = 2
+PAUSE_S_MAX = 0.5
+RECONNECT_CHANCE = 0.05
+
+
+class LeaseHolder:
+    """One client with one keep-alive stream."""
+
+    def __init__(self, world: WorldState, random: Random) -> None:
+        self._world = world
+        self._random = random
+        self._connection: Connection | None = None
+        self._stream: ServerCall | None = None
+        self._is_stopped = False
+        self._act()
+
+    def stop(self) -> None:
+        """Send no more requests."""
+        self._is_stopped = True
+
+    def _act(self) -> None:
+        random, connection = self._random, self._connection
+        if self._is_stopped:
+            return
+        self._world.clients_process.call_later(random.uniform(0, PAUSE_S_MAX), self._act)
+        if connection is None or connection.broken or random.random() < RECONNECT_CHANCE:
+            if connection is not None:
+                connection.close()
+            self._connection, self._stream = self._world.connect(random), None
+            return
+        lease_id, share = random.choice(list(TTLS_S)), random.random()
+        if share < 0.08:
+            self._call(h.Revoke(REVOKED))
+        elif share < 0.16:
+            self._call(h.TimeToLive(lease_id))
+        elif self._stream is None or self._stream.has_ended:
+            self._stream = connection.call(*encoded(h.KeepAlive(lease_id)), self._renewed, _ignore)
+        else:
+            connection.send(self._stream, encoded(h.KeepAlive(lease_id))[1])
+
+    def _renewed(self, body: bytes) -> None:
+        response = LeaseKeepAliveResponse.decode(body)
+        if not response.TTL:
+            self._call(h.Grant(response.ID, TTLS_S[response.ID]))
+
+    def _call(self, request: object) -> None:
+        if self._connection is not None:
+            self._connection.call(*encoded(request), _ignore, _ignore)
+
+
+def _ignore(*response: object) -> None:
+    """Discard a response."""
