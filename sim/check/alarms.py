@@ -40,20 +40,20 @@ from sim.check.model import FIRST_REVISION, has_written
 from sim.check.user_records import USER_REQUESTS
 from sim.check.v2_records import V2Set
 
-# What one turn of a member writes, and what deletes and leases add while the alarm is raised.
+# What a member writes in one cycle, plus what deletes and leases add during the alarm.
 EXCESS_BYTES_MAX = 16 * 1024
 _UNRANKED = (KeepAlive, TimeToLive, *USER_REQUESTS)
 
 
 class _State(NamedTuple):
-    """Of a member at an applied index."""
+    """A member's state at one applied index."""
 
     revision: int
     raised: tuple[int, ...]
 
 
 class AlarmRecord:
-    """What the members of a world had at each applied index."""
+    """Records the alarms and the revision of the members at each applied index."""
 
     def __init__(self, quota_bytes: int) -> None:
         self._quota_bytes = quota_bytes
@@ -63,7 +63,7 @@ class AlarmRecord:
     def look(
         self, member: int, applied: int, revision: int, raised: tuple[int, ...], in_use_bytes: int
     ) -> None:
-        """A member has taken a step; `raised` are the members with an alarm. Raises Broken."""
+        """Check a member after a step. `raised` are the members with an alarm. Raises Broken."""
         state = _State(revision, raised)
         known = self._states.setdefault(applied, state)
         if known != state:
@@ -75,27 +75,27 @@ class AlarmRecord:
             broken("a backend grew beyond its quota", detail)
 
     def has_moved(self, member: int, applied: int) -> bool:
-        """Whether there is something to look at, since the last time that this was asked."""
+        """Whether the member's state has changed since the previous call."""
         before = self._seen.get(member)
         self._seen[member] = applied
         return before != applied
 
     def raised(self) -> list[tuple[int, int]]:
-        """(revision when the alarm was raised, at the latest; when it still was, at least)."""
+        """The revision ranges during which the alarm was certainly active."""
         found: list[tuple[int, int]] = []
         before: set[int] = set()
         for applied in sorted(self._states):
             state = self._states[applied]
             if not before.isdisjoint(state.raised):
                 found[-1] = (found[-1][0], state.revision)
-            elif state.raised:  # perhaps after a moment without any, in what nobody looked at
+            elif state.raised:  # possibly after an unobserved moment without an alarm
                 found.append((state.revision, state.revision))
             before = set(state.raised)
         return found
 
 
 class Embargo:
-    """Where nothing was put: evidence for `linear`, of writes whose outcome is unknown."""
+    """The revisions at which no put was possible, as evidence for `linear`."""
 
     def __init__(self, record: AlarmRecord | None) -> None:
         self._spans = [] if record is None else record.raised()
@@ -114,7 +114,7 @@ def check(
     changes: Mapping[int, Sequence[Event]] | None,
     record: AlarmRecord | None,
 ) -> list[Violation]:
-    """Judge what was refused for want of space, and what was not. `record`: None for no quota."""
+    """Check which requests got a quota error. `record` is None if the run has no quota."""
     violations: list[Violation] = []
     for op in operations:
         if type(op.response) is Refused and op.response.reason == NO_SPACE:
@@ -135,7 +135,7 @@ def check(
 
 
 def takes_space(request: Any) -> bool:
-    """Whether a request may be refused for want of space."""
+    """Whether a request may be rejected with a quota error."""
     if type(request) is Txn:
         return any(takes_space(one) for one in request.then + request.otherwise)
     return type(request) in (Put, Grant, V2Set)
@@ -144,10 +144,11 @@ def takes_space(request: Any) -> bool:
 def settled(
     operations: Sequence[Operation], seen: Iterable[int], first_revision: int = FIRST_REVISION
 ) -> Sequence[Operation]:
-    """The operations, with each refused write that may have been done as one that is open.
+    """Return the operations, with each rejected write that may have been applied marked as open.
 
-    It may have been when a revision that nobody answered for lies between what had returned before
-    its call and what was called after its return. `seen`: revisions that watchers were told of.
+    A write may have been applied if an unacknowledged revision lies between the operations that
+    returned before its call and those called after its return. `seen` has the revisions that
+    watchers received.
     """
     doubtful = {
         id(op)
@@ -169,7 +170,7 @@ def settled(
 
 
 class _Windows:
-    """Which revisions may be the work of an operation that has ended, by real time."""
+    """The revisions that a completed operation may have created, according to real-time order."""
 
     def __init__(self, operations: Sequence[Operation], seen: Iterable[int], first: int) -> None:
         ranked = [op for op in operations if _has_rank(op)]
@@ -184,7 +185,7 @@ class _Windows:
         self._lowest = _running([revision for _, revision in reversed(calls)], min)[::-1]
 
     def has_a_gap(self, op: Operation) -> bool:
-        """Whether one of the revisions that lie in its time has no author."""
+        """Whether a revision in the operation's window has no known writer."""
         assert op.return_s is not None
         before = bisect_right(self._return_s, op.call_s)
         after = bisect_right(self._call_s, op.return_s)

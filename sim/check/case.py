@@ -40,15 +40,15 @@ from sim.check.v2_records import V2Expire, V2Get, V2Set
 
 NOBODY = -1
 """The client of leases that end by themselves, and of nodes of API 2."""
-# Answered from a member's own state, whatever its age; or not for keys.
+# Requests that are served from possibly stale local state, or that do not concern keys.
 _UNRANKED = (KeepAlive, TimeToLive, *USER_REQUESTS)
 
 
 class Case:
-    """A history, sorted out: who wrote which revision, who read at which, what is open.
+    """An indexed history: the writer and the readers of each revision, and the open operations.
 
-    `lease_ends`: which leases have ended, and when that was wanted; None when it is unknown:
-    then any lease may have ended at any time.
+    `lease_ends` has the revoked leases, and when each revocation was proposed. If it is None, any
+    lease may have expired at any time.
     """
 
     def __init__(
@@ -155,7 +155,7 @@ class Case:
             self.writers[op.revision] = op
 
     def _deadlines(self) -> dict[int, tuple[float, Operation | None]]:
-        """By revision: when it was first seen, or a later one; it must have been asked for then."""
+        """By revision: when it or a later one was first seen. Its write was called by then."""
         first: dict[int, tuple[float, Operation | None]] = defaultdict(lambda: (inf, None))
         for op in self.ranked + self.stale:
             revision = min(op.revision, self.last_revision)
@@ -167,7 +167,7 @@ class Case:
         return first
 
     def _pinned(self, operations: Sequence[Operation]) -> dict[int, int]:
-        """Values that only one operation may have written tell where it has its place."""
+        """Fix the revision of each operation that is the only possible writer of a seen value."""
         authors: dict[tuple[bytes, bytes], set[int]] = defaultdict(set)
         copied: set[bytes] = set()
         for op in operations:
@@ -186,7 +186,7 @@ class Case:
         return pinned
 
     def _facts(self) -> Iterable[tuple[bytes, bytes, int]]:
-        """(key, value, revision) of all that anybody was shown."""
+        """(key, value, revision) of every key-value pair that a client observed."""
         for kvs in self.shown.values():
             yield from ((kv.key, kv.value, kv.mod_revision) for kv in kvs.values())
         for events in self.seen.values():
@@ -196,7 +196,7 @@ class Case:
             yield from ((node.key, node.value, node.modified) for node in nodes.values())
 
     def written_s(self, revision: int) -> float:
-        """When the last answered write up to this revision was asked for."""
+        """When the last acknowledged write up to this revision was called."""
         while revision > self.first_revision and revision not in self.writers:
             revision -= 1
         return self.writers[revision].call_s if revision in self.writers else 0.0
@@ -224,7 +224,7 @@ class Case:
     # ---- real time ----
 
     def check_times(self) -> list[Violation]:
-        """Whoever is called after another has returned has no smaller rank."""
+        """Check that an operation called after another has returned has no lower rank."""
         for op, newest in with_newest_before(self.ranked):
             if newest is not None and rank_of(op) < rank_of(newest):
                 law = "a write went back in time" if _writes(op) else "a stale read"
@@ -239,7 +239,7 @@ class Case:
         return self.violations
 
     def _check_refusals(self) -> None:
-        """A revision is refused as future or as compacted only when it is."""
+        """Check that a revision is rejected as future or compacted only when it is."""
         for op in self.refused:
             revision = getattr(op.request, "revision", 0)
             if not revision:
@@ -285,7 +285,7 @@ class Case:
         return floors
 
     def orphan(self) -> int:
-        """A revision of which something was seen that no open operation can have done; or 0."""
+        """A revision with an observed change that no open operation can explain, or 0."""
         by_key: dict[bytes | None, list[int]] = defaultdict(list)
         for index, op in enumerate(self.open):
             for key in written_keys(op.request) or (None,):
@@ -349,7 +349,7 @@ def _asked(request: Any) -> Iterable[int]:
 
 
 def is_stale(request: Any) -> bool:
-    """Whether a read is served from what a member has."""
+    """Whether a read is served from a member's local state."""
     if type(request) is V2Get:
         return not request.quorum
     return type(request) is Range and request.serializable

@@ -100,7 +100,10 @@ class Compare(NamedTuple):
 
 
 class Txn(NamedTuple):
-    """All compares hold: `then`, or else `otherwise`. Operations are Put, Range, Delete, Txn."""
+    """Runs `then` if all compares hold, else `otherwise`.
+
+    Operations are Put, Range, Delete, Txn.
+    """
 
     compares: tuple[Compare, ...]
     then: tuple[Any, ...] = ()
@@ -115,7 +118,7 @@ class Grant(NamedTuple):
 
 
 class Revoke(NamedTuple):
-    """End of a lease."""
+    """Revokes a lease."""
 
     id: int
 
@@ -127,14 +130,14 @@ class KeepAlive(NamedTuple):
 
 
 class TimeToLive(NamedTuple):
-    """Ask what is left of a lease."""
+    """Requests the remaining TTL of a lease."""
 
     id: int
     keys: bool = False
 
 
 class Compact(NamedTuple):
-    """Forget what is older than `revision`."""
+    """Discards the history before `revision`."""
 
     revision: int
     physical: bool = False
@@ -171,7 +174,7 @@ class PutResponse(NamedTuple):
 
 
 class RangeResponse(NamedTuple):
-    """`total` counts beyond `limit` (the count of the response); `more`: the limit has cut."""
+    """`total` is the response's count, regardless of `limit`. `more`: the result is truncated."""
 
     kvs: tuple[KeyValue, ...]
     total: int
@@ -193,7 +196,7 @@ class TxnResponse(NamedTuple):
 
 
 class LeaseResponse(NamedTuple):
-    """Of a grant or a renewal; a renewal of a lease that is gone has `ttl_s` 0."""
+    """The response to a grant or a renewal. Renewing a missing lease gives `ttl_s` 0."""
 
     id: int
     ttl_s: int
@@ -215,13 +218,13 @@ class AlarmsResponse(NamedTuple):
 
 
 class Done(NamedTuple):
-    """Of a revoke or a compaction."""
+    """The response to a revoke or a compaction."""
 
 
 class Refused(NamedTuple):
-    """It was certainly not done. Reasons that checkers know are the constants below.
+    """The request was certainly not applied. The constants below are the known reasons.
 
-    Only NO_SPACE is different: the write that used up the space is done, and refused all the same.
+    NO_SPACE is the exception: the write that exhausts the quota is applied and still fails.
     """
 
     reason: str
@@ -292,7 +295,7 @@ class HashSample(NamedTuple):
 
 
 class MemberSample(NamedTuple):
-    """A look at a member; `run` counts its starts."""
+    """A sample of a member's state. `run` counts its starts."""
 
     member: int
     run: int
@@ -304,14 +307,14 @@ class MemberSample(NamedTuple):
 
 
 class Note(NamedTuple):
-    """For people: a fault begins, a fault ends, a leader changes."""
+    """An annotation for readers, such as the start or end of a fault, or a leader change."""
 
     time_s: float
     text: str
 
 
 class Operation:
-    """One request of a client; see the module. `response` is None while nobody knows."""
+    """One request of a client. `response` is None while the outcome is unknown."""
 
     __slots__ = (
         "call_s",
@@ -353,7 +356,7 @@ class Operation:
 
 
 class Watcher:
-    """One watch and all it was told; `resumes` is the id of the watcher it carries on, or 0."""
+    """One watch and its messages. `resumes` is the ID of the watcher that it continues, or 0."""
 
     __slots__ = ("client", "id", "member", "messages", "request", "resumes", "session")
 
@@ -373,7 +376,7 @@ class Watcher:
 
 
 class Violation(NamedTuple):
-    """A broken promise: which one, and what was seen."""
+    """The name of a violated invariant, and the evidence."""
 
     law: str
     detail: str
@@ -407,7 +410,7 @@ class History:
         return operation
 
     def end(self, operation: Operation, time_s: float, response: Any, revision: int = 0) -> None:
-        """Its answer has come. Not to be called when the outcome is not known."""
+        """Record the response. Do not call this if the outcome is unknown."""
         operation.return_s = time_s
         operation.response = response
         operation.revision = revision
@@ -435,7 +438,7 @@ class History:
 
     @classmethod
     def from_lines(cls, lines: Iterable[str]) -> History:
-        """The inverse of `lines`; raises `ValueError` when a line is none of ours."""
+        """The inverse of `lines`. Raises `ValueError` if a line is not a record."""
         history = cls()
         for line in lines:
             if line.strip():

@@ -46,8 +46,7 @@ _DELETED, _UNKNOWN = 0, -1
 
 
 class _Write(NamedTuple):
-    """A certain one. `version`: _DELETED, or _UNKNOWN of a put that nobody was shown; so may be
-    its value."""
+    """A known write. `version` can be _DELETED. An unobserved version or value is _UNKNOWN."""
 
     revision: int
     version: int
@@ -58,7 +57,7 @@ class _Write(NamedTuple):
 class _Need(NamedTuple):
     """`writes` gaps have to put a key, or else to delete it, up to `deadline`.
 
-    `lease` is the one that may do it with its end, -1 when any may.
+    `lease` is the one whose expiry may do it, or -1 for any lease.
     """
 
     writes: int
@@ -131,7 +130,7 @@ class _Key:
         puts = self._puts[bisect_left(self._revisions, known.revision)] - self._puts[place]
         if known.version == _DELETED:
             return _Need(int(kv is None and not puts), known.revision - 1)
-        if known.created >= first:  # it is the first of its life
+        if known.created >= first:  # the write that created the key
             lease = _ANY if kv is None or puts else kv.lease
             return _Need(int(kv is not None or puts > 0), known.revision - 1, lease)
         if kv is None or kv.create_revision != known.created:
@@ -155,7 +154,7 @@ class _Key:
 
 
 class Lineage:
-    """All keys."""
+    """The known writes of all keys."""
 
     def __init__(
         self,
@@ -233,7 +232,7 @@ class Lineage:
                 self._note(key, _Write(revision, _DELETED if event.action in GONE else _UNKNOWN))
 
     def _note_missing(self, request: Any, response: Any, revision: int) -> None:
-        """Keys of which an answer says that they were not there."""
+        """Record the keys that a response showed to be absent."""
         if type(response) is RangeResponse:
             if request.limit or request.count_only:
                 return
@@ -250,7 +249,7 @@ class Lineage:
             self._absent[request.key].add(revision - has_written(response))
 
     def _look_for_several(self, op: Operation) -> None:
-        """Note what may have written more than one key at once."""
+        """Record the operations that may have written several keys in one revision."""
         keys = written_keys(op.request)
         if keys is None:
             self._is_wild = self._is_wild or type(op.request) is not Revoke
@@ -269,7 +268,7 @@ class Lineage:
             if writer is not None:
                 may_write = every if written_keys(writer.request) is None else []
             elif self._is_wild or all(write.version == _DELETED for write in certain.values()):
-                may_write = every  # a lease takes many keys along
+                may_write = every  # a lease expiry deletes many keys
             else:
                 several = [one for one in self._several if one.may_do(certain)]
                 may_write = [key for key in every if any(key in one.keys for one in several)]
@@ -281,8 +280,7 @@ class Lineage:
     # ---- what that rules out ----
 
     def denies(self, revision: int, changes: Sequence[Event]) -> bool:
-        """Whether the changes are not what is certain of this revision, or leave no room for what
-        is certain of later ones."""
+        """Whether the changes contradict the known writes of this revision or of later ones."""
         if not self._certain.get(revision, set()) <= {event.kv.key for event in changes}:
             return True
         return any(self._is_denied(revision, event) for event in changes)
@@ -334,7 +332,7 @@ class Lineage:
         gaps: set[int] = set()
         leases = {_ANY}
         for need, name in sorted(needs, key=lambda pair: pair[0].deadline):
-            if need.lease not in leases:  # an end of a lease may do for all its keys
+            if need.lease not in leases:  # one expiry may delete all keys of the lease
                 count += need.writes
             if need.lease:
                 leases.add(need.lease)
@@ -345,7 +343,7 @@ class Lineage:
 
 
 def _parts(request: Any, response: Any) -> Iterator[tuple[Any, Any]]:
-    """A request and its answer, or those of the branch of a transaction that was taken."""
+    """A request and its response, or those of the branch of a transaction that was taken."""
     if type(response) is TxnResponse:
         branch = request.then if response.succeeded else request.otherwise
         for one, answer in zip(branch, response.responses, strict=False):
@@ -359,7 +357,7 @@ def _facts(write: _Write) -> int:
 
 
 def _was_missing(request: Any, response: Any) -> bool:
-    """Whether an answer tells that its key was not there, when asked or written."""
+    """Whether a response shows that its key was absent when it was read or written."""
     if type(response) is PutResponse:
         return bool(request.prev_kv) and response.prev is None
     if type(response) is DeleteResponse:

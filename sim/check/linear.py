@@ -61,10 +61,10 @@ Denial = Callable[[int, Sequence[Event]], bool]
 class Verdict(NamedTuple):
     """`violations` is empty if the history is linearizable.
 
-    `changes` are the events of each revision as replayed: the truth that watchers are held to.
-    `ended_leases`: revision -> the lease whose end (by time, as far as known) made it.
-    `undecided`: the search gave up; then the history is neither good nor bad. `v2`: which revisions
-    API 2 made, ends of nodes included, and what came of that.
+    `changes` has the replayed events of each revision, against which watchers are checked.
+    `ended_leases` maps a revision to the lease whose presumed expiry created it. `undecided` means
+    that the search exceeded its budget without a result. `v2` has the results of the revisions that
+    the v2 API created, including node expiries.
     """
 
     violations: list[Violation]
@@ -83,14 +83,14 @@ def check(
     lease_ends: Mapping[int, Step] | None = None,
     first_revision: int = FIRST_REVISION,
 ) -> Verdict:
-    """Judge a history that begins with an empty store.
+    """Check a history that begins with an empty store.
 
-    `seen`: events by revision that somebody saw besides the operations, not necessarily all of a
-    revision (`watching.seen_events` collects them). `denies(revision, changes)`: whether somebody
-    would have seen these changes and did not (`silence.Silence`). It rules out guesses only: when
-    nothing else fits, the changes count, and whoever did not see them is to blame. `v2`: what API 2
-    told, where it is no more than a `denies`, too. `patience`: how many times as long as usual the
-    search may take. `lease_ends`: see `Case`.
+    `seen` has events by revision from sources other than the operations, possibly only part of a
+    revision (see `watching.seen_events`). `denies(revision, changes)` returns whether a watcher
+    should have seen these changes and did not (`silence.Silence`). It only rules out guesses: if
+    nothing else fits, the changes are accepted and the watcher is reported. `v2` is evidence from
+    the v2 API, used in the same way. `patience` multiplies the search budget. `Case` describes
+    `lease_ends`.
     """
     case = Case(operations, seen or {}, v2 or V2Evidence(), patience, lease_ends, first_revision)
     violations = case.check_times() + check_sessions(operations)
@@ -111,7 +111,7 @@ def check(
 
 
 def _told_by_replay(case: Case, verdict: Verdict) -> Verdict:
-    """What is wrong is told best where the replay itself comes upon it, if it does."""
+    """Prefer the violation that the replay finds, if any, because it is more precise."""
     plain = _Replay(case, None, None, with_pasts=True).run()
     return verdict if plain.undecided else plain
 
@@ -142,7 +142,7 @@ def check_sessions(operations: Sequence[Operation]) -> list[Violation]:
 
 
 class _Choice:
-    """A revision where the search can still do something else."""
+    """A revision at which the search has untried candidates."""
 
     __slots__ = ("mark", "options", "revision")
 
@@ -155,7 +155,7 @@ class _Choice:
 
 
 class _Replay:
-    """The search: revision by revision, back to the last choice when something does not fit."""
+    """Replays revision by revision, and backtracks to the last choice on a mismatch."""
 
     def __init__(
         self, case: Case, lineage: Lineage | None, denies: Denial | None, with_pasts: bool
@@ -205,7 +205,7 @@ class _Replay:
         return Verdict([self.deepest[1]], {}, {})
 
     def _ended_leases(self) -> dict[int, int]:
-        """Gaps that were filled by nobody's request."""
+        """The gaps that were filled by a lease expiry instead of a request."""
         fillers = [(revision, self.case.open[index]) for revision, index in self.placed]
         return {
             revision: op.request.id
@@ -230,13 +230,12 @@ class _Replay:
         if len(options) == 1:
             index, only = options[0]
             return self._write(revision, only, index) and self._look(revision)
-        self.failed.add(state)  # unless one of the options succeeds: then nobody comes back
+        self.failed.add(state)  # if an option succeeds, the search never returns here
         self.choices.append(_Choice(revision, self.model.mark(), options))
         return self._choose()
 
     def _state(self, revision: int) -> Hashable:
-        """All that matters from here on: the data, what is still open, and of the past what later
-        reads ask for."""
+        """The memo key: the data, the open operations, and past data that later reads request."""
         pasts = tuple([self.prints[past] for past in self.pasts[revision]])
         return revision, self.model.fingerprint, self.pool.fingerprint, pasts
 
@@ -321,7 +320,7 @@ class _Replay:
         return True
 
     def _look(self, revision: int) -> bool:
-        """All reads of this revision see the present data."""
+        """Check that all reads at this revision match the current data."""
         if not self._revoked(2 * revision + 1, -1):
             return False
         self.prints[revision] = self.model.fingerprint

@@ -48,14 +48,14 @@ _FINGERPRINT_MASK = (1 << 64) - 1
 
 
 class _Refusal(Exception):
-    """A transaction is refused as a whole, whatever it did already."""
+    """Rejects a whole transaction, including the operations that already ran."""
 
     def __init__(self, response: Refused) -> None:
         self.response = response
 
 
 class Model:
-    """Keys and values, with everything they ever were.
+    """Keys and values with their full history.
 
     `fingerprint` is equal for equal data (revision included through the keys' own revisions); all
     `unseen` values count as one.
@@ -75,18 +75,19 @@ class Model:
         self._journal: list[tuple[bytes, KeyValue | None]] = []
         self._changes: list[Event] = []
         self._newest_readable = revision
-        # Of pairs that API 2 rewrote: modified index -> created index, and the former in order.
+        # For pairs that the v2 API rewrote: modified index -> created index, and the former in
+        # order.
         self._created: dict[int, int] = {}
         self._rewritten: list[int] = []
 
     # ---- going back ----
 
     def mark(self) -> tuple[int, int]:
-        """A place to come back to."""
+        """Return a mark for `undo`."""
         return len(self._journal), self.revision
 
     def undo(self, mark: tuple[int, int]) -> None:
-        """Back to a mark; later marks are void."""
+        """Roll back to a mark. Later marks become invalid."""
         length, self.revision = mark
         while len(self._journal) > length:
             key, before = self._journal.pop()
@@ -162,7 +163,7 @@ class Model:
         return DeleteResponse(len(removed), tuple(removed) if request.prev_kv else ())
 
     def write(self, key: bytes, value: bytes, lease: int, created: int) -> None:
-        """Put a pair for API 2, which keeps a created index of its own."""
+        """Put a pair for the v2 API, which keeps a created index of its own."""
         if created != self.revision:
             self._created[self.revision] = created
             self._rewritten.append(self.revision)
