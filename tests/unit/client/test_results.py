@@ -23,7 +23,7 @@ def test_a_value_is_read_once() -> None:
     assert kv.value is kv.value
 
 
-def test_one_value_that_cannot_be_read_spoils_no_page() -> None:
+def test_an_undecodable_value_does_not_fail_its_page() -> None:
     bad = KeyValue((b"bad", 4, 8, 2, b"{", 0), JSON)
     page = Page([KeyValue(PAIR, JSON), bad], revision=9, count=2, more=False)
     assert [kv.key for kv in page] == ["a", "bad"]
@@ -34,13 +34,13 @@ def test_one_value_that_cannot_be_read_spoils_no_page() -> None:
     assert issubclass(BadValue, ClientError) and bad.raw_value == b"{"
 
 
-def test_equal_pairs_are_equal_whatever_reads_them() -> None:
+def test_equality_does_not_depend_on_the_codec() -> None:
     assert KeyValue(PAIR, TEXT) == KeyValue(PAIR, JSON)
     assert KeyValue(PAIR, TEXT) != KeyValue((b"a", 4, 9, 3, b"", 0), TEXT)
     assert len({KeyValue(PAIR, TEXT), KeyValue(PAIR, TEXT)}) == 1
 
 
-def test_results_travel_between_processes_and_show_what_they_hold() -> None:
+def test_results_can_be_pickled_and_have_a_readable_repr() -> None:
     kv = KeyValue(PAIR, JSON)
     page = Page([kv], revision=9, count=5, more=True)
     for result in (kv, page, PutResult(9, kv), Event("put", kv)):

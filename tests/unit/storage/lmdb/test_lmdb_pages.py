@@ -78,7 +78,7 @@ def structure(data: bytes) -> list[int]:
     return found
 
 
-def test_a_sound_file_passes(database: Path) -> None:
+def test_an_intact_file_passes(database: Path) -> None:
     kinds = {kind for kind, _ in live_pages(database.read_bytes())}
     assert kinds == {BRANCH, LEAF, OVERFLOW, META}
     assert not check_pages(str(database))
@@ -127,14 +127,14 @@ def test_a_lost_page_is_reported_but_leaves_the_file_readable(
 
 
 @pytest.mark.parametrize("size", [0, 100, PAGE_BYTES, 3 * PAGE_BYTES])
-def test_a_file_that_was_cut_is_told(database: Path, tmp_path: Path, size: int) -> None:
+def test_a_truncated_file_is_reported_as_corrupt(database: Path, tmp_path: Path, size: int) -> None:
     damaged = tmp_path / "db"
     damaged.write_bytes(database.read_bytes()[:size])
     with pytest.raises(BackendCorrupt):
         check_pages(str(damaged))
 
 
-def test_what_a_defragmentation_leaves_is_sound(database: Path, tmp_path: Path) -> None:
+def test_a_defragmented_file_passes(database: Path, tmp_path: Path) -> None:
     path = tmp_path / "db"
     path.write_bytes(database.read_bytes())
     backend = LmdbBackend(str(path))
