@@ -77,6 +77,16 @@ SUITES = {
         "restores from generated backup histories match a model",
         ci=seeds(30),
     ),
+    "raft": Suite(
+        "sim.raft.suite",
+        "Raft nodes alone, with reordered messages, crashes and joint configurations",
+        ci=seeds(30),
+    ),
+    "apply": Suite(
+        "sim.apply.suite",
+        "replicas apply a log of every kind of entry with identical results",
+        ci=seeds(20),
+    ),
     "recipes": Suite(
         "sim.recipes.suite",
         "the Python client's recipes under faults",

@@ -14,6 +14,8 @@ EVIDENCE = {
         r"\(([4-9]|\d\d+) per simulated second\)",
         *(rf"{fault} [1-9]" for fault in FAULTS),
     ),
+    "raft": (r"entries \d{4}", r"elections \d{3}", r"reads \d{4}", r"compacted logs \d\d"),
+    "apply": (r"accepted entries \d{4}", r"rejected entries \d{4}", r"crashes \d{3}"),
     "bit-rot": ("running: detected",),
 }
 

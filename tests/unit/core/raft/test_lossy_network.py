@@ -1,7 +1,4 @@
-"""Raft under a bad network: the invariants hold, and progress resumes when the faults end.
-
-The worlds are `raft_world`'s. The last tests break a rule on purpose and demand that it is noticed.
-"""
+"""The simulator's `raft` suite detects each of these broken rules."""
 
 from __future__ import annotations
 
@@ -9,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from raft_world import Disk, Node, Violation, World
 
 from petcd.core.raft import Entry, HardState, MemoryStorage
 from petcd.core.raft.core import Raft
@@ -17,6 +13,7 @@ from petcd.core.raft.log import RaftLog
 from petcd.core.raft.read_only import ReadRequest
 from petcd.core.raft.roles import reads
 from sim.check.invariants import Broken
+from sim.raft.group import Disk, Group, Node, Violation
 
 pytestmark = pytest.mark.slow
 
@@ -24,37 +21,12 @@ SEEDS = 60
 STEPS = 25_000
 
 
-@pytest.mark.parametrize("seed", range(SEEDS // 2))
-def test_invariants_hold_under_faults_and_progress_resumes_after_them(seed: int) -> None:
-    world = World(seed)
-    world.run(STEPS)
-    world.heal()
-
-
-def test_the_worlds_are_busy_enough_to_mean_something() -> None:
-    committed = elections = reads = snapshots = 0
-    for seed in range(10):
-        world = World(seed)
-        world.run(STEPS)
-        committed += len(world.committed)
-        elections += world.invariants.leaders_seen
-        reads += world.reads_answered
-        snapshots += sum([node.disk.first_index() > 2 for node in world.nodes.values()])
-    assert committed > 1000
-    assert elections > 100
-    assert reads > 500
-    assert snapshots > 20
-
-
-# ---- the world notices broken rules ----
-
-
 def find_violation(**options: Any) -> str:
     """The first violation any of many seeds brings to light, or an empty string."""
     for seed in range(SEEDS):
-        world = World(seed, **options)
+        group = Group(seed, **options)
         try:
-            world.run(STEPS)
+            group.run(STEPS)
         except (Violation, Broken) as why:
             return str(why)
     return ""

@@ -1,7 +1,7 @@
 """Raft nodes under a bad network, crashes, snapshots and changes of configuration.
 
-A group of a few nodes is moved by one random step after the other: a message is delivered, lost,
-doubled or overtaken; a clock ticks; a disk finishes a write; a node crashes and forgets what was
+A group of a few nodes takes one random step after the other: a message is delivered, lost,
+duplicated or reordered; a clock ticks; a disk finishes a write; a node crashes and loses what was
 not durable; links break and heal; clients propose, read, change the membership; logs are compacted.
 After every step `sim.check.invariants` must hold, and besides:
 
@@ -18,6 +18,8 @@ from petcd.core.raft import (
     LOCAL_APPEND_THREAD,
     LOCAL_APPLY_THREAD,
     ConfChangeSingle,
+    ConfChangeTransition,
+    ConfChangeType,
     ConfChangeV2,
     Config,
     ConfState,
@@ -29,6 +31,7 @@ from petcd.core.raft import (
     ProposalDropped,
     RaftError,
     RawNode,
+    ReadOnlyOption,
     Snapshot,
     SnapshotMetadata,
     SnapshotStatus,
@@ -39,6 +42,10 @@ from sim.check.invariants import Invariants
 
 UNCOMMITTED_BYTES_MAX = 200
 CATCH_UP_ENTRIES = 3
+DELAYED_MAX = 4
+ADD_VOTER = ConfChangeType.ADD_NODE
+CHANGES = (ADD_VOTER, ADD_VOTER, ConfChangeType.REMOVE_NODE, ConfChangeType.ADD_LEARNER_NODE)
+TRANSITIONS = (ConfChangeTransition.AUTO,) * 3 + (ConfChangeTransition.JOINT_EXPLICIT,)
 
 
 class Violation(AssertionError):
@@ -55,13 +62,13 @@ class Disk(MemoryStorage):
 class Node:
     """One node: what is durable in `disk`, everything else in memory and lost by a crash."""
 
-    def __init__(self, world: World, node: int) -> None:
-        self.world = world
+    def __init__(self, group: Group, node: int) -> None:
+        self.group = group
         self.id = node
         self.disk = Disk()
-        meta = SnapshotMetadata(ConfState(list(world.founders)), 1, 1)
+        meta = SnapshotMetadata(ConfState(list(group.initial_voters)), 1, 1)
         self.disk.apply_snapshot(Snapshot(b"", meta))
-        world.invariants.durable(node).snapshot(1, 1)
+        group.invariants.durable(node).snapshot(1, 1)
         self.applied_index = 1
         self.conf = self.disk.initial_state()[1]
         self.raw = self.start()
@@ -70,22 +77,23 @@ class Node:
         self.reads: dict[bytes, int] = {}
 
     def start(self) -> RawNode:
-        world = self.world
+        group = self.group
         return RawNode(
             Config(
                 id=self.id,
                 election_tick=10,
                 heartbeat_tick=2,
                 storage=self.disk,
-                random=world.chance.randrange,
+                random=group.chance.randrange,
                 applied=self.applied_index,
-                max_size_per_msg=world.options["max_size_per_msg"],
+                max_size_per_msg=group.options["max_size_per_msg"],
                 max_uncommitted_size=UNCOMMITTED_BYTES_MAX,
-                max_inflight_msgs=world.options["max_inflight_msgs"],
-                pre_vote=world.options["pre_vote"],
-                check_quorum=world.options["check_quorum"],
-                step_down_on_removal=world.options["step_down_on_removal"],
-                async_storage_writes=world.options["async_storage_writes"],
+                max_inflight_msgs=group.options["max_inflight_msgs"],
+                read_only_option=group.options["read_only_option"],
+                pre_vote=group.options["pre_vote"],
+                check_quorum=group.options["check_quorum"],
+                step_down_on_removal=group.options["step_down_on_removal"],
+                async_storage_writes=group.options["async_storage_writes"],
             )
         )
 
@@ -108,7 +116,7 @@ class Node:
         self.disk.append(entries)
         if hard is not None and not hard.is_empty():
             self.disk.set_hard_state(hard)
-        durable = self.world.invariants.durable(self.id)
+        durable = self.group.invariants.durable(self.id)
         if snap is not None:
             durable.snapshot(snap.metadata.index, snap.metadata.term)
         durable.saved(hard, entries)
@@ -116,31 +124,37 @@ class Node:
 
     def apply(self, entries: list[Entry]) -> None:
         for entry in entries:
-            self.world.check_applied(self.id, entry)
+            self.group.check_applied(self.id, entry)
             if entry.index <= self.applied_index:
                 continue
             change = decode_conf_change(entry)
-            if change is not None:
+            if change is not None and self.keeps_a_voter(change.as_v2()):
                 self.conf = self.raw.apply_conf_change(change)
             self.applied_index = entry.index
 
+    def keeps_a_voter(self, change: ConfChangeV2) -> bool:
+        """Return False for a change that the application must reject."""
+        is_voter = dict.fromkeys(self.conf.voters, True)
+        is_voter.update({part.node_id: part.type == ADD_VOTER for part in change.changes})
+        return any(is_voter.values())
+
     def handle_ready(self) -> None:
         """Carry out one Ready; the simulation may interrupt it by a crash."""
-        raw, world = self.raw, self.world
+        raw, group = self.raw, self.group
         if not raw.has_ready():
             return
-        is_async = world.options["async_storage_writes"]
+        is_async = group.options["async_storage_writes"]
         ready = raw.ready()
         for read in ready.read_states:
-            world.check_read(self, read.context, read.index)
+            group.check_read(self, read.context, read.index)
         if is_async:
-            world.post(self, ready.messages)
+            group.post(self, ready.messages)
             return
-        if world.chance.random() < world.options["crash_in_ready"]:
+        if group.chance.random() < group.options["crash_in_ready"]:
             self.crash()
             return
         self.write(ready.hard_state, ready.entries, ready.snapshot)
-        world.post(self, ready.messages)
+        group.post(self, ready.messages)
         self.apply(ready.committed_entries)
         raw.advance()
 
@@ -148,13 +162,13 @@ class Node:
         if self.append_work:
             m = self.append_work.pop(0)
             self.write(HardState(m.term, m.vote, m.commit), m.entries, m.snapshot)
-            self.world.post(self, m.responses)
+            self.group.post(self, m.responses)
 
     def finish_apply(self) -> None:
         if self.apply_work:
             m = self.apply_work.pop(0)
             self.apply(m.entries)
-            self.world.post(self, m.responses)
+            self.group.post(self, m.responses)
 
     def compact(self) -> None:
         """Make a snapshot of what is applied and drop most of the log."""
@@ -165,7 +179,7 @@ class Node:
                 self.disk.compact(index - CATCH_UP_ENTRIES)
 
 
-class World:
+class Group:
     """All nodes, the network, and the invariants."""
 
     def __init__(self, seed: int, **fixed: Any) -> None:
@@ -177,6 +191,8 @@ class World:
             "async_storage_writes": chance.random() < 0.5,
             "max_size_per_msg": chance.choice([0, 30, 1 << 20]),
             "max_inflight_msgs": chance.choice([1, 4, 256]),
+            "read_only_option": chance.choice([ReadOnlyOption.SAFE_LEAN, ReadOnlyOption.SAFE]),
+            "late": chance.choice([0.0, 0.02]),
             "loss": chance.choice([0.0, 0.05, 0.2]),
             "crash": chance.choice([0.0, 0.002, 0.01]),
             "crash_in_ready": chance.choice([0.0, 0.01]),
@@ -185,14 +201,15 @@ class World:
             "hurry": chance.choice([0.0, 0.0, 0.02, 0.1]),
             **fixed,
         }
-        self.founders = list(range(1, chance.choice([1, 3, 3, 3, 5]) + 1))
+        self.initial_voters = list(range(1, chance.choice([1, 2, 3, 3, 4, 5]) + 1))
         self.network: list[Message] = []
+        self.delayed: list[Message] = []  # copies that arrive much later
         self.cut: set[tuple[int, int]] = set()
         self.invariants = Invariants()
         self.committed: dict[int, tuple[int, bytes]] = {}
         self.counter = 0
         self.reads_answered = 0
-        self.nodes = {node: Node(self, node) for node in self.founders}
+        self.nodes = {node: Node(self, node) for node in self.initial_voters}
 
     # ---- the network ----
 
@@ -204,22 +221,30 @@ class World:
             elif m.to == LOCAL_APPLY_THREAD:
                 sender.apply_work.append(m)
             elif m.to == sender.id:
-                self.hand_over(m)
+                self.deliver(m)
             elif (sender.id, m.to) in self.cut or self.chance.random() < self.options["loss"]:
-                self.tell_lost(m)
+                self.report_lost(m)
             else:
                 self.network.append(m)
+                self.maybe_delay_copy(m)
         while len(self.network) > self.options["messages_max"]:
-            self.tell_lost(self.network.pop(self.chance.randrange(len(self.network))))
+            self.report_lost(self.network.pop(self.chance.randrange(len(self.network))))
 
-    def tell_lost(self, m: Message) -> None:
+    def maybe_delay_copy(self, m: Message) -> None:
+        """Hold back a copy of a message, and release an older one in its place."""
+        if m.type != MessageType.PROP and self.chance.random() < self.options["late"]:
+            self.delayed.append(m)
+            if len(self.delayed) > DELAYED_MAX:
+                self.network.append(self.delayed.pop(self.chance.randrange(DELAYED_MAX)))
+
+    def report_lost(self, m: Message) -> None:
         """Report a lost message to its sender: always for a snapshot, otherwise sometimes."""
         if m.type == MessageType.SNAP:
             self.nodes[m.from_].raw.report_snapshot(m.to, SnapshotStatus.FAILURE)
         elif self.chance.random() < 0.5:
             self.nodes[m.from_].raw.report_unreachable(m.to)
 
-    def hand_over(self, m: Message) -> None:
+    def deliver(self, m: Message) -> None:
         node = self.nodes.get(m.to)
         if node is not None:
             try:
@@ -234,9 +259,9 @@ class World:
             at = self.chance.randrange(min(len(self.network), 4))
             m = self.network[at] if self.chance.random() < 0.03 else self.network.pop(at)
             if (m.from_, m.to) in self.cut:
-                self.tell_lost(m)
+                self.report_lost(m)
             else:
-                self.hand_over(m)
+                self.deliver(m)
 
     # ---- one step ----
 
@@ -258,7 +283,7 @@ class World:
             else:
                 node.raw.tick()
         elif what < 0.94:
-            self.ask(node)
+            self.request(node)
         elif what < 0.96:
             node.compact()
         elif what < 0.97:
@@ -267,11 +292,13 @@ class World:
             self.change_membership(node)
         elif what < 0.985:
             node.raw.transfer_leader(chance.choice(list(self.nodes)))
+        elif what < 0.986:
+            node.raw.forget_leader()
         elif chance.random() < self.options["crash"] * 50:
             node.crash()
-        self.look()
+        self.check()
 
-    def ask(self, node: Node) -> None:
+    def request(self, node: Node) -> None:
         self.counter += 1
         if self.chance.random() < 0.6:
             try:
@@ -294,17 +321,14 @@ class World:
 
     def change_membership(self, node: Node) -> None:
         pool = list(range(1, 7))
-        count = self.chance.choice([1, 1, 2, 3])
+        count = self.chance.choice([0, 1, 1, 2, 3])  # an empty change leaves a joint configuration
         parts = [
-            ConfChangeSingle(self.chance.choice([0, 0, 1, 3]), self.chance.choice(pool))
+            ConfChangeSingle(self.chance.choice(CHANGES), self.chance.choice(pool))
             for _ in range(count)
         ]
+        transition = self.chance.choice(TRANSITIONS) if parts else ConfChangeTransition.AUTO
         try:
-            after = {p.node_id for p in parts if p.type == 0}
-            voters = node.raw.raft.tracker.config.voters.incoming
-            gone = {p.node_id for p in parts if p.type != 0}
-            if (voters - gone) | (after - gone):
-                node.raw.propose_conf_change(ConfChangeV2(0, parts))
+            node.raw.propose_conf_change(ConfChangeV2(transition, parts))
         except ProposalDropped:
             pass
         for part in parts:
@@ -313,7 +337,7 @@ class World:
 
     # ---- invariants ----
 
-    def look(self) -> None:
+    def check(self) -> None:
         for node in self.nodes.values():
             self.invariants.look(node.id, node.raw.raft)
 
@@ -350,23 +374,25 @@ class World:
                     node.finish_append()
                     node.finish_apply()
                 if node.raw.raft.state == StateType.LEADER:
-                    self.ask(node)
+                    self.request(node)
                     node.compact()
                     if node.id not in node.raw.raft.tracker.progress:
                         node.crash()
             for _ in range(len(self.network)):
                 self.deliver_one()
-            self.look()
+            self.check()
             if max(self.committed, default=0) > before + 3:
                 return
         if not self.is_orphaned():
             raise Violation("no progress after all faults ended")
 
     def is_orphaned(self) -> bool:
-        """The one known way to be stuck: a leader has removed itself, and the news that this is
-        committed was lost with it. Its log is longer than that of the others, who believe that
-        they still need its vote, while it may not lead any more (see `Config`)."""
+        """Return whether no electable node has the most recent log.
+
+        This happens if a leader removes itself and the others never learn that the change was
+        committed. They then need its vote, which it denies. See `Config.step_down_on_removal`.
+        """
         rafts = [node.raw.raft for node in self.nodes.values()]
         ends = [(r.log.last_term(), r.log.last_index()) for r in rafts]
-        heirs = [end for r, end in zip(rafts, ends, strict=True) if r.promotable()]
-        return max(ends) not in heirs
+        electable = [end for r, end in zip(rafts, ends, strict=True) if r.promotable()]
+        return max(ends) not in electable

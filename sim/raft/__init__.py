@@ -1,0 +1,1 @@
+"""Simulates Raft nodes without a server, also with options that petcd does not use."""
