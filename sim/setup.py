@@ -29,7 +29,7 @@ BESIDES = {
 # Prefixes of the modules that are not compiled.
 LEFT_OUT = (
     *("__", "bug_search", "campaign", "cluster_suite", "command", "options", "outcome", "setup"),
-    "suites",
+    *("bursts", "safety_critical", "suites"),
 )
 
 

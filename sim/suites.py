@@ -87,6 +87,11 @@ SUITES = {
         "replicas apply a log of every kind of entry with identical results",
         ci=seeds(20),
     ),
+    "bursts": Suite(
+        "sim.bursts",
+        "thousands of simultaneous requests and leases during a fault",
+        ci=seeds(4),
+    ),
     "recipes": Suite(
         "sim.recipes.suite",
         "the Python client's recipes under faults",

@@ -95,7 +95,7 @@ class Entries:
 
     def _txn(self) -> Entry:
         if self._chance(0.5):
-            count = LIST_KEYS_MAX + 2 if self._chance(0.03) else self._random.randint(1, 5)
+            count = LIST_KEYS_MAX + 2 if self._chance(0.06) else self._random.randint(1, 5)
             put = partial(kv.PutRequest, value=b"x", lease=self._lease_id() * self._chance(0.7))
             puts = [kv.RequestOp(request_put=put(key=b"/a/%d" % n)) for n in range(count)]
             return self._wrap(fields.TXN, kv.TxnRequest(success=puts))

@@ -17,6 +17,7 @@ from typing import Any
 from petcd.core.raft import (
     LOCAL_APPEND_THREAD,
     LOCAL_APPLY_THREAD,
+    NO_LIMIT,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -189,7 +190,7 @@ class Group:
             "check_quorum": chance.random() < 0.7,
             "step_down_on_removal": chance.random() < 0.5,
             "async_storage_writes": chance.random() < 0.5,
-            "max_size_per_msg": chance.choice([0, 30, 1 << 20]),
+            "max_size_per_msg": chance.choice([0, 30, 1 << 20, NO_LIMIT]),
             "max_inflight_msgs": chance.choice([1, 4, 256]),
             "read_only_option": chance.choice([ReadOnlyOption.SAFE_LEAN, ReadOnlyOption.SAFE]),
             "late": chance.choice([0.0, 0.02]),

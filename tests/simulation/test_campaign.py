@@ -16,6 +16,7 @@ EVIDENCE = {
     ),
     "raft": (r"entries \d{4}", r"elections \d{3}", r"reads \d{4}", r"compacted logs \d\d"),
     "apply": (r"accepted entries \d{4}", r"rejected entries \d{4}", r"crashes \d{3}"),
+    "bursts": (r"successful requests \d{5}",),
     "bit-rot": ("running: detected",),
 }
 
