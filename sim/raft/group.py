@@ -53,20 +53,13 @@ class Violation(AssertionError):
     """An invariant does not hold."""
 
 
-class Disk(MemoryStorage):
-    """A log that survives crashes. What is written here is durable."""
-
-    def take_snapshot(self) -> Snapshot:
-        return super().snapshot()
-
-
 class Node:
     """One node: what is durable in `disk`, everything else in memory and lost by a crash."""
 
     def __init__(self, group: Group, node: int) -> None:
         self.group = group
         self.id = node
-        self.disk = Disk()
+        self.disk = MemoryStorage()
         meta = SnapshotMetadata(ConfState(list(group.initial_voters)), 1, 1)
         self.disk.apply_snapshot(Snapshot(b"", meta))
         group.invariants.durable(node).snapshot(1, 1)
@@ -103,14 +96,14 @@ class Node:
         self.append_work = []
         self.apply_work = []
         self.reads = {}
-        snapshot = self.disk.take_snapshot()
+        snapshot = self.disk.snapshot()
         self.applied_index = snapshot.metadata.index
         self.conf = snapshot.metadata.conf_state
         self.raw = self.start()
 
     def write(self, hard: HardState | None, entries: list[Entry], snap: Snapshot | None) -> None:
         if snap is not None:
-            if snap.metadata.index > self.disk.take_snapshot().metadata.index:
+            if snap.metadata.index > self.disk.snapshot().metadata.index:
                 self.disk.apply_snapshot(snap)
             self.applied_index = max(self.applied_index, snap.metadata.index)
             self.conf = snap.metadata.conf_state
@@ -174,7 +167,7 @@ class Node:
     def compact(self) -> None:
         """Make a snapshot of what is applied and drop most of the log."""
         index = min(self.applied_index, self.disk.last_index())
-        if index > self.disk.take_snapshot().metadata.index and not self.apply_work:
+        if index > self.disk.snapshot().metadata.index and not self.apply_work:
             self.disk.create_snapshot(index, self.conf, b"state")
             if index - CATCH_UP_ENTRIES > self.disk.first_index():
                 self.disk.compact(index - CATCH_UP_ENTRIES)

@@ -13,12 +13,21 @@ from petcd.core.raft.log import RaftLog
 from petcd.core.raft.read_only import ReadRequest
 from petcd.core.raft.roles import reads
 from sim.check.invariants import Broken
-from sim.raft.group import Disk, Group, Node, Violation
+from sim.raft.group import Group, Node, Violation
 
 pytestmark = pytest.mark.slow
 
 SEEDS = 60
 STEPS = 25_000
+
+
+class Disk(MemoryStorage):
+    """A storage class that a test can break without changing its base class."""
+
+
+@pytest.fixture(autouse=True)
+def patchable_disks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sim.raft.group.MemoryStorage", Disk)
 
 
 def find_violation(**options: Any) -> str:
