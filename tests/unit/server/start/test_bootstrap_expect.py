@@ -1,0 +1,67 @@
+"""--bootstrap-expect publishes and stores each step of the agreement."""
+
+import asyncio
+from unittest.mock import Mock
+
+import pytest
+from skipping_loop import run_skipping
+from startup_fakes import JOIN_URL, Peers, config_of, initial_cluster, report, url
+
+from petcd.core.cluster.startup import Action, Candidate, Report, decide_bootstrap
+from petcd.server.observability.member_state import MemberState, Phase
+from petcd.server.start import bootstrap_expect
+from petcd.server.start.bootstrap_expect import (
+    agree_on_members,
+    confirm_members,
+    was_in_cluster,
+    with_members,
+)
+
+
+@pytest.fixture
+def config(tmp_path):
+    (tmp_path / "member").mkdir()
+    return config_of(data_dir=tmp_path, bootstrap_expect=1)
+
+
+def test_the_agreed_members_are_stored_and_the_nonce_is_used_once(config, monkeypatch):
+    peers, state = Peers(monkeypatch, bootstrap_expect), MemberState()
+    state.is_empty = True
+
+    async def scenario():
+        agreement = asyncio.create_task(agree_on_members(config, state, Mock()))
+        for _ in range(2):
+            await asyncio.sleep(1)
+            assert state.is_empty and not agreement.done()
+            peers.reports[JOIN_URL] = Report(True, candidate=state.candidate, sees=state.sees)
+        assert await asyncio.wait_for(agreement, 1) == (state.candidate,)
+
+    run_skipping(scenario())
+    assert not state.is_empty and not was_in_cluster(config)
+    assert confirm_members(config) == (state.candidate,)
+    assert was_in_cluster(config)
+
+
+def test_a_member_joins_a_ready_cluster_and_keeps_its_nonce_across_restarts(config, monkeypatch):
+    Peers(monkeypatch, bootstrap_expect).reports[JOIN_URL] = report()
+    first, second = MemberState(), MemberState()
+    for state in (first, second):
+        assert asyncio.run(agree_on_members(config, state, Mock())) == ()
+        assert state.why_not_ready() == Phase.BOOTSTRAPPING
+    assert first.candidate == second.candidate
+
+
+def test_only_an_agreed_member_gets_the_static_configuration(config):
+    one, two = (Candidate(f"m{n}", (url(n),), f"nonce{n}") for n in (1, 2))
+    assert with_members(config, (two,)) is config
+    assert with_members(config, (one, two)).initial_cluster == initial_cluster(1, 2)
+
+
+@pytest.mark.parametrize("second_has_password", [False, True])
+def test_all_initial_members_need_the_root_password_if_one_has_it(second_has_password):
+    one = Candidate("m1", (url(1),), "a", True)
+    two = Candidate("m2", (url(2),), "b", second_has_password)
+    responses = {each.name: Report(True, candidate=each, sees=("a", "b")) for each in (one, two)}
+    decision = decide_bootstrap(one, 2, responses)
+    assert (decision.action is Action.BOOTSTRAP) == second_has_password
+    assert decision.reason.startswith("m2 must have") != second_has_password

@@ -1,0 +1,153 @@
+"""What the identity check decides while a member runs."""
+
+import asyncio
+import functools
+from unittest.mock import Mock
+
+import pytest
+from skipping_loop import run_skipping
+from startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
+
+from petcd.core.cluster.startup import Standing
+from petcd.core.raft.errors import AcknowledgedEntriesLost
+from petcd.server.observability.member_state import MemberState
+from petcd.server.start import identity
+from petcd.server.start.identity import MemberRemoved, MustRejoin
+from petcd.server.start.identity_review import IdentityReview
+from petcd.server.start.opening import DataUnusable
+
+
+@pytest.fixture
+def peers(monkeypatch):
+    return Peers(monkeypatch, identity)
+
+
+def in_virtual_time(test):
+    return functools.wraps(test)(lambda **arguments: run_skipping(test(**arguments)))
+
+
+class Running:
+    def __init__(self, size=3, *, is_accepted=True, **settings):
+        self.member, self.state, self.log = StoredMember(size), MemberState(), Mock()
+        self.config, self.errors = config_of(**settings), []
+        self.review = IdentityReview(
+            config=self.config,
+            member=self.member,
+            peers=None,
+            state=self.state,
+            die=self.errors.append,
+            log=self.log,
+        )
+        self.review.is_accepted = is_accepted
+
+    async def endings(self, after_s=20):
+        await asyncio.sleep(after_s)
+        return [*map(type, self.errors), *[MemberRemoved] * self.review.removed.done()]
+
+
+@pytest.mark.parametrize(
+    ("settings", "rounds"),
+    [({}, 0), ({"is_accepted": False}, 7), ({"size": 1}, 1), ({"number": 9, "name": "m1"}, 1)],
+)
+@in_virtual_time
+async def test_only_a_member_in_doubt_asks_the_others(peers, settings, rounds):
+    assert await Running(**settings).endings(7.5) == []
+    assert peers.asked.count(JOIN_URL) == rounds
+
+
+@in_virtual_time
+async def test_a_stopped_review_does_nothing(peers):
+    running = Running(2, is_accepted=False)
+    running.review.stop()
+    running.review.rejected(2)
+    assert await running.endings() == peers.asked == []
+
+
+@in_virtual_time
+async def test_a_rejection_by_a_minority_causes_one_check_and_few_warnings(peers):
+    running = Running(7)
+    for peer, pause_s, checks, warnings in ((2, 1, 1, 1), (2, 1, 1, 1), (3, 3, 2, 1), (4, 1, 3, 2)):
+        running.review.rejected(peer)
+        assert await running.endings(pause_s) == []
+        assert (peers.asked.count(JOIN_URL), running.log.warn.call_count) == (checks, warnings)
+
+
+@pytest.mark.parametrize(
+    ("standing", "joins", "ending"),
+    [
+        (Standing.REMOVED, True, MemberRemoved),
+        (Standing.REMOVED_AUTOMATICALLY, True, MustRejoin),
+        (Standing.REMOVED_AUTOMATICALLY, False, MemberRemoved),
+    ],
+)
+@in_virtual_time
+async def test_rejections_that_leave_no_quorum_end_the_member_once(peers, standing, joins, ending):
+    running, peers.reports[url(2)] = Running(joins=joins), report(2, standing)
+    running.review.rejected(2)
+    running.review.rejected(3)
+    assert await running.endings() == [ending]
+    assert bool(peers.asked) == joins
+
+
+@in_virtual_time
+async def test_a_rejection_expires_after_the_request_timeout(peers):
+    running = Running()
+    running.review.rejected(2)
+    await asyncio.sleep(running.config.request_timeout_s)
+    running.review.rejected(3)
+    assert await running.endings() == []
+
+
+@pytest.mark.parametrize(("is_automatic", "ending"), [(False, MemberRemoved), (True, MustRejoin)])
+@in_virtual_time
+async def test_an_applied_removal_needs_no_other_evidence(peers, is_automatic, ending):
+    running = Running()
+    running.member.membership.remove(1, is_automatic)
+    running.review.check_removal()
+    assert await running.endings() == [ending] and not peers.asked
+
+
+@in_virtual_time
+async def test_the_report_of_a_removed_peer_does_not_count(peers):
+    running = Running(4, is_accepted=False)
+    running.member.membership.remove(4)
+    for sender, endings in ((4, []), (2, [MemberRemoved])):
+        peers.reports[JOIN_URL] = report(sender, Standing.REMOVED, shares_timeline=True)
+        assert await running.endings(3) == endings
+
+
+@in_virtual_time
+async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_running(peers):
+    original, copy = Running(is_accepted=False), Running(number=9, name="m1")
+    peers.reports[JOIN_URL] = peers.reports[url(1)] = report(1, process_id=copy.state.process_id)
+    assert await copy.endings() == []
+    peers.reports[url(1)] = report(1, process_id=original.state.process_id)
+    assert await copy.endings() == [DataUnusable]
+    copy.review.rejected(2)
+    copy.review.rejected(3)
+    assert (await original.endings(1), await copy.endings(1)) == ([], [DataUnusable])
+
+
+@in_virtual_time
+async def test_a_forced_member_exits_when_its_former_peers_have_a_quorum(peers):
+    running = Running(joins=False, force_new_cluster=True)
+    for peer in (2, 3):
+        running.member.membership.remove(peer)
+    for peer, endings in ((2, []), (3, [DataUnusable])):
+        peers.reports[url(peer)] = report(peer, has_leader=True, lists_urls=True, voters={1, 2, 3})
+        assert await running.endings() == endings
+
+
+@pytest.mark.parametrize(
+    ("error", "joins", "ending"),
+    [
+        (AcknowledgedEntriesLost, True, MustRejoin),
+        (AcknowledgedEntriesLost, False, AcknowledgedEntriesLost),
+        (OSError, True, OSError),
+    ],
+)
+@in_virtual_time
+async def test_only_a_rollback_makes_a_failed_member_rejoin(peers, error, joins, ending):
+    running = Running(joins=joins)
+    running.review.die(error("failed"))
+    assert await running.endings() == [ending]

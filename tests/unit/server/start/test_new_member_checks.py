@@ -1,0 +1,77 @@
+"""A member without a WAL checks the responses of the running cluster before it takes an ID."""
+
+import asyncio
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from startup_fakes import OWN, Peers, StoredMember, config_of, infos, initial_cluster, url
+
+from petcd.client.errors import FailedPrecondition
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.start import first_start, joining
+from petcd.server.start.initial_cluster import bootstrap_members, identity_of
+from petcd.wire.cluster import Member, MemberListResponse
+from petcd.wire.header import ResponseHeader
+
+STARTED = [replace(each, client_urls=("http://client.invalid:2379",)) for each in infos(1, 2)]
+NEW = config_of(joins=False, initial_cluster=initial_cluster(1, 2))
+LIST = MemberListResponse(header=ResponseHeader(cluster_id=7), members=[Member(ID=2)]).encode()
+
+
+@pytest.fixture
+def peers(monkeypatch):
+    return Peers(monkeypatch, first_start)
+
+
+def test_an_added_member_needs_a_compatible_cluster_and_an_unused_id(peers):
+    def start():
+        config = replace(NEW, initial_cluster_state="existing")
+        return asyncio.run(first_start.first_start(config, peers, Mock()))
+
+    peers.serve_members(2, infos(1, 2))
+    with pytest.raises(ConfigError, match="no member reported a cluster version"):
+        start()
+    peers.serve(f"{url(2)}/version", b'{"etcdserver":"3.5.1","etcdcluster":"3.5.0"}')
+    assert start().identity == OWN
+    peers.serve_members(2, STARTED)
+    with pytest.raises(ConfigError, match="already been bootstrapped"):
+        start()
+
+
+def test_an_initial_member_without_the_root_password_of_the_others_is_rejected(peers):
+    other = identity_of(NEW, bootstrap_members(NEW), with_auth=True)
+    peers.serve_members(2, infos(1, 2), other.ClusterID)
+    with pytest.raises(ConfigError, match="bootstrapped with an initial root password"):
+        asyncio.run(first_start.first_start(NEW, peers, Mock()))
+
+
+def test_only_a_newly_restored_member_is_rejected_if_its_id_has_run(peers, monkeypatch):
+    def check(wal_start):
+        monkeypatch.setattr(first_start, "load_wal_start", lambda backend: wal_start)
+        asyncio.run(first_start.check_restored(Mock(member=StoredMember(9)), peers))
+
+    monkeypatch.setattr(first_start, "load_conf_state", lambda backend: Mock(voters=range(9)))
+    peers.serve_members(2, STARTED)
+    check((0, 0))
+    with pytest.raises(ConfigError, match="already been bootstrapped"):
+        check((9, 1))
+    assert peers.asked == [url(2)]
+
+
+@pytest.mark.parametrize("responses", [[b""], [b"\xff"], [LIST, b""]])
+def test_a_join_url_that_is_no_member_is_a_configuration_error(responses):
+    link = AsyncMock(call=AsyncMock(side_effect=responses))
+    with pytest.raises(ConfigError, match="--join takes client URLs"):
+        asyncio.run(joining.Joining(NEW, link, Mock()).add(None, Mock()))
+    if LIST in responses:
+        assert [each.id for each in link.check_peers.call_args.args[1]] == [2]
+
+
+def test_a_learner_that_lags_by_one_election_timeout_requests_its_promotion():
+    not_ready = "etcdserver: can only promote a learner member which is in sync with leader"
+    link, reasons = AsyncMock(now_s=Mock(side_effect=[0, 1, 1])), []
+    link.call.side_effect = FailedPrecondition(not_ready)
+    learner = AsyncMock(id=1, is_learner=lambda: not link.pause.called)
+    assert not asyncio.run(joining.Joining(NEW, link, Mock(), reasons.append).promote(learner))
+    assert len(reasons) == 1 and "petcd doctor" in reasons[0]
