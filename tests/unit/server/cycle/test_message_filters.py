@@ -1,0 +1,120 @@
+"""Which Raft messages the mailbox drops or diverts, in each direction."""
+
+from contextlib import nullcontext
+
+import pytest
+from isolated import isolated
+
+from petcd.core.raft import ConfChange, Entry, HardState, Message, MessageType, Ready
+from petcd.core.raft.changes import encode_conf_change
+from petcd.server.cycle.mailbox import Mailbox, OtherHistory, latest_acknowledgements
+
+REMOVED = 9
+
+
+@pytest.fixture
+def rig():
+    mailbox, rig = isolated(Mailbox)
+    rig.mailbox, mailbox.transfer = mailbox, rig.transfer
+    rig.transfer.take.return_value = []
+    rig.member.configure_mock(id=1, leader_id=2, is_sole_voter=False)
+    rig.member.membership.is_removed = lambda member_id: member_id == REMOVED
+    rig.snapshot_receiver.has_offer = False
+    return rig
+
+
+def reaches_raft(rig, kind, **fields) -> bool:
+    rig.member.step.reset_mock()
+    rig.mailbox.received(Message(kind, 1, 2, **fields))
+    rig.mailbox.step_received(True)
+    return rig.member.step.called
+
+
+def is_sent(rig, message, hard_state=None) -> bool:
+    rig.network.send.reset_mock()
+    ready = Ready([], [])
+    ready.messages, ready.hard_state = [message], hard_state
+    rig.mailbox.send_after_sync(ready)
+    return rig.network.send.called
+
+
+def test_a_snapshot_message_without_its_body_is_dropped(rig):
+    assert not reaches_raft(rig, MessageType.SNAP)
+
+
+@pytest.mark.parametrize("is_admitted", [False, True])
+def test_a_staged_snapshot_filters_appends_and_a_failover_filters_pre_votes(rig, is_admitted):
+    rig.snapshot_receiver.is_coming.return_value = not is_admitted
+    rig.failover.admits.return_value = is_admitted
+    assert reaches_raft(rig, MessageType.APP) == is_admitted
+    assert reaches_raft(rig, MessageType.PRE_VOTE) == is_admitted
+    assert reaches_raft(rig, MessageType.VOTE) and rig.transfer.hear.call_count == 1
+
+
+@pytest.mark.parametrize(
+    ("kind", "applied", "exits"),
+    [
+        (MessageType.HEARTBEAT, 5, True),
+        (MessageType.HEARTBEAT, 4, False),
+        (MessageType.VOTE, 5, False),
+    ],
+)
+def test_a_sole_voter_ignores_unknown_members_and_exits_if_one_leads(rig, kind, applied, exits):
+    rig.member.configure_mock(is_sole_voter=True, applied_index=applied)
+    rig.member.membership.get.return_value = None
+    rig.member.node.raft.log.last_index.return_value = 5
+    with pytest.raises(OtherHistory) if exits else nullcontext():
+        assert not reaches_raft(rig, kind)
+
+
+def test_only_the_latest_forwarded_proposals_are_remembered(rig, monkeypatch):
+    monkeypatch.setattr("petcd.server.cycle.mailbox.FORWARDED_MAX", 2)
+    rig.member.membership.is_all_petcd = False
+    for request_id, is_new in ((1, True), (2, True), (1, False), (3, True), (1, True)):
+        kind, data = encode_conf_change(ConfChange(0, 4, b"", request_id))
+        assert reaches_raft(rig, MessageType.PROP, entries=[Entry(kind, data=data)]) == is_new
+    assert rig.withholding.hear.call_count == 4
+
+
+def test_each_network_event_requests_a_cycle_and_is_reported_once(rig):
+    rig.mailbox.unreachable(2)
+    rig.mailbox.snapshot_sent(2, True)
+    rig.mailbox.snapshot_failed(3)
+    rig.mailbox.refused(2)
+    rig.mailbox.refused(3)
+    for _ in range(2):
+        rig.mailbox.step_received(True)
+    assert (rig.schedule_cycle.call_count, rig.member.node.report_snapshot.call_count) == (4, 2)
+    rig.failover.refused.assert_called_once_with(2)
+    rig.snapshot_sender.ended.assert_called_once_with(2, True)
+
+
+def test_a_new_commit_index_alone_causes_no_second_acknowledgement(rig):
+    accepted, rejected = (
+        Message(MessageType.APP_RESP, 2, 1, index=5, reject=r) for r in (False, True)
+    )
+    state = HardState(1, 2, 5)
+    assert is_sent(rig, accepted, state) and not is_sent(rig, accepted, state)
+    assert is_sent(rig, accepted) and is_sent(rig, rejected, state)
+    assert latest_acknowledgements([accepted, accepted]) == [accepted]
+
+
+@pytest.mark.parametrize("is_all_current", [False, True])
+def test_only_appends_are_withheld_and_only_in_a_mixed_cluster(rig, is_all_current):
+    rig.member.membership.is_all_current = is_all_current
+    rig.withholding.shortened.return_value = None
+    assert is_sent(rig, Message(MessageType.APP, 2, 1)) == is_all_current
+    assert is_sent(rig, Message(MessageType.HEARTBEAT, 2, 1))
+
+
+@pytest.mark.parametrize("is_syncing", [False, True])
+def test_a_deferred_message_is_not_overtaken(rig, is_syncing):
+    first, second = Message(MessageType.APP, 2, 1), Message(MessageType.HEARTBEAT, 2, 1)
+    ready = Ready([], [])
+    ready.messages, rig.member.take_urgent.return_value = [first], [second]
+    rig.mailbox.send_before_sync(ready)
+    if is_syncing:
+        rig.mailbox.send_while_syncing()
+    else:
+        is_sent(rig, second)
+    assert [call.args[0] for call in rig.network.send.mock_calls] == [[first], [second]]
