@@ -14,6 +14,7 @@ from petcd.core.member.meta import load_applied, load_conf_state
 from petcd.core.member.quota import Quota
 from petcd.core.mvcc.store import Store
 from petcd.core.raft.config import Config
+from petcd.core.raft.kinds import ReadOnlyOption
 from petcd.core.raft.rawnode import RawNode
 from petcd.core.raft.start import Peer
 from petcd.core.raft.storage import MemoryStorage
@@ -78,6 +79,7 @@ class Rig:
                 applied=applied[0],
                 check_quorum=True,
                 pre_vote=True,
+                read_only_option=ReadOnlyOption.SAFE_LEAN,
             )
         )
         return Member(

@@ -21,6 +21,7 @@ from petcd.core.raft import (
     MessageType,
     RaftError,
     RawNode,
+    ReadOnlyOption,
     Ready,
     Snapshot,
     SnapshotMetadata,
@@ -53,6 +54,7 @@ def make_raw(node: int, storage: MemoryStorage, **settings: Any) -> RawNode:
         "election_tick": ELECTION_TICK,
         "heartbeat_tick": 1,
         "random": shortest_timeout,
+        "read_only_option": ReadOnlyOption.SAFE_LEAN,  # as in production
         **settings,
     }
     return RawNode(Config(id=node, storage=storage, **settings))

@@ -44,6 +44,7 @@ def settings(**changes: Any) -> dict[str, Any]:
         "heartbeat_tick": 1,
         "storage": MemoryStorage(),
         "random": random.Random(1).randrange,
+        "read_only_option": ReadOnlyOption.SAFE_LEAN,
     }
     return {**made, **changes}
 

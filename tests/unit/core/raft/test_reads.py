@@ -116,7 +116,11 @@ def test_an_old_leader_answers_nothing_with_answers_from_before_its_pause(
 def test_reads_are_forgotten_with_the_leadership(make_group: Any) -> None:
     """Neither those that wait for a quorum nor those that wait for the first commit survive."""
     group = make_group()
-    leader = group[1]
+    leader = group.elect(1)
+    leader.raw.read_index(b"waits for a quorum")
+    leader.raw.step(Message(MessageType.APP, 1, 3, 2))
+    assert leader.raft.read_only.waiting_count() == 0
+    leader.carry_out()
     leader.raw.campaign()
     group.run(1)
     group.deliver(2)
@@ -124,6 +128,7 @@ def test_reads_are_forgotten_with_the_leadership(make_group: Any) -> None:
     group.deliver(1)
     leader.raw.step(Message(MessageType.READ_INDEX, 1, 2, entries=[Entry(data=b"r")]))
     leader.raw.read_index(b"mine")
+    assert len(leader.raft.pending_reads) == 2
     leader.raw.step(Message(MessageType.APP, 1, 3, 5))
     assert leader.raft.pending_reads == []
     group.post = []
@@ -219,7 +224,7 @@ def test_malformed_read_messages_are_ignored(make_group: Any) -> None:
 
 
 def test_positions_count_reads_and_never_go_back() -> None:
-    reads = ReadOnly(ReadOnlyOption.SAFE)
+    reads = ReadOnly(ReadOnlyOption.SAFE_LEAN)
     assert reads.heartbeat_context() == b""
     for number in range(3):
         reads.add(ReadRequest(0, b"%d" % number), 10 + number)

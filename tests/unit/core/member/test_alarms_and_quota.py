@@ -1,0 +1,72 @@
+"""Each kind of request under each alarm, and at the exact limit of the quota."""
+
+import pytest
+
+from petcd.core.member import apply
+from petcd.core.member.alarms import ALARM, AlarmStore
+from petcd.core.member.errors import ClusterCorrupt, NoSpace
+from petcd.core.member.quota import Quota
+from petcd.wire.fast.hot import internal_request
+from petcd.wire.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
+from petcd.wire.maintenance import AlarmType
+from petcd.wire.v2request import Request
+
+PUT = RequestOp(request_put=PutRequest(key=b"k"))
+DELETE = RequestOp(request_delete_range=DeleteRangeRequest(key=b"other"))
+NESTED = RequestOp(request_txn=TxnRequest(success=[PUT]))
+V2_PUT, V2_SYNC = Request(Method="PUT", Path="/1/a"), Request(Method="SYNC")
+each_request = pytest.mark.parametrize(
+    ("field", "message", "cost_bytes"),
+    [
+        (apply.PUT, PUT.request_put, 257),
+        (apply.TXN, TxnRequest(success=[PUT]), 257),
+        (apply.TXN, TxnRequest(failure=[NESTED]), 257),
+        (apply.TXN, TxnRequest(failure=[PUT, *[DELETE] * 600]), 257),
+        (apply.LEASE_GRANT, LeaseGrantRequest(ID=1, TTL=5), 64),
+        (apply.V2, V2_PUT, 256 + len(V2_PUT.encode())),
+        (apply.V2, V2_SYNC, 0),
+        (apply.TXN, TxnRequest(success=[DELETE]), 0),
+        (apply.DELETE_RANGE, DELETE.request_delete_range, 0),
+        (apply.LEASE_REVOKE, LeaseRevokeRequest(ID=1), 0),
+        (apply.COMPACTION, CompactionRequest(revision=1), 0),
+    ],
+)
+
+
+@each_request
+def test_nospace_rejects_what_adds_data_and_corrupt_rejects_all(rig, field, message, cost_bytes):
+    rig.member.alarms.activate(1, AlarmType.NOSPACE)
+    assert isinstance(rig.request(field, message), NoSpace) == bool(cost_bytes)
+    rig.member.alarms.activate(1, AlarmType.CORRUPT)
+    assert isinstance(rig.request(field, message), ClusterCorrupt)
+
+
+@each_request
+def test_a_request_that_fills_the_quota_reports_no_space(make_rig, field, message, cost_bytes):
+    for spare_bytes in (0, 1, 256 + len(V2_SYNC.encode())):
+        rig = make_rig()
+        rig.member.applier.quota = Quota(rig.backend.size_in_use() + cost_bytes + spare_bytes)
+        is_full = cost_bytes > 0 and spare_bytes == 0
+        assert isinstance(rig.request(field, message), NoSpace) == is_full
+
+
+def test_the_nospace_alarm_clears_only_below_nine_tenths_of_the_quota():
+    assert Quota(1000).may_clear_alarm(899) and not Quota(1000).may_clear_alarm(900)
+
+
+def test_alarms_are_counted_once_and_reloaded_without_undecodable_rows(rig):
+    alarms, loaded = AlarmStore(rig.backend), AlarmStore(rig.backend)
+    rig.backend.put(ALARM, b"\x08", b"")
+    for change, count in ((alarms.activate, 1), (alarms.activate, 1), (alarms.deactivate, 2)):
+        change(1, AlarmType.CORRUPT)
+        loaded.load()
+        assert (alarms.changes, loaded.get(), loaded.corrupt) == (count, alarms.get(), count == 1)
+
+
+def test_an_undecodable_entry_is_announced_and_stops_the_member(rig):
+    announced, data = {}, internal_request(1, apply.LEASE_GRANT, b"\xff")
+    rig.member.applier.before_entry = announced.__setitem__
+    with pytest.raises(apply.UnreadableEntry):
+        rig.member.applier.apply(data, 9)
+    assert announced == {9: data}
