@@ -13,7 +13,7 @@ runs catch each of them. A failure counts only if the same test or run passes wi
 
 Without PATCH, samples generated mutants of the safety-critical modules: a negated condition, a
 changed comparison or a dropped statement. The first sample measures which tests execute each
-line, which takes a few minutes."""
+line, which takes about ten minutes."""
 EPILOG = """\
 examples:
   ./dev mutate my-bug.patch

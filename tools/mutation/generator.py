@@ -18,14 +18,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from sim.safety_critical import SAFETY_CRITICAL
 from tools.mutation.mutant import Mutant
 
-TARGETS = (
-    *(f"core/{package}/**/*.py" for package in ("raft", "member", "lease", "cluster")),
-    "server/cycle/*.py",
-    *(f"server/start/{name}.py" for name in ("bootstrap_expect", "first_start", "force_check")),
-    *(f"server/start/{name}.py" for name in ("identity*", "joining", "lost_wal", "repair*")),
-)
+PACKAGES = ("core/", "server/cycle/", "server/start/")
+TARGETS = [pattern for pattern in SAFETY_CRITICAL if pattern.startswith(PACKAGES)]
 OPERATOR_PAIRS: dict[type[ast.cmpop], type[ast.cmpop]] = {
     ast.Lt: ast.LtE,
     ast.Gt: ast.GtE,
@@ -35,7 +32,9 @@ OPERATOR_PAIRS: dict[type[ast.cmpop], type[ast.cmpop]] = {
 }
 CHANGED_OPERATOR = OPERATOR_PAIRS | {new: old for old, new in OPERATOR_PAIRS.items()}
 ORDERINGS = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
-LOG_METHOD = re.compile(r"(log|logger)\.(debug|info|warn|warning|error)$")
+# `broken` is Raft's assertion.
+DIAGNOSTIC_CALL = re.compile(r"^broken$|(log|logger)\.(debug|info|warn|warning|error)$")
+LOG_FORMATTERS = ("_describe_change", "describe_vote", "_prototext", "_why_not_stable")
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -100,7 +99,7 @@ def functions(scope: ast.Module | ast.ClassDef, prefix: str = "") -> Iterator[tu
     for node in scope.body:
         if isinstance(node, ast.ClassDef):
             yield from functions(node, f"{prefix}{node.name}.")
-        elif isinstance(node, Function):
+        elif isinstance(node, Function) and node.name not in LOG_FORMATTERS:
             yield prefix + node.name, node
 
 
@@ -137,7 +136,7 @@ def is_diagnostic(node: ast.AST) -> bool:
         only_logs = "logger.level" in ast.unparse(node.test) or all(map(is_diagnostic, node.body))
         return only_logs and all(map(is_diagnostic, node.orelse))
     if isinstance(node, ast.Expr) and isinstance(node.value, ast.Call):
-        return bool(LOG_METHOD.search(ast.unparse(node.value.func)))
+        return bool(DIAGNOSTIC_CALL.search(ast.unparse(node.value.func)))
     return isinstance(node, ast.Assert | ast.JoinedStr)
 
 

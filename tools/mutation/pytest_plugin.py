@@ -54,8 +54,11 @@ def run_tests(session: pytest.Session, request: Request) -> None:
         for item, following in zip(items, [*items[1:], None], strict=False):
             test, failures, start_s = item.nodeid, session.testsfailed, time.monotonic()
             print(json.dumps(Result(test, False, 0, {})), file=events)
+            limit_s = request.limits_s.get(test, TEST_CPU_S_MAX)
+            if limit_s < TEST_CPU_S_MAX and session.config.pluginmanager.hasplugin("timeout"):
+                item.add_marker(pytest.mark.timeout(10 * limit_s))  # a mutant may also wait forever
             # SIGPROF has no handler, so it ends the process whatever the test is doing.
-            signal.setitimer(signal.ITIMER_PROF, request.limits_s.get(test, TEST_CPU_S_MAX))
+            signal.setitimer(signal.ITIMER_PROF, limit_s)
             session.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
             signal.setitimer(signal.ITIMER_PROF, 0)
             has_passed, elapsed_s = session.testsfailed == failures, time.monotonic() - start_s

@@ -55,7 +55,7 @@ SUITES = {"cluster": Suite()}
 """,
     "sim/campaign_report.py": "def command_of(options, suite): return f'seed {options.seed}'",
 }
-COPIED = ("__init__", "campaign", "options", "outcome")
+COPIED = ("__init__", "campaign", "options", "outcome", "safety_critical")
 
 
 @pytest.fixture
