@@ -158,7 +158,19 @@ def test_loading_raises_a_stored_time_to_live_to_the_minimum(backend, lessor):
     again = Lessor(backend=backend, ttl_s_min=15)
     again.load()
     again.promote(0.0, 0.0)
-    assert again.renew(7, 0.0) == 15
+    assert again.expired(14.9, 10) == []
+    assert again.expired(15.0, 10) == [7]
+
+
+@pytest.mark.parametrize("stored_s", [0, 2])
+def test_a_leader_with_a_lower_minimum_honors_the_ttl_of_a_renewal(backend, stored_s):
+    leader, successor = (Lessor(backend=backend, ttl_s_min=least_s) for least_s in (15, 1))
+    leader.promote(0.0, 0.0)
+    leader.grant(7, stored_s, 0.0)
+    promised_s = leader.renew(7, 0.0)
+    successor.load()
+    successor.promote(0.0, 0.0)
+    assert promised_s > 0 and successor.expired(promised_s - 0.1, 10) == []
 
 
 @pytest.mark.parametrize("row", [b"\x08", StoredLease(ID=8, TTL=60).encode()])
