@@ -96,7 +96,7 @@ class Admin:
     def remove(self) -> bool:
         """Any member, the leader too."""
         slots = self._world.slots
-        if self._changing() or len(slots) <= 2:
+        if self._changing() or len(slots) == 1:
             return False
         self._ask_to_remove(self._random.choice(slots))
         return True
@@ -180,12 +180,12 @@ class Admin:
         self._dead |= {slot.id for slot in self._world.slots if slot.is_lost}
         return True
 
-    def move_the_lead(self) -> bool:
-        """MoveLeader, to anybody."""
+    def move_the_lead(self, to: Slot | None = None) -> bool:
+        """Transfer leadership, by default to a random member."""
         leader = leader_of(self._world.slots)
         if leader is None:
             return False
-        to = self._random.choice(self._world.slots)
+        to = to or self._random.choice(self._world.slots)
         self.ask(leader, _MAINTENANCE + b"MoveLeader", MoveLeaderRequest(targetID=to.id).encode())
         return True
 

@@ -155,7 +155,7 @@ class Run:
         self.engine: Engine | None = None
         self.v2: V2Endpoints | None = None
         self.port: Port | None = None
-        self._checks: MemberChecks | None = None
+        self.checks: MemberChecks | None = None
         self._lease_checks: LeaseChecks | None = None
         self.on_end: list[Callable[[], object]] = []
         self.config = config
@@ -236,24 +236,17 @@ class Run:
     def _observe(self, engine: Engine, port: Port) -> None:
         slot, process = self.slot, self.process
         checks = MemberChecks(engine, process, slot.invariants, self._wires.confirmations)
-        self._checks = port.checks = checks
+        self.checks = port.checks = checks
         if slot.leases is not None:
             timeout_s = self.config.election_ms / 1000
             self._lease_checks = LeaseChecks(engine, process, checks, slot.leases, timeout_s)
 
-    def requested(self, path: bytes, body: bytes) -> Callable[[], None] | None:
-        """Show an arriving request to the checks. Implements `sim.calls.Observer`."""
-        assert self._checks is not None
-        if self._lease_checks is not None:
-            self._lease_checks.requested(path, body)
-        return self._checks.requested(path, body)
-
     def look(self) -> None:
         """Check the step that the process has just taken. Raises Broken."""
-        assert self._checks is not None
+        assert self.checks is not None
         if self._lease_checks is not None:
             self._lease_checks.look()
-        self._checks.look()
+        self.checks.look()
 
     def _spend_step(self) -> None:
         """Let time pass between two apply steps, so that messages and faults arrive meanwhile."""
@@ -367,7 +360,7 @@ class Run:
         self._finish()
 
     def _removed(self) -> None:
-        self.process.call_soon(self._end_removed)
+        self.process.call_later(self.slot.exit_delay_s, self._end_removed)
 
     def _end_removed(self) -> None:
         """The cluster has removed this member: it ends, for good."""
@@ -457,6 +450,7 @@ class Slot:
         # Whether the member requests the other members' versions, or assumes that all run 3.5.
         self.asks_versions = False
         self.has_same_ids = self.draws_boundaries = self.has_small_appends = False
+        self.exit_delay_s = 0.0  # how long the member still serves after it has applied its removal
         self.epoch_s = EPOCH_S
         self.applies_from_s = 0.0  # until this time, committed entries stay in the apply queue
         # What the members' continuous backups contain; None if the members make no backups.

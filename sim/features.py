@@ -3,6 +3,7 @@
     backup          members that capture a continuous backup
     checkpoints     leaders that checkpoint the remaining TTLs of leases every second
     conditions      the latency, client links and clock step of the test kit
+    mixed-timeouts  members with different election timeouts, and so different minimum TTLs
     no-pre-vote     members that run with `--pre-vote=false`
     pipelining      clients that share connections, which so have several requests in flight
     priorities      members with random leader priorities, and disks that stay slow for seconds
@@ -37,6 +38,7 @@ CHANCES = {
     "backup": 0.1,
     "checkpoints": 0.3,
     "conditions": 0.5,
+    "mixed-timeouts": 0.2,
     "no-pre-vote": 0.15,
     "pipelining": 0.4,
     "priorities": 0.1,
@@ -46,7 +48,7 @@ CHANCES = {
     "same-ids": 0.5,
     "shared-leases": 0.6,
     "slow-watchers": 0.4,
-    "small-limits": 0.4,
+    "small-limits": 0.6,
     "small-steps": 0.4,
     "users": 0.2,
     "v2": 0.4,

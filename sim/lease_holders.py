@@ -12,12 +12,13 @@ from random import Random
 from petcd.wire.lease import LeaseKeepAliveResponse
 from sim.calls import Connection, ServerCall
 from sim.check import history as h
+from sim.cluster import Slot
 from sim.requests import encoded
 from sim.state import WorldState
 
-# The TTL of each lease ID. Clients revoke only `REVOKED`, so every other revocation is an expiry.
+# The TTL of each lease ID. Clients revoke only `REVOKED`, so that the other leases can expire.
 REVOKED = 1 << 32
-TTLS_S = {1: 2, -1: 2, (1 << 63) - 1: 3, -(1 << 63): 5, REVOKED: 3}
+TTLS_S = {1: 1, -1: 2, (1 << 63) - 1: 3, -(1 << 63): 5, REVOKED: 3}
 HOLDERS = 2
 PAUSE_S_MAX = 0.5
 RECONNECT_CHANCE = 0.05
@@ -32,6 +33,7 @@ class LeaseHolder:
         self._connection: Connection | None = None
         self._stream: ServerCall | None = None
         self._is_stopped = False
+        world.triggers.append(self._race)
         self._act()
 
     def stop(self) -> None:
@@ -57,6 +59,15 @@ class LeaseHolder:
             self._stream = connection.call(*encoded(h.KeepAlive(lease_id)), self._renewed, _ignore)
         else:
             connection.send(self._stream, encoded(h.KeepAlive(lease_id))[1])
+
+    def _race(self, leader: Slot) -> bool:
+        """Query or renew a lease whose grant, revocation or checkpoint has just been appended."""
+        world, random = self._world, self._random
+        while world.leases.recent:
+            request = random.choice((h.KeepAlive, h.TimeToLive))(world.leases.recent.pop())
+            if request.id in TTLS_S and (connection := world.connect_to(leader, random)):
+                connection.call(*encoded(request), _ignore, _ignore)
+        return self._is_stopped
 
     def _renewed(self, body: bytes) -> None:
         response = LeaseKeepAliveResponse.decode(body)

@@ -6,6 +6,7 @@ This module imports none of those actors. `sim.world` creates them and drives th
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 
 from petcd.core.cluster import MemberInfo, cluster_id, member_id
@@ -35,8 +36,10 @@ TOKEN = "sim"
 # Clients ask whenever they like, or all upon a common beat, which makes their requests meet.
 BEATS_S = (0.0, 0.05, 0.1, 0.2)
 PROGRESS_S = 5.0
+REMOVED_RUNS_S = 3.0
+ELECTION_TIMEOUTS_MS = (600, 1000, 2000)
 # The snapshot count, and the entries retained for followers, with the feature `small-limits`.
-SMALL_LOG = (20, 3)
+SMALL_LOG = (10, 2)
 # Tokens end now and then.
 TOKEN_TTL_S = 20.0
 # What fits into one watch response where watchers want fragments: an event or two.
@@ -140,6 +143,8 @@ class WorldState:
         if self.features.has("priorities"):
             config = with_priority(config, options.seed)
         random = Random(f"member {number} {options.seed}")
+        if self.features.has("mixed-timeouts"):
+            config = replace(config, election_ms=random.choice(ELECTION_TIMEOUTS_MS))
         slot = Slot(
             number, self.schedule, self.wires, random, info, cluster, founders, config,
             options.segment_bytes, self.invariants,
@@ -151,6 +156,7 @@ class WorldState:
         slot.has_same_ids = self.features.has("same-ids")
         slot.draws_boundaries = self.features.has("rare-values")
         slot.has_small_appends = is_small and number % 3 > 0
+        slot.exit_delay_s = random.choice((0.0, 1.0))
         slot.epoch_s = self.origin.epoch_s
         slot.fragment_bytes = FRAGMENT_BYTES if self.features.has("slow-watchers") else 0
         return slot
@@ -190,14 +196,14 @@ class WorldState:
     def connect_to(self, slot: Slot, random: Random) -> Connection | None:
         """A connection to this member, None when it does not serve."""
         run = slot.run
-        if run is None or run.engine is None:
+        if run is None or run.checks is None:
             return None
         self._connections += 1
         connection = Connection(
             self._connections, slot.number, self.clients_process, run.process, run.router,
             run.http, random,
         )  # fmt: skip
-        connection.observe = run.requested
+        connection.observe = run.checks.requested
         patience_s = random.choice((0.001, 0.5, 5.0))
         run.on_end.append(lambda: connection.break_off(patience_s))
         return connection
@@ -216,10 +222,16 @@ class WorldState:
         """A place whose member was removed."""
         slot.is_retired = True
         self.slots.remove(slot)
-        if slot.run is not None:
-            slot.end(power_lost=False)
+        # A member that missed its removal keeps running, with the clients that it has.
+        delay_s = self.random.choice((0.0, REMOVED_RUNS_S))
+        self.clients_process.call_later(delay_s, _kill, slot)
 
     def supervise(self, slot: Slot, delay_s: float) -> None:
         """Start a member again after a while, if nobody else did."""
 
         self.clients_process.call_later(delay_s, slot.start)
+
+
+def _kill(slot: Slot) -> None:
+    if slot.run is not None:
+        slot.end(power_lost=False)

@@ -28,7 +28,7 @@ ALL_KEYS = (b"/", b"l")
 # A client that hears nothing waits this long at least, and half as long again at most.
 PATIENCE_S = 3.0
 RECONNECT_S = 0.2
-LEASE_TTL_S = (2, 3, 5, 10)
+LEASE_TTL_S = (1, 3, 5, 10)
 LEASES_KEPT = 8
 SHARED_CONNECTIONS = 3  # with the feature `pipelining`
 # The share of requests for many keys, in runs that apply entries in small steps.

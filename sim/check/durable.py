@@ -23,8 +23,6 @@ class Durable:
     `terms[i]` is the term of the entry `base + 1 + i`; up to `base` a snapshot stands in.
     """
 
-    __slots__ = ("_pending", "base", "base_term", "commit", "forgotten", "term", "terms", "vote")
-
     def __init__(self) -> None:
         self.forgotten = ""
         """What was synced and not found again, for people."""
@@ -35,6 +33,7 @@ class Durable:
         self.base_term = 0
         self.terms: list[int] = []
         self._pending: list[tuple[HardState | None, list[Entry]]] = []
+        self._snapshot = (0, 0)  # the index and term of the last snapshot record
 
     def saved(self, hard_state: HardState | None, entries: list[Entry]) -> None:
         """A batch is being written; if the process dies in that, all of it may be there."""
@@ -44,18 +43,32 @@ class Durable:
         """All that was written is on the disk."""
         for hard_state, entries in self._pending:
             if hard_state is not None and not hard_state.is_empty():
-                self.term, self.vote = hard_state.term, hard_state.vote
-                self.commit = hard_state.commit
+                self._store(hard_state)
+                self._install(self.commit)
             if entries:
                 self._append(entries)
         self._pending.clear()
 
+    def _store(self, hard: HardState) -> None:
+        if hard.term < self.term:
+            self.forgotten = f"term {self.term}, found {hard.term}"
+        elif hard.term == self.term and self.vote not in (0, hard.vote):
+            self.forgotten = f"a vote for {self.vote:x} in {self.term}, found {hard.vote:x}"
+        self.term, self.vote, self.commit = hard.term, hard.vote, hard.commit
+
+    def _install(self, commit: int) -> None:
+        """Replace the log with the last snapshot, if that is committed and not part of the log."""
+        index, term = self._snapshot
+        if index <= commit and not self.holds(index, term):
+            self.base, self.base_term, self.terms = index, term, []
+
     def resumed(self, start: tuple[int, int], replay: Replay) -> None:
         """A new run has opened the log at a snapshot record (index, term)."""
+        self._install(start[0])
+        self._snapshot = (0, 0)
         self._take_what_survived(replay.entries)
         self._compare(start, replay)
-        hard = replay.hard_state
-        self.term, self.vote, self.commit = hard.term, hard.vote, hard.commit
+        self._store(replay.hard_state)
         if start[0] > self.last_index or start[0] < self.base:
             self.base, self.base_term = start
             self.terms = []
@@ -72,23 +85,17 @@ class Durable:
         self._pending.clear()
 
     def _compare(self, start: tuple[int, int], replay: Replay) -> None:
-        hard, entries = replay.hard_state, replay.entries
-        if hard.term < self.term:
-            self.forgotten = f"term {self.term}, found {hard.term}"
-        elif hard.term == self.term and self.vote not in (0, hard.vote):
-            self.forgotten = f"a vote for {self.vote:x} in {self.term}, found {hard.vote:x}"
-        last = self.last_index
+        entries, last = replay.entries, self.last_index
         if last > start[0]:
             found = entries[last - start[0] - 1].term if last <= start[0] + len(entries) else 0
             if found != self.term_at(last):
                 self.forgotten = f"entry {last} of term {self.term_at(last)}, found {found}"
 
     def snapshot(self, index: int, term: int) -> None:
-        """A snapshot record is on the disk; behind our entries it takes their place."""
+        """Record a synced snapshot record. It takes effect with a commit index that covers it."""
         self.synced()
-        if not self.holds(index, term):
-            self.base, self.base_term = index, term
-            self.terms = []
+        self._snapshot = index, term
+        self._install(self.commit if self.last_index else index)
 
     def _append(self, entries: list[Entry]) -> None:
         first = entries[0].index

@@ -11,7 +11,7 @@
     leader completeness   a new leader's log contains all previously committed entries     (5.4)
     commitment            a leader commits only an entry of its own term that is on disk at a
                           majority of its voters, and counts only what they acknowledged in its
-                          term; a follower commits only what a leader did         (5.4.2, 10.2.1)
+                          term; a follower commits only what matches its leader   (5.4.2, 10.2.1)
     state machine safety  no two members commit different entries at one index             (5.4.3)
     promises              a vote or acknowledgment is on disk before it is sent     (figure 2, 3.8)
     memory                synced data survives a restart; term and vote never regress; only a
@@ -61,7 +61,7 @@ class _View:
 
     __slots__ = (
         "applied", "base", "committed", "compared", "conf_index", "config", "durable", "last_index",
-        "last_term", "raft", "state", "term", "terms", "vote",
+        "last_term", "raft", "stable", "state", "term", "terms", "vote",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -72,6 +72,7 @@ class _View:
         self.state = 0
         self.committed = 0
         self.applied = 0
+        self.stable = 0
         self.last_index = 0
         self.last_term = 0
         self.config: GroupConfig | None = None
@@ -102,14 +103,16 @@ class Invariants:
         self._found: Broken | None = None
         self._views: dict[int, _View] = {}
         self._leaders: dict[int, int] = {}
+        self._inherited: dict[int, tuple[int, list[int]]] = {}
+        """term -> the `base` and `terms` of its leader's log at the election."""
         self._votes: dict[tuple[int, int], int] = {}
         """(voter, term) -> whom it promised its vote."""
         self._candidates: dict[tuple[int, int], tuple[int, int]] = {}
         """(candidate, term) -> the term and index of its last entry."""
         self._acknowledged: dict[tuple[int, int], int] = {}
         """(member, term) -> the highest index that it acknowledged."""
-        self._announced = 0
-        """The highest commit index in a message."""
+        self._announced: dict[int, int] = {}
+        """member -> the highest commit index that a message to it has justified."""
         self._entries: dict[tuple[int, int], tuple[int, Entry]] = {}
         """(index, term) -> (the preceding entry's term, the entry), on every member."""
         self.appended: list[Entry] = []
@@ -157,6 +160,8 @@ class Invariants:
         view = self._views.get(member)
         if view is None:
             view = self._view(member)
+        if view.durable.forgotten:
+            broken("what was synced is forgotten", f"{member:x} had {view.durable.forgotten}")
         if raft is not view.raft:
             self._look_at_start(member, view, raft)
         log = raft.log
@@ -169,6 +174,10 @@ class Invariants:
             self._look_at_new_leader(member, view, raft)
         elif raft.state in _CAMPAIGNING:
             self._look_at_candidate(member, view, raft)
+        elif view.state == _LEADER != raft.state and raft.read_only.waiting_count():
+            broken("a deposed leader keeps its read indexes", f"{member:x} in term {raft.term}")
+        if log.unstable.offset != view.stable + 1 and log.unstable.snapshot is None:
+            self._look_at_stable(member, view, raft)
         if log.committed != view.committed:
             self._look_at_commit(member, view, raft)
         if log.applied != view.applied or raft.tracker.config is not view.config:
@@ -178,8 +187,6 @@ class Invariants:
     def _look_at_start(self, member: int, view: _View, raft: Raft) -> None:
         """A new run remembers all that was synced in the runs before."""
         durable = view.durable
-        if durable.forgotten:
-            broken("what was synced is forgotten", f"{member:x} had {durable.forgotten}")
         if raft.term < durable.term:
             broken("a term went back", f"{member:x} had synced {durable.term}, has {raft.term}")
         if raft.term == durable.term and durable.vote not in (0, raft.vote):
@@ -194,7 +201,7 @@ class Invariants:
         view.term, view.vote, view.state = raft.term, raft.vote, StateType.FOLLOWER
         view.committed = view.applied = view.last_index = view.last_term = 0
         view.base, view.terms = log.first_index() - 1, []
-        view.config = None
+        view.config, view.stable = None, log.unstable.offset - 1
 
     def _look_at_vote(self, member: int, view: _View, raft: Raft) -> None:
         if raft.term < view.term:
@@ -234,6 +241,12 @@ class Invariants:
         if start <= last:
             self._look_at_entries(member, view, raft, start, last)
         view.last_index, view.last_term = last, log.last_term()
+
+    def _look_at_stable(self, member: int, view: _View, raft: Raft) -> None:
+        before, index = view.stable, raft.log.unstable.offset - 1
+        view.stable = index
+        if index > before and not view.durable.holds(index, raft.log.maybe_term(index)):
+            broken("an entry counts as stable before it is on disk", f"{member:x}: {index}")
 
     def _look_at_entries(self, member: int, view: _View, raft: Raft, lo: int, hi: int) -> None:
         log = raft.log
@@ -289,6 +302,7 @@ class Invariants:
         if other != member:
             broken("two leaders in one term", f"{member:x} and {other:x} in term {term}")
         log = raft.log
+        self._inherited[term] = view.base, view.terms.copy()
         earlier = (e.index for e in reversed(self.committed) if self._committed[e.index][1] < term)
         index = next(earlier, 0)
         if index and index >= log.first_index():
@@ -333,8 +347,8 @@ class Invariants:
             detail = f"{member:x}: {view.committed} to {committed} of {log.last_index()}"
             broken("a commit index out of order", detail)
         is_following = view.config is not None and view.state == raft.state == StateType.FOLLOWER
-        if is_following and committed > max(self.last_committed, self._announced):
-            broken("a follower committed before a leader", f"{member:x}: {committed}")
+        if is_following and committed > self._announced.get(member, 0):
+            broken("a follower committed without evidence", f"{member:x}: {committed}")
         for index in range(max(view.committed + 1, log.first_index()), committed + 1):
             term = log.maybe_term(index)
             known = self._committed.get(index)
@@ -361,6 +375,7 @@ class Invariants:
             detail = f"{member:x} in term {raft.term} committed entry {index} of term {term}"
             broken("an old entry was committed by counting", detail)
         held = {one for one, each in self._views.items() if each.durable.holds(index, term)}
+        held -= {one for one, progress in raft.tracker.progress.items() if progress.match < index}
         if not self._is_quorum(raft.tracker.config, view.config, held):
             detail = f"{member:x} committed entry {index}, which only {sorted(held)} hold"
             broken("committed without a majority", f"{detail} of {raft.tracker.config}")
@@ -397,6 +412,10 @@ class Invariants:
                 return change
         return 0
 
+    def configurations_until(self, index: int) -> list[Configuration]:
+        """Return the configurations that members have had up to `index`."""
+        return [each for change, each in self._configurations.items() if change <= index]
+
     def compare(self, member: int, raft: Raft, membership: Membership) -> None:
         """Raft and a member's list of members agree about who votes and who only learns.
 
@@ -423,8 +442,8 @@ class Invariants:
         Called from within the member, so what is found is raised by the next look.
         """
         kind = message.type
-        if message.commit > self._announced:
-            self._announced = message.commit
+        if message.commit or kind == MessageType.SNAP:
+            self._announce(message)
         if kind == MessageType.VOTE:
             self._candidates[member, message.term] = message.log_term, message.index
         if message.reject or kind not in (_VOTE_RESP, _APP_RESP) or message.to == member:
@@ -437,6 +456,17 @@ class Invariants:
                 self._look_at_acknowledgement(member, message, durable)
         except Broken as found:
             self._found = self._found or found
+
+    def _announce(self, message: Message) -> None:
+        """Record a leader's commit index, as far as the receiver's log is known to match."""
+        to = message.to
+        if message.type == MessageType.SNAP and message.snapshot is not None:
+            index = message.snapshot.metadata.index
+        elif message.type == MessageType.APP:
+            index = min(message.commit, message.index + len(message.entries))
+        else:
+            index = min(message.commit, self._acknowledged.get((to, message.term), 0))
+        self._announced[to] = max(index, self._announced.get(to, 0))
 
     def _look_at_promise(self, member: int, message: Message, durable: Durable) -> None:
         term, candidate = message.term, message.to
@@ -460,6 +490,12 @@ class Invariants:
         if durable.last_index < message.index and not is_replaced:
             detail = f"{member:x} sends {message} and has synced up to {durable.last_index}"
             broken("an acknowledgement before the entries are on disk", detail)
+        base, terms = self._inherited.get(message.term, (message.index, []))
+        position = message.index - base - 1
+        if position >= 0 and durable.term == message.term:
+            term = terms[position] if position < len(terms) else message.term
+            if not durable.holds(message.index, term):
+                broken("an acknowledgement of another leader's entry", f"{member:x}: {message}")
 
 
 def broken(law: str, detail: str) -> None:

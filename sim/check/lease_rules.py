@@ -5,7 +5,8 @@
     expiries   only a leader appends an expiry, to its own log, once per lease, and with a quorum's
                confirmation that began after the lease's deadline
     deadlines  a lease lives for its TTL after its grant, after each acknowledged renewal, and after
-               each renewal that reached the leader in time; a new leader adds an election timeout
+               each renewal that reached the leader in time; a new leader adds an election timeout;
+               no checkpoint lets the next leader end the lease sooner
 
 The deadlines here are lower bounds on the simulator's clock, computed from the Raft log and the
 requests. `leases` checks what the clients saw, including that leases do expire.
@@ -17,6 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from petcd.core.lease import LeaseNotFound
 from petcd.core.member import Member
 from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_GRANT, LEASE_REVOKE
 from petcd.core.raft.kinds import EntryType
@@ -24,6 +26,7 @@ from petcd.core.raft.types import Entry
 from petcd.server.engine import Engine
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.lease import LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest
+from petcd.wire.stamp import STAMP_BYTES
 from sim.check.invariants import Invariants, broken
 from sim.check.member import MemberChecks
 from sim.loop import Process
@@ -58,17 +61,20 @@ class LeaseRecord:
         rate_max: The most seconds that pass on a member's clock per simulated second.
         promised_s: For each lease, the latest arrival of a renewal that was acknowledged.
         last_changes: For each lease, the highest index of a grant or revocation in any log.
-        revoked_by_client: The leases whose revocations need not be expiries.
+        requested: The payloads that clients proposed. Every other revocation is an expiry.
     """
 
     def __init__(self, invariants: Invariants, members: Callable[[], list[Member]]) -> None:
         self.rate_max = 1.0
         self.live: dict[int, _Lease] = {}
         self.promised_s: dict[int, float] = {}
+        self.ttls_s: dict[int, int] = {}  # the longest TTL that each ID was granted with
         self.last_changes: dict[int, int] = {}
         self.checkpointed: set[int] = set()
-        self.revoked_by_client: set[int] = set()
+        self.requested: set[bytes] = set()
         self.changes: dict[tuple[int, int], _Change] = {}  # by index and term
+        self.checkpoints: dict[tuple[int, int], dict[int, float]] = {}  # when each lease would end
+        self.recent: list[int] = []  # the leases in new entries, until a workload takes them
         self.members = members
         self._invariants = invariants
         self._appended = 0
@@ -85,6 +91,7 @@ class LeaseRecord:
                 lease_id = change.lease_id
                 if change.is_expiry:
                     check_expiry(entry, lease_id)
+                self.recent.append(lease_id)
                 self.changes[entry.index, entry.term] = change
                 self.last_changes[lease_id] = max(entry.index, self.last_changes.get(lease_id, 0))
         while self._committed < len(invariants.committed):
@@ -93,6 +100,8 @@ class LeaseRecord:
             change = self.changes.get((entry.index, entry.term))
             if change is not None:
                 self._commit(change, entry.term)
+            for lease_id, end_s in self.checkpoints.get((entry.index, entry.term), {}).items():
+                self._check_promise("a checkpoint shortens a lease", lease_id, end_s)
 
     def _parse(self, entry: Entry, process: Process) -> _Change | None:
         if entry.type != EntryType.NORMAL:
@@ -100,25 +109,41 @@ class LeaseRecord:
         _, kind, body = parse_internal(entry.data)
         if kind == LEASE_GRANT:
             grant = LeaseGrantRequest.decode(body)
+            self.ttls_s[grant.ID] = max(grant.TTL, self.ttls_s.get(grant.ID, 0))
             return _Change(grant.ID, grant.TTL, process.schedule.now_s)
         if kind == LEASE_REVOKE:
             lease_id = LeaseRevokeRequest.decode(body).ID
-            return _Change(lease_id, 0, process.now_s(), lease_id not in self.revoked_by_client)
+            return _Change(
+                lease_id, 0, process.now_s(), entry.data[:-STAMP_BYTES] not in self.requested
+            )
         if kind == LEASE_CHECKPOINT:
-            self.checkpointed.update(c.ID for c in LeaseCheckpointRequest.decode(body).checkpoints)
+            self.checkpoints[entry.index, entry.term] = ends_s = {
+                each.ID: process.now_s() + each.remaining_TTL / self.rate_max
+                for each in LeaseCheckpointRequest.decode(body).checkpoints
+                if each.remaining_TTL
+            }
+            self.checkpointed.update(ends_s)
+            self.recent.extend(ends_s)
         return None
 
     def _commit(self, change: _Change, term: int) -> None:
         lease_id = change.lease_id
-        if change.ttl_s:  # a grant of an existing ID fails
+        if change.ttl_s:
+            # Either of two grants may have failed, because the ID existed or the quota was full.
             ttl_s = change.ttl_s / self.rate_max - ROUNDING_S
-            self.live.setdefault(lease_id, _Lease(term, ttl_s, change.appended_s))
+            lease = self.live.setdefault(lease_id, _Lease(term, ttl_s, change.appended_s))
+            lease.term, lease.ttl_s = term, min(lease.ttl_s, ttl_s)
             return
-        lease = self.live.pop(lease_id, None)
-        if lease is not None and change.is_expiry:
+        if change.is_expiry:
+            self._check_promise("a lease expired before its deadline", lease_id, change.appended_s)
+        self.live.pop(lease_id, None)
+
+    def _check_promise(self, invariant: str, lease_id: int, end_s: float) -> None:
+        lease = self.live.get(lease_id)
+        if lease is not None:
             until_s = max(lease.granted_s, self.promised_s.get(lease_id, 0.0)) + lease.ttl_s
-            if change.appended_s < until_s:
-                broken("a lease expired before its deadline", f"{change}, promised {until_s:.3f}")
+            if end_s < until_s:
+                broken(invariant, f"lease {lease_id} at {end_s:.3f} s, not {until_s:.3f} s")
 
 
 class LeaseChecks:
@@ -140,6 +165,7 @@ class LeaseChecks:
         self._led_term = 0
         self._elected_s = 0.0
         self._renewed_s: dict[int, float] = {}  # the arrivals of timely renewals in `_led_term`
+        engine.runtime.filter_proposals(self._proposing)
         leases: Any = engine.leases
         self._renew, self._query = leases.renew_as_leader, leases.time_to_live_as_leader
         leases.renew_as_leader, leases.time_to_live_as_leader = self._renewing, self._querying
@@ -151,10 +177,9 @@ class LeaseChecks:
             self._led_term, self._elected_s, self._renewed_s = member.term, now_s, {}
         self._record.follow(self._process, self._check_expiry)
 
-    def requested(self, path: bytes, body: bytes) -> None:
-        """Record a client's request."""
-        if path.endswith(b"/LeaseRevoke"):
-            self._record.revoked_by_client.add(LeaseRevokeRequest.decode(body).ID)
+    def _proposing(self, propose: Callable[..., None], *arguments: Any) -> None:
+        self._record.requested.add(arguments[1])
+        propose(*arguments)
 
     def _deadline_s(self, lease_id: int) -> float:
         """Return the time until which this leader must keep a lease, or 0 for an unknown lease."""
@@ -170,17 +195,17 @@ class LeaseChecks:
     def _check_expiry(self, entry: Entry, lease_id: int) -> None:
         if entry.term != self._led_term:
             return  # the leader died in the step that appended the entry
-        checks, log = self._checks, self._member.node.raft.log
+        checks = self._checks
         deadline_s = self._deadline_s(lease_id)
         detail = f"lease {lease_id} in entry {entry.index}, deadline {deadline_s:.3f} s"
         if self._process.now_s() < deadline_s:
             checks.report("a lease expired before its deadline", detail)
         if not checks.is_confirmed(entry.term, deadline_s):
             checks.report("an expiry without a quorum", detail)
-        for index in range(log.applied + 1, entry.index):
-            earlier = self._record.changes.get((index, log.maybe_term(index)))
-            if earlier is not None and earlier.lease_id == lease_id and not earlier.ttl_s:
-                checks.report("a lease expired twice", f"{detail}, and in entry {index}")
+        if self._revocations(lease_id):
+            checks.report("a lease expired twice", detail)
+        if self._member.id.to_bytes(8) not in entry.data[-STAMP_BYTES:]:
+            checks.report("an expiry was forwarded", detail)
 
     def _renewing(self, lease_id: int, finish: Finish, context: Any, caller: object = None) -> None:
         now_s, promised_s = self._process.schedule.now_s, self._record.promised_s
@@ -188,35 +213,62 @@ class LeaseChecks:
         if self._member.is_primary and self._process.now_s() < self._deadline_s(lease_id):
             self._renewed_s[lease_id] = now_s
 
+        def promise() -> None:
+            promised_s[lease_id] = max(now_s, promised_s.get(lease_id, 0.0))
+
         def ended(context: Any, outcome: int | Exception) -> None:
             if isinstance(outcome, int):
                 check(outcome > 0)
                 if outcome:
-                    promised_s[lease_id] = max(now_s, promised_s.get(lease_id, 0.0))
+                    self._checks.after_step(promise)  # the step may have cleared a checkpoint
+                    self._check_renewed(lease_id, outcome)
             finish(context, outcome)
 
         self._renew(lease_id, ended, context, caller)
+
+    def _check_renewed(self, lease_id: int, ttl_s: int) -> None:
+        """Check that nothing in the leader's state or log contradicts an acknowledged renewal."""
+        record, report, detail = self._record, self._checks.report, f"lease {lease_id}"
+        unapplied = self._unapplied()
+        if ttl_s > record.ttls_s.get(lease_id, ttl_s):
+            report("a renewal promises more than the granted TTL", f"{detail}: {ttl_s}")
+        if any(change.is_expiry for change in self._revocations(lease_id)):
+            report("an expired lease was renewed", detail)
+        is_pending = any(lease_id in record.checkpoints.get(each, ()) for each in unapplied)
+        if is_pending or self._member.lessor.remainder(lease_id):
+            report("a checkpoint shortens a lease", detail)
+
+    def _unapplied(self) -> list[tuple[int, int]]:
+        log = self._member.node.raft.log
+        return [(i, log.maybe_term(i)) for i in range(log.applied + 1, log.last_index() + 1)]
+
+    def _revocations(self, lease_id: int) -> list[_Change]:
+        """Return the recorded revocations of a lease among this member's unapplied entries."""
+        changes = [self._record.changes.get(each) for each in self._unapplied()]
+        return [each for each in changes if each and each.lease_id == lease_id and not each.ttl_s]
 
     def _querying(self, lease_id: int, keys: bool, finish: Finish, context: Any) -> None:
         check = self._response_check(lease_id)
 
         def ended(context: Any, outcome: object) -> None:
-            if not isinstance(outcome, Exception):
-                check(True)
+            if isinstance(outcome, tuple | LeaseNotFound):
+                check(isinstance(outcome, tuple))
             finish(context, outcome)
 
         self._query(lease_id, keys, ended, context)
 
     def _response_check(self, lease_id: int) -> Callable[[bool], None]:
         """Return the check of a response that says whether the lease exists."""
-        checks, record = self._checks, self._record
+        checks, record, member = self._checks, self._record, self._member
         arrival = checks.arrival()
-        newest = max(record.members(), key=lambda member: member.applied_index)
+        newest = max([member, *record.members()], key=lambda each: each.applied_index)
         index, existed = newest.applied_index, newest.lessor.exists(lease_id)
 
         def check(exists: bool) -> None:
             if not checks.is_confirmed(arrival.term, arrival.time_s):
                 checks.report("a lease response without a quorum", f"{lease_id}, {arrival}")
+            if exists and not (member.is_leader and member.applied_term == member.term):
+                checks.report("a lease response before earlier terms are applied", f"{lease_id}")
             checks.after_step(lambda: compare(exists))
 
         def compare(exists: bool) -> None:

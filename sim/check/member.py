@@ -2,10 +2,12 @@
 
     reads        a linearizable read is served only with a quorum's confirmation that began after
                  its arrival, and only after everything that was committed by then is applied
-    writes       each response is the result of its own entry, committed after the request arrived
-    forwarding   a stable leader drops no forwarded proposal, except for a duplicate
+    writes       each response has an entry with its request, committed after the request arrived
+    forwarding   a stable leader drops no forwarded proposal, and no proposal is applied twice
     applying     an applied entry is in the member's own WAL; so is the commit index of an applied
                  membership change; Raft counts no entry as applied before it is
+    membership   a change applies to the voters that it was checked with; removed IDs stay removed;
+                 only the sole voter acts without confirmations
     campaigns    a vote request describes a term and a log that are on disk
 
 `invariants` checks Raft itself, and `lease_rules` checks leases. A hook that runs inside the member
@@ -14,15 +16,18 @@ only records, because the member would handle an exception. `look` raises.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import NamedTuple
 
 from petcd.core.raft.kinds import EntryType, MessageType
-from petcd.core.raft.types import Message
+from petcd.core.raft.tracking.tracker import GroupConfig
+from petcd.core.raft.types import Entry, Message
 from petcd.server.engine import Engine
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.kv import RangeRequest, TxnRequest
+from petcd.wire.raftpb import ConfChange
 from sim.check.confirmations import Confirmations
 from sim.check.invariants import Invariants, broken
 from sim.loop import Process
@@ -52,6 +57,8 @@ class MemberChecks:
         self._confirmations = confirmations
         self._durable = invariants.durable(member.id)
         self._applied = member.applied_index
+        self._indexes: dict[bytes, int] = {}  # of the applied entries, by their data
+        self._config: GroupConfig | None = None  # at the last check
         self._due: list[Callable[[], None]] = []
         self._delivered_indexes: set[int] = set()  # the entries whose results clients received
         self._forwarded: list[tuple[int, Message]] = []  # in the inbox, with the leader's term
@@ -66,6 +73,8 @@ class MemberChecks:
             self.report("Raft counts an entry as applied too early", f"{self._raft.log.applied}")
         if self._member.applied_index != self._applied:
             self._check_applied()
+        if self._raft.tracker.config is not self._config and not self._raft.log.unstable.snapshot:
+            self._check_membership()
         while self._due:
             self._due.pop(0)()
 
@@ -166,10 +175,36 @@ class MemberChecks:
         if not durable.holds(index, member.applied_term):
             detail = f"applied {index}, synced {durable.last_index}"
             self.report("an entry was applied before it is on disk", detail)
+        for each in range(max(before + 1, self._raft.log.first_index()), index + 1):
+            entry = self._invariants.committed_entry(each)
+            if entry and entry.data and self._indexes.setdefault(entry.data, each) != each:
+                self.report("a proposal was applied twice", f"{entry}")
+            if entry and entry.type != EntryType.NORMAL:
+                self._check_change(entry, before)
         change = self._invariants.last_change(index)
         if change > max(before, durable.commit):
             detail = f"applied {change}, synced the commit index {durable.commit}"
             self.report("an applied membership change is not durable", detail)
+
+    def _check_change(self, entry: Entry, applied_before: int) -> None:
+        if self._config is None or self._invariants.last_change(entry.index - 1) > applied_before:
+            return  # the voters before this change were not observed
+        voters = sorted(self._config.voters.ids())
+        fields = json.loads(ConfChange.decode(entry.data).context or b"{}")
+        if fields.get("checkedWithVoters", voters) != voters:
+            self.report("a membership change was checked with other voters", f"{entry}, {voters}")
+
+    def _check_membership(self) -> None:
+        member, tracker = self._member, self._raft.tracker
+        self._config = tracker.config
+        if member.applied_term <= 1:
+            return  # Raft knows the initial members before the member applies their entries
+        if member.is_sole_voter and tracker.config.voters.ids() != {member.id}:
+            self.report("one of several voters acts as the only voter", f"{tracker.config}")
+        earlier = self._invariants.configurations_until(member.applied_index)
+        for former in {one for each in earlier for part in each for one in part}:
+            if member.membership.is_removed(former) == (former in tracker.progress):
+                self.report("a removal is forgotten", f"{former:x} in {tracker.config}")
 
 
 def _is_write(method: bytes, body: bytes) -> bool:

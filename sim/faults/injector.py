@@ -80,8 +80,24 @@ class Injector:
     def cut(self, links: Links, duration_s: float = 0.0) -> bool:
         """Block these links, by default for a random time, and restore all other links."""
         wires, schedule = self.wires, self.world.schedule
+
+        def restore() -> None:
+            if wires.cut is links:
+                wires.cut_links(set(), schedule.now_s)
+
         wires.cut_links(links, schedule.now_s)
-        self.after(duration_s or self.duration_s(), lambda: wires.cut_links(set(), schedule.now_s))
+        self.after(duration_s or self.duration_s(), restore)
+        return True
+
+    def set_for_a_while(self, owner: object, name: str, value: object, normal: object) -> bool:
+        """Set an attribute, and reset it later unless a newer fault has replaced the value."""
+
+        def restore() -> None:
+            if getattr(owner, name) is value:
+                setattr(owner, name, normal)
+
+        setattr(owner, name, value)
+        self.after(self.duration_s(), restore)
         return True
 
     def delay(self, links: Links, delay_s: float, duration_s: float) -> None:

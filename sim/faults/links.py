@@ -64,7 +64,7 @@ def cut_some_links(faults: Injector) -> bool:
 def degrade(faults: Injector) -> bool:
     """Lose, delay, duplicate and reorder messages."""
     random = faults.random
-    faults.wires.weather = Weather(
+    weather = Weather(
         delay_s=random.choice((0.001, 0.02, 0.1)),
         jitter_s=random.choice((0.001, 0.05, 0.3)),
         lost=random.choice((0.0, 0.05, 0.2, 0.5)),
@@ -72,16 +72,13 @@ def degrade(faults: Injector) -> bool:
         late=random.choice((0.0, 0.1)),
         reordered=random.random() < 0.5,
     )
-    faults.after(faults.duration_s(), setattr, faults.wires, "weather", FAIR)
-    return True
+    return faults.set_for_a_while(faults.wires, "weather", weather, FAIR)
 
 
 def garble(faults: Injector) -> bool:
     """Make some messages undecodable."""
-    wires = faults.wires
-    wires.weather = wires.weather._replace(garbled=faults.random.choice((0.01, 0.1)))
-    faults.after(faults.duration_s(), setattr, wires, "weather", FAIR)
-    return True
+    weather = faults.wires.weather._replace(garbled=faults.random.choice((0.01, 0.1)))
+    return faults.set_for_a_while(faults.wires, "weather", weather, FAIR)
 
 
 def raise_latency(faults: Injector, slot: Slot) -> bool:

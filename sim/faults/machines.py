@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from sim.cluster import WAL_DIR, Slot, running
 from sim.damage import corrupt_row, misplaced_write, rotten_bits, rotten_row
@@ -82,17 +83,14 @@ def fail_a_sync(faults: Injector, slot: Slot) -> bool:
 
 def fill_the_disk(faults: Injector, slot: Slot) -> bool:
     """Let no file grow for a while."""
-    slot.disk.full = True
-    faults.after(faults.duration_s(), setattr, slot.disk, "full", False)
-    return True
+    return faults.set_for_a_while(slot.disk, "full", True, False)
 
 
 def slow_down_the_disk(faults: Injector, slot: Slot) -> bool:
     """Make syncs take between a few milliseconds and three seconds."""
     most_s = faults.random.choice((0.02, 0.2, 3.0))
-    slot.disk.sync_s = lambda: most_s * faults.random.random()
-    faults.after(faults.duration_s(), setattr, slot.disk, "sync_s", lambda: 0.0)
-    return True
+    sync_s = partial(faults.random.uniform, 0, most_s)
+    return faults.set_for_a_while(slot.disk, "sync_s", sync_s, lambda: 0.0)
 
 
 def flip_wal_bits(faults: Injector, slot: Slot) -> bool:

@@ -7,6 +7,7 @@ it applied.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import MessageType
@@ -14,10 +15,10 @@ from petcd.core.raft.types import Message, Snapshot
 from sim.admin import Admin
 from sim.cluster import Slot, running
 from sim.faults import links, machines
-from sim.faults.injector import Injector, between, from_to
+from sim.faults.injector import TRIGGER_S_MAX, Injector, between, from_to
 from sim.small_steps import prolong_entry
 
-CHANGES = (Admin.add_learner, Admin.add_voter, Admin.remove, Admin.update, Admin.update)
+CHANGES = (Admin.add_learner, Admin.add_voter, Admin.remove, Admin.update)
 # The steps of a membership change on one member, each as the index that passes the change's entry.
 CHANGE_STEPS: tuple[Callable[[Raft], int], ...] = (
     lambda raft: raft.log.last_index(),
@@ -70,6 +71,19 @@ def crash_after_a_membership_change(faults: Injector, leader: Slot) -> bool:
     return _change_membership(faults)
 
 
+def overlap_membership_changes(faults: Injector, leader: Slot) -> bool:
+    """Request a second membership change while the first is uncommitted or unapplied."""
+    if faults.random.random() < 0.3:
+        faults.delay(from_to(faults.others(), [leader.id]), 0.5, 2.0)
+    else:
+        is_leader_slow = faults.random.random() < 0.5
+        for slot in faults.world.slots:
+            if (slot is leader) == is_leader_slow:
+                slot.applies_from_s = faults.world.schedule.now_s + faults.random.uniform(0.5, 2.0)
+    faults.after(faults.random.uniform(0.0, 0.5), _change_membership, faults)
+    return _change_membership(faults)
+
+
 def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
     """Replace two leaders in a row, the second before it commits (figure 8 of the Raft paper)."""
     term, delay_s = _raft(leader).term, faults.random.choice((0.0, 0.01)) * faults.random.random()
@@ -81,16 +95,27 @@ def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
     return True
 
 
+def reelect_a_deposed_leader(faults: Injector, leader: Slot) -> bool:
+    """Give leadership back to a process whose uncommitted entries have just been replaced."""
+    term, admin = _raft(leader).term, faults.admin
+    if admin is None:
+        return False
+    faults.when(
+        lambda slot: slot is leader and _raft(slot).log.last_term() > term,
+        admin.move_the_lead,
+    )
+    return faults.cut(between([leader.id], faults.others(leader.id)), faults.random.uniform(1.5, 3))
+
+
 def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
     """Deliver a snapshot to a follower that already has entries beyond the snapshot.
 
     Snapshots have their own connection. A leader sends one whenever it has compacted the entries
     after the last acknowledgement that it received, which this fault does not wait for.
     """
-    followers = [slot for slot in running(faults.world.slots) if slot is not leader]
-    if not followers:
+    follower, wires = _follower(faults, leader), faults.wires
+    if follower is None:
         return False
-    follower, wires = faults.random.choice(followers), faults.wires
     faults.delay(from_to(faults.others(), [leader.id]), faults.random.uniform(0.2, 0.6), 3.0)
 
     def has_uncommitted(slot: Slot) -> bool:
@@ -114,12 +139,26 @@ def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
     return True
 
 
-def delay_snapshots(faults: Injector, slot: Slot) -> bool:
-    """Let a member fall behind, and then deliver its snapshots seconds late."""
-    isolated_s = faults.random.uniform(1.0, 4.0)
-    faults.wires.snapshot_delay_s = faults.random.uniform(0.5, 3.0)
-    faults.after(isolated_s + 1.0, setattr, faults.wires, "snapshot_delay_s", 0.0)
-    return faults.cut(between([slot.id], faults.others(slot.id)), isolated_s)
+def force_a_snapshot(faults: Injector, leader: Slot) -> bool:
+    """Isolate a follower until it needs a snapshot, which may arrive late or meet a crash."""
+    random, wires = faults.random, faults.wires
+    follower = _follower(faults, leader)
+    if follower is None:
+        return False
+    last = _raft(follower).log.last_index()
+
+    def is_installing(slot: Slot) -> bool:
+        return slot is follower and slot.engine is not None and slot.engine.is_receiving_snapshot
+
+    def reconnect(_: Slot) -> None:
+        faults.cut(set())
+        wires.snapshot_delay_s = random.choice((0.0, 3.0)) * random.random()
+        faults.after(1.0, setattr, wires, "snapshot_delay_s", 0.0)
+        fault = random.choice((machines.crash_in_a_disk_call, machines.slow_down_the_disk))
+        faults.when(is_installing, partial(fault, faults))
+
+    faults.when(lambda slot: slot is leader and _raft(slot).log.first_index() > last + 2, reconnect)
+    return faults.cut(between([follower.id], faults.others(follower.id)), TRIGGER_S_MAX)
 
 
 def isolate_while_applying(faults: Injector, slot: Slot) -> bool:
@@ -151,6 +190,11 @@ def _depose(faults: Injector, leader: Slot) -> None:
 def _change_membership(faults: Injector) -> bool:
     admin = faults.admin
     return admin is not None and (faults.random.choice(CHANGES)(admin) or admin.update())
+
+
+def _follower(faults: Injector, leader: Slot) -> Slot | None:
+    followers = [slot for slot in running(faults.world.slots) if slot is not leader]
+    return faults.random.choice(followers) if followers else None
 
 
 def _raft(slot: Slot) -> Raft:

@@ -6,6 +6,7 @@ not durable; links break and heal; clients propose, read, change the membership;
 After every step `sim.check.invariants` must hold, and besides:
 
 * no two nodes apply different entries at one index;
+* a node acknowledges only entries that are committed, or that the append has verified;
 * a completed read sees everything that was committed when it was asked.
 """
 
@@ -241,10 +242,13 @@ class Group:
     def deliver(self, m: Message) -> None:
         node = self.nodes.get(m.to)
         if node is not None:
+            queued = len(node.raw.raft.msgs_after_append)
             try:
                 node.raw.step(m)
             except RaftError:
                 pass
+            if m.type in (MessageType.APP, MessageType.SNAP):
+                self.check_responses(node, m, node.raw.raft.msgs_after_append[queued:])
             if m.type == MessageType.SNAP and m.from_ in self.nodes:
                 self.nodes[m.from_].raw.report_snapshot(m.to, SnapshotStatus.FINISH)
 
@@ -278,6 +282,8 @@ class Group:
                 node.raw.tick()
         elif what < 0.94:
             self.request(node)
+        elif what < 0.945:
+            self.repeat_old_data(node)
         elif what < 0.96:
             node.compact()
         elif what < 0.97:
@@ -304,6 +310,18 @@ class Group:
             known = [each.raw.raft.log.committed for each in self.nodes.values()]
             node.reads[context] = max(known)
             node.raw.read_index(context)
+
+    def repeat_old_data(self, node: Node) -> None:
+        """Make a leader send a snapshot or an early append, which Raft permits at any time."""
+        raft, to = node.raw.raft, self.chance.choice(list(self.nodes))
+        if raft.state != StateType.LEADER or to == node.id or to not in raft.tracker.progress:
+            return
+        log = raft.log
+        if self.chance.random() < 0.5:
+            raft.send(Message(MessageType.SNAP, to, snapshot=log.snapshot()))
+        else:
+            index = self.chance.randint(log.first_index() - 1, log.last_index())
+            raft.send(Message(MessageType.APP, to, 0, 0, log.term(index), index, [], log.committed))
 
     def change_links(self) -> None:
         self.cut = set()
@@ -339,6 +357,11 @@ class Group:
         value = (entry.term, entry.data)
         if self.committed.setdefault(entry.index, value) != value:
             raise Violation(f"node {node} applies {value} at {entry.index}, not what others did")
+
+    def check_responses(self, node: Node, m: Message, responses: list[Message]) -> None:
+        verified = max(node.raw.raft.log.committed, m.index + len(m.entries))
+        if any(not each.reject and each.index > verified for each in responses):
+            raise Violation(f"node {node.id} acknowledges entries that {m} has not verified")
 
     def check_read(self, node: Node, context: bytes, index: int) -> None:
         known = node.reads.pop(context, 0)

@@ -229,6 +229,10 @@ class _CheckedNetwork:
                 process.evidence.raft.sent(process.life.facts.member_id, message)
             self._network.send(messages)
 
+    def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
+        self._process.evidence.raft.sent(message.from_, message)
+        self._network.send_snapshot(message, snapshot, size_bytes)
+
     def __getattr__(self, name: str) -> Any:
         return getattr(self._network, name)
 

@@ -163,6 +163,9 @@ def test_the_durable_part_of_a_log_follows_writes_and_syncs() -> None:
     assert not durable.holds(2, 1)
     assert not durable.holds(3, 1)
     durable.snapshot(10, 2)
+    assert not durable.holds(10, 2)
+    durable.saved(HardState(2, 0, 10), [])
+    durable.synced()
     assert durable.holds(10, 2)
     assert durable.last_index == 10
 
