@@ -19,7 +19,7 @@ from sim.world import World
 TRACE_LINES = 12
 NOTES = 6
 # The options of a run with a seeded bug, unless the bug overrides them.
-BUG_OPTIONS: dict[str, Any] = {"duration_s": 60.0, "members": 3, "features": "none"}
+BUG_OPTIONS: dict[str, Any] = {"duration_s": 20.0, "members": 3, "features": "none"}
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

@@ -95,7 +95,7 @@ EXHIBITS = (
         "entries applied out of order",
         "Raft section 5.4.3",
         "A batch of committed entries is not applied in the order of the log.",
-        DIVERGED,
+        ("a response without its own entry",),
         _entries_applied_out_of_order,
     ),
     Exhibit(

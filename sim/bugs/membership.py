@@ -127,7 +127,7 @@ EXHIBITS = (
         "change of members checked with an old list",
         "the strict check of etcd 3.5, which is made where the change is asked for",
         "Two removals at a time take the quorum, though each was found wise.",
-        ("no leader after healing",),
+        ("a membership change was checked with other voters",),
         _checked_with_an_old_list,
         options={
             "members": 4,

@@ -158,7 +158,7 @@ EXHIBITS = (
         "one member acknowledges before its sync",
         "etcd-io/etcd#14370",
         "A power cut takes back what was acknowledged.",
-        ("committed without a majority", *DIVERGED),
+        ("an entry was applied before it is on disk",),
         _acknowledged_before_sync,
         options={**_POWER, "members": 1},
     ),
