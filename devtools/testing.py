@@ -62,7 +62,6 @@ usage: ./dev test [--slow | --all | --compiled | --seeded-bugs] [PATH ...] [PYTE
   --extended        with a tier: also the long variants that CI omits
   --compiled        only the slow tier's tests of the installed compiled wheel with etcd 3.5
   --seeded-bugs     only the slow tier's seeded bugs; --no-seeded-bugs omits them from a tier
-  --wheel-follows   with the fast tier: omit the tests that --slow repeats on the wheel
   PATH ...          these tests from the source, whatever their tier; with --compiled, on the wheel
   --etcd=SERIES     with PATH: compare with etcd 3.5.1, 3.5, 3.6 or 3.7
 
