@@ -35,24 +35,24 @@ from sim.state import WorldState
 
 _CLUSTER = b"/etcdserverpb.Cluster/"
 _MAINTENANCE = b"/etcdserverpb.Maintenance/"
-# Among the clients, for whoever asks who it is.
+# The administrator's client number, which determines its user.
 NUMBER = 0
 LOOK_S = 0.5
-# A request of the administrator is given up after this time.
+# The timeout of the administrator's requests.
 PATIENCE_S = 10.0
 MEMBERS_MIN = 3
 MEMBERS_MAX = 5
-# How far apart, at most, two ask for something at the same time.
+# Upper bounds on the delay between two concurrent removal requests.
 BETWEEN_TWO_S = (0.01, 0.1, 2.0)
 
 
 def voters_of(membership: Membership) -> set[int]:
-    """The ids of those who vote, as this member knows it."""
+    """Return the IDs of the voters in a member list."""
     return {member.id for member in membership.members() if not member.is_learner}
 
 
 class Admin:
-    """Asks for changes and carries out what became of them."""
+    """Requests membership changes, and starts or stops members accordingly."""
 
     def __init__(self, world: WorldState, random: Random) -> None:
         self._world = world
@@ -63,24 +63,24 @@ class Admin:
         self._dead: set[int] = set()  # IDs of the members that the leader has to remove
         self._look()
 
-    # -- what may be asked for ----------------------------------------------------------------
+    # -- operations ---------------------------------------------------------------------------
 
     def add_learner(self) -> bool:
-        """A new member that listens first; it is promoted once it is in sync."""
+        """Add a learner, which is promoted once it has caught up."""
         if self._changing() or len(self._world.slots) >= MEMBERS_MAX:
             return False
         self._add(is_learner=True)
         return True
 
     def add_voter(self) -> bool:
-        """A new member that counts at once."""
+        """Add a member that is a voter immediately."""
         if self._changing() or len(self._world.slots) >= MEMBERS_MAX:
             return False
         self._add(is_learner=False)
         return True
 
     def update(self) -> bool:
-        """Further peer URLs for anybody, for a learner rather than for a voter."""
+        """Set an additional peer URL on a random member, preferably a learner."""
         membership = self.membership()
         if membership is None:
             return False
@@ -94,7 +94,7 @@ class Admin:
         return True
 
     def remove(self) -> bool:
-        """Any member, the leader too."""
+        """Remove a random member, possibly the leader."""
         slots = self._world.slots
         if self._changing() or len(slots) == 1:
             return False
@@ -102,9 +102,9 @@ class Admin:
         return True
 
     def two_leave(self) -> bool:
-        """Two followers of three ask for their own removal at a time; the third's disk is lost.
+        """Make two of three followers request their removal concurrently; destroy the third's disk.
 
-        If both got their way, the leader would need the lost one for ever.
+        If both removals succeeded, the leader would permanently lose its quorum.
         """
         world, random = self._world, self._random
         leader = leader_of(world.slots)
@@ -112,7 +112,7 @@ class Admin:
         if len(followers) != MEMBERS_MIN or not self.can_spare_a_disk():
             return False
         if not self._all_count_as_healthy():
-            return False  # both would be refused
+            return False  # both removals would be rejected
         lost, first, second = random.sample(followers, MEMBERS_MIN)
         lost.is_lost = True
         lost.end(power_lost=True)
@@ -122,12 +122,12 @@ class Admin:
         return True
 
     def can_spare_a_disk(self) -> bool:
-        """Whether the others are a majority, whatever becomes of the disk of one member."""
+        """Whether a quorum remains if any one member loses its disk."""
         slots = self._world.slots
         return len(slots) >= MEMBERS_MIN and not self._changing() and self._all_vote_alike()
 
     def lose_a_disk(self) -> bool:
-        """A disk is gone for good; its member is removed, and another one will be added."""
+        """Destroy a member's disk. The member is later removed and replaced."""
         slots = self._world.slots
         if not self.can_spare_a_disk():
             return False
@@ -165,7 +165,7 @@ class Admin:
         return True
 
     def _is_learner_for_good(self, slot: Slot) -> bool:
-        """Whether no promotion of this learner can be on its way, because it has never served."""
+        """Whether no promotion of this learner can be in flight, because it has never served."""
         return slot.runs == 1 and slot.run is not None and not slot.run.ready
 
     def let_a_member_die(self) -> bool:
@@ -190,7 +190,7 @@ class Admin:
         return True
 
     def defragment(self) -> bool:
-        """The backend's file is copied while the member serves."""
+        """Defragment a random member's backend while the member serves requests."""
         slots = running(self._world.slots)
         if not slots:
             return False
@@ -198,10 +198,10 @@ class Admin:
         self.ask(slot, _MAINTENANCE + b"Defragment", DefragmentRequest().encode())
         return True
 
-    # -- asking -------------------------------------------------------------------------------
+    # -- requests -----------------------------------------------------------------------------
 
     def _changing(self) -> bool:
-        """Whether a change is under way: a learner, or a member whose disk is lost or damaged."""
+        """Whether a member is joining, is a learner, or has a lost or corrupt disk."""
         membership = self.membership()
         return (
             membership is None
@@ -211,10 +211,10 @@ class Admin:
         )
 
     def _all_vote_alike(self) -> bool:
-        """Whether all run and count all as voters: then the others are a majority for each of them.
+        """Whether every member is running and lists exactly the current members as voters.
 
-        A promotion that some have not applied yet is not enough: where only the harmed member knows
-        of it, the others wait for its vote.
+        A promotion that some members have not applied is not enough: if only the member with the
+        faulty disk has applied it, the others wait for that member's vote.
         """
         slots = self._world.slots
         ids = {slot.id for slot in slots}
@@ -224,7 +224,7 @@ class Admin:
         )
 
     def _all_count_as_healthy(self) -> bool:
-        """Whether all are connected for as long as the check of the quorum demands."""
+        """Whether all members have been connected for as long as the quorum check requires."""
         world = self._world
         since_s = world.schedule.now_s - 1.2 * HEALTH_INTERVAL_S  # clocks may be fast
         connected_s = [
@@ -281,10 +281,10 @@ class Admin:
         connection.call(path, body, responded, refused)
         world.clients_process.call_later(PATIENCE_S, connection.close)
 
-    # -- what came of it ----------------------------------------------------------------------
+    # -- following the member list ------------------------------------------------------------
 
     def membership(self) -> Membership | None:
-        """As the member knows it that has applied most."""
+        """Return the member list of the member with the highest applied index."""
         members = [s.engine.member for s in self._world.slots if s.engine is not None]
         known = [member for member in members if member.membership.members()]
         newest = max(known, key=lambda member: member.applied_index, default=None)
@@ -324,7 +324,7 @@ class Admin:
         members = membership.members()
         for member in members:
             if member.id in self._gone:
-                continue  # who tells this has not heard of the removal
+                continue  # this member list predates the removal
             if self._is_joining(member):
                 continue
             if member.id not in places:
@@ -336,7 +336,7 @@ class Admin:
             self._add(is_learner=self._random.random() < 0.5)
 
     def _place(self, member: MemberInfo, hosts: tuple[MemberInfo, ...]) -> None:
-        """A new member starts."""
+        """Start a newly added member."""
         name = member.peer_urls[0].removeprefix("http://").removesuffix(":2380")
         self.start_member(int(name[1:]), MemberInfo(member.id, member.peer_urls, name), hosts)
 
@@ -351,7 +351,7 @@ class Admin:
 
     @property
     def is_idle(self) -> bool:
-        """Whether everybody who is listed is a running voter, and nobody else is there."""
+        """Whether the listed voters are exactly the members with slots, and no host is joining."""
         membership = self.membership()
         ids = {slot.id for slot in self._world.slots}
         return membership is not None and not self._joiners and voters_of(membership) == ids

@@ -32,12 +32,12 @@ Observer = Callable[[bytes, bytes], Callable[[], None] | None]
 
 
 class Head(NamedTuple):
-    """What a call brings along besides its messages: a token, or nothing."""
+    """The request headers of a call, which contain at most an auth token."""
 
     token: bytes
 
     def first(self, name: bytes) -> bytes | None:
-        """The value of a field."""
+        """Return the value of a header, or None."""
         return self.token or None if name == b"token" else None
 
 
@@ -85,7 +85,7 @@ class ServerCall:
         self.head = Head(connection.token)
         self.read_paused = False
         self.sent_s: deque[float] = deque()
-        """When the member sent what has not arrived yet."""
+        """The send times of the messages that the client has not received yet."""
         self.on_message: Message | None = None
         self.on_success: Callable[[], None] | None = None
         self.on_cancel: Callable[[], object] | None = None
@@ -93,7 +93,7 @@ class ServerCall:
         self.on_drain: Callable[[], object] | None = None
 
     def metadata(self) -> dict[bytes, bytes]:
-        """None was sent."""
+        """Return empty metadata."""
         return {}
 
     @property
@@ -108,37 +108,37 @@ class ServerCall:
 
     @property
     def has_ended(self) -> bool:
-        """Whether nobody waits for more."""
+        """Whether the call has finished or was cancelled."""
         return self._over or self.cancelled
 
     def pause_reading(self) -> None:
-        """What the client has sent already comes all the same."""
+        """Mark reading as paused. Messages that the client has sent still arrive."""
         self.read_paused = True
 
     def resume_reading(self) -> None:
-        """The end of that."""
+        """Undo `pause_reading`."""
         self.read_paused = False
 
     def reply(self, body: bytes) -> None:
-        """Answer a unary call."""
+        """Respond to a unary call."""
         self.send(body)
         self._over = True
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """The same in parts."""
+        """Respond to a unary call with the concatenation of `parts`."""
         self.reply(b"".join(parts))
 
     def fail(self, code: int, message: str) -> None:
-        """Answer with an error."""
+        """Respond with an error."""
         self.finish(code, message)
 
     @property
     def queued_bytes(self) -> int:
-        """What the client has not accepted; each byte counts for `magnified`."""
+        """The number of bytes that the client has not read, multiplied by `magnified`."""
         return self._held_bytes * self.magnified
 
     def send(self, body: bytes) -> None:
-        """One message to the client."""
+        """Send a message to the client."""
         assert not self._parts_missing, "a message was sent in the middle of another message"
         if not self._over and not self.cancelled:
             if self.on_success is not None:
@@ -147,7 +147,7 @@ class ServerCall:
             self._to_client(len(body), self._message, body)
 
     def send_many(self, bodies: list[bytes]) -> None:
-        """Several."""
+        """Send several messages to the client."""
         for body in bodies:
             self.send(body)
 
@@ -165,7 +165,7 @@ class ServerCall:
             self.send(b"".join(self._parts))
 
     def finish(self, code: int = 0, message: str = "") -> None:
-        """The end of the call."""
+        """Finish the call with a status."""
         if not self._over and not self.cancelled:
             self._over = True
             self._to_client(0, self._ended, code, message)
@@ -179,12 +179,12 @@ class ServerCall:
         self.held_bytes_max = max(self.held_bytes_max, self._held_bytes)
 
     def hold(self) -> None:
-        """The client reads nothing more: what is sent waits here."""
+        """Buffer outgoing messages, because the client has stopped reading."""
         if self._held is None:
             self._held = []
 
     def release(self) -> None:
-        """The client has read all that waited."""
+        """Deliver the buffered messages, and stop buffering."""
         held, self._held = self._held, None
         self._held_bytes = 0
         for callback, args in held or ():
@@ -193,20 +193,20 @@ class ServerCall:
             self.on_drain()
 
     def cancel(self) -> None:
-        """The client gave up."""
+        """Handle cancellation by the client."""
         if not self.cancelled:
             self.cancelled = True
             if self.on_cancel is not None:
                 self.on_cancel()
 
     def take(self, body: bytes) -> None:
-        """A message of the client's stream."""
+        """Pass a message from the client's stream to the handler."""
         if self.on_message is not None and not self._over and not self.cancelled:
             self.on_message(body)
 
 
 class HttpClient(NamedTuple):
-    """Who waits for an HTTP answer: a whole one as `status index body`, or one in parts."""
+    """Callbacks for an HTTP response, either complete (`status index body`) or streamed."""
 
     whole: Message
     began: Callable[[int], object]
@@ -215,7 +215,7 @@ class HttpClient(NamedTuple):
 
 
 class Responder:
-    """What an HTTP handler answers to."""
+    """Delivers an HTTP handler's response to a simulated client."""
 
     def __init__(self, connection: Connection, client: HttpClient) -> None:
         self.closed = False
@@ -226,24 +226,24 @@ class Responder:
         self._client = client
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
-        """A whole answer."""
+        """Send a complete response."""
         whole = b"%d %d %b" % (status, _index_of(headers), body)
         self._connection.to_client(self._client.whole, whole)
 
     def start(self, status: int, headers: Sequence[Header]) -> None:
-        """The head of an answer in parts."""
+        """Send the headers of a streamed response."""
         self._connection.to_client(self._client.began, _index_of(headers))
 
     def write(self, data: bytes) -> None:
-        """A part."""
+        """Send a chunk of a streamed response."""
         self._connection.to_client(self._client.part, data)
 
     def end(self) -> None:
-        """That was all."""
+        """Finish a streamed response."""
         self._connection.to_client(self._client.ended)
 
     def cancel(self) -> None:
-        """The client has gone."""
+        """Handle the client's disconnection."""
         if not self.closed:
             self.closed = True
             if self.on_close is not None:
@@ -255,11 +255,11 @@ def _index_of(headers: Sequence[Header]) -> int:
 
 
 def _nobody(*of: object) -> None:
-    """Nobody waits for parts."""
+    """Ignore an event of a streamed response."""
 
 
 class Connection:
-    """From a client to one run of a member; `number` is unique in the world."""
+    """A client's connection to one member process. `number` is unique in the simulation run."""
 
     def __init__(
         self,
@@ -288,34 +288,34 @@ class Connection:
         self._server_due_s = 0.0
 
     def server_s(self) -> float:
-        """The world's time as far as the member has come."""
+        """Return the global time that the member's process has reached."""
         return self._server.now_s()
 
     def call(self, path: bytes, body: bytes, message: Message, ended: Ended) -> ServerCall:
-        """A unary call, or a stream with its first message."""
+        """Start a unary call, or open a stream with its first message."""
         call = ServerCall(self, message, ended)
         self._to_server(self._begin, call, path, body)
         return call
 
     def put(self, target: bytes, body: bytes, message: Message) -> None:
-        """An HTTP request with a form."""
+        """Send an HTTP PUT with a form body."""
         self.http("PUT", target.decode(), body, message)
 
     def http(self, method: str, target: str, body: bytes, whole: Message) -> None:
-        """An HTTP request that is answered at once."""
+        """Send an HTTP request whose response is not streamed."""
         request = HttpRequest(method, target, FORM, body, "")
         client = HttpClient(whole, _nobody, _nobody, _nobody)
         self._to_server(self._http, request, Responder(self, client))
 
     def http_stream(self, target: str, client: HttpClient) -> None:
-        """A GET whose answer may come in parts, for as long as both live."""
+        """Send a GET whose response may be streamed until either side disconnects."""
         request = HttpRequest("GET", target, [], b"", "")
         responder = Responder(self, client)
         self._calls.append(responder)
         self._to_server(self._http, request, responder)
 
     def send(self, call: ServerCall, body: bytes) -> None:
-        """A further message on a stream."""
+        """Send another message on a stream."""
         self._to_server(call.take, body)
 
     def hold(self, call: ServerCall) -> None:
@@ -323,11 +323,11 @@ class Connection:
         self._to_server(call.hold)
 
     def release(self, call: ServerCall) -> None:
-        """The client reads on."""
+        """Resume reading a stream."""
         self._to_server(call.release)
 
     def close(self) -> None:
-        """The client has gone."""
+        """Close the connection from the client's side."""
         if not self.broken:
             self.broken = True
             self._to_server(self._cancel_all)
@@ -343,11 +343,11 @@ class Connection:
         self._to_server(self._cancel_all)
 
     def break_off(self, after_s: float) -> None:
-        """The member has gone, and the client is told after a while."""
+        """Notify the client after `after_s` seconds that the member has exited."""
         self._client.call_later(after_s, self._broken)
 
     def to_client(self, callback: Callable[..., object], *args: Any) -> None:
-        """Something arrives at the client, unless the connection has ended."""
+        """Run a callback in the client after the network delay, unless the connection closed."""
         due_s = self._server.now_s() + DELAY_S + JITTER_S * self._random()
         due_s = self._client_due_s = max(on_grid(due_s), self._client_due_s)
         self._client.call_at_global(due_s, self._arrive, callback, args)

@@ -53,7 +53,7 @@ class Task:
         self.resume(None)
 
     def resume(self, value: object, *, cancelled: bool = False) -> None:
-        """Go on with what was waited for."""
+        """Resume the coroutine with the awaited value."""
         if self._next is None:
             self._io.process.call_soon(self._step)
         self._next = value, cancelled
@@ -76,15 +76,15 @@ class Task:
             self._io.current = before
 
     def cancel(self) -> None:
-        """End it where it waits."""
+        """Cancel the task at its current await."""
         self.resume(None, cancelled=True)
 
     def is_running(self) -> bool:
-        """Whether it has not ended."""
+        """Whether the task has not finished."""
         return not self._ended.is_set()
 
     async def join(self) -> None:
-        """Wait until it has ended."""
+        """Wait until the task has finished."""
         if self._io.current is not self:
             await self._ended.wait()
 
@@ -98,22 +98,22 @@ class Event:
         self._waiting: list[Task] = []
 
     def is_set(self) -> bool:
-        """Whether `wait` would return at once."""
+        """Whether `wait` would return immediately."""
         return self._is_set
 
     def set(self) -> None:
-        """Let all who wait go on."""
+        """Set the event, and wake all waiters."""
         self._is_set = True
         for task in self._waiting:
             task.resume(True)
         self._waiting.clear()
 
     def clear(self) -> None:
-        """Wait again from now on."""
+        """Reset the event, so that `wait` blocks."""
         self._is_set = False
 
     async def wait(self, until: float | None = None) -> bool:
-        """Wait until it is set, or until a time of the clock: False then."""
+        """Wait until the event is set. Return False if the deadline `until` passes first."""
         if self._is_set:
             return True
         task = self._io.current
@@ -143,13 +143,13 @@ class SimIo(Io):
         self.process = process
         self.current: Task | None = None
         self.tasks: set[Task] = set()
-        """Those that have not ended."""
+        """The unfinished tasks."""
         self._world = world
         self._random = random
         self._slots = {f"{slot.info.name}:2379": slot for slot in world.slots}
 
     def home(self) -> object:
-        """A process of its own, for ever."""
+        """Return the client's own process, which never changes."""
         return self.process
 
     def can_spawn(self) -> bool:
@@ -157,11 +157,11 @@ class SimIo(Io):
         return True
 
     def caller(self) -> object:
-        """The task that runs."""
+        """Return the current task."""
         return self.current
 
     def now(self) -> float:
-        """Seconds of this process."""
+        """Return the monotonic time of this process in seconds."""
         return self.process.time()
 
     def lease_time(self) -> float:
@@ -169,25 +169,25 @@ class SimIo(Io):
         return self.now()
 
     def random(self) -> float:
-        """From the seed."""
+        """Return a seeded random number."""
         return self._random.random()
 
     async def sleep(self, seconds: float) -> None:
-        """Wait."""
+        """Sleep in simulated time."""
         await self.event().wait(self.now() + max(seconds, 0.0))
 
     def event(self) -> Any:
-        """Something to wait for."""
+        """Create an event."""
         return Event(self)
 
     def spawn(self, work: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
-        """Run something beside all others."""
+        """Start a concurrent task."""
         return Task(self, work())
 
     async def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
     ) -> Any:
-        """The first member that serves. Raises DialError."""
+        """Connect to the first member that is serving. Raises DialError."""
         for endpoint in endpoints:
             await self.sleep(DIAL_S)
             connection = self._world.connect_to(self._slots[endpoint.address], self._random)
@@ -210,7 +210,7 @@ class Link:
 
     @property
     def closed(self) -> bool:
-        """Whether it is of no use any more."""
+        """Whether the connection is closed."""
         return self.connection.broken
 
     @property
@@ -232,15 +232,15 @@ class Link:
             stream.cancel()
 
     def stream(self, path: bytes, metadata: Metadata = ()) -> SimStream:
-        """A stream both sides may write to."""
+        """Open a bidirectional stream."""
         self.streams.append(SimStream(self, path))
         return self.streams[-1]
 
     def leave(self) -> None:
-        """Calls under way go on."""
+        """Do nothing: calls in flight continue."""
 
     async def end(self) -> None:
-        """Close it."""
+        """Close the connection."""
         self.connection.close()
         self._broken()
 
@@ -273,7 +273,7 @@ class SimStream:
         self._news.set()
 
     def fail(self, code: int, text: str) -> None:
-        """It has ended, 0: well."""
+        """Finish the stream with a status. Code 0 means success."""
         if self._status is None:
             self._status = code, text
             self._news.set()
@@ -296,11 +296,11 @@ class SimStream:
         return message
 
     def take(self) -> bytes | None:
-        """A message that is there already."""
+        """Return a buffered message, or None."""
         return self._messages.popleft() if self._messages else None
 
     def ended(self) -> bool:
-        """Whether the stream has ended. Raises ClientError when it did not end well."""
+        """Whether the stream has closed. Raises ClientError if it closed with an error."""
         if self._status is not None and self._status[0]:
             raise e.error_of(*self._status)
         return self._status is not None
@@ -309,11 +309,11 @@ class SimStream:
         """Do nothing: simulated connections are not pinged."""
 
     def interrupt(self) -> None:
-        """Whoever waits for the stream goes on."""
+        """Wake the tasks that are waiting for the stream."""
         self._news.set()
 
     def cancel(self) -> None:
-        """Give it up."""
+        """Cancel the call."""
         if self in self.connection.streams:
             self.connection.streams.remove(self)
         if self._call is not None:
@@ -321,7 +321,7 @@ class SimStream:
 
 
 class SimClient(AsyncClient[str]):
-    """A client of a world's members. `io.process` may be paused."""
+    """A client of the simulated cluster. `io.process` may be paused."""
 
     def __init__(self, world: WorldState, name: str) -> None:
         random = Random(f"{name} {world.options.seed}")

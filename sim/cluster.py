@@ -63,9 +63,9 @@ from sim.network import Port, Wires
 from sim.wal_thread import WalThread
 
 WAL_DIR = "/wal"
-# Since 1970, when a world begins.
+# The Unix time at which a simulation run starts.
 EPOCH_S = 1_700_000_000
-# Duration of a commit of the backend, at most.
+# The maximum duration of a backend commit.
 COMMIT_S = 0.02
 # Each run of a member chooses one of these limits on the entries that one step applies.
 ENTRIES_PER_STEP = (1, 3, 1_000)
@@ -79,16 +79,16 @@ SUSPENDED_STEP_S = 0.03
 CHECKPOINT_INTERVAL_S = 1.0
 # Uptimes of a machine: just booted, and shortly before 31 and 32 bits of milliseconds overflow.
 RARE_UPTIMES_S = (0.0, 2**31 / 1000 - 5, 2**32 / 1000 - 5)
-# How long a password is compared.
+# The duration of a password check.
 CHECK_S = 0.06
-# The least that bcrypt does.
+# The minimum bcrypt cost.
 BCRYPT_COST = 4
 # Short enough for a scrub to finish between the last fault and the end of a run.
 SCRUB_S = 1.0
 
 
 class RunLog(Logger):
-    """The lines of one run; the last few are kept, for whoever looks into a failure."""
+    """The server log of one process. The last lines are retained for diagnosing failures."""
 
     def __init__(self, name: str, schedule: Schedule) -> None:
         super().__init__(level="debug", style="json", outputs=())
@@ -101,14 +101,14 @@ class RunLog(Logger):
 
 
 class SeededHashing(PasswordHashing):
-    """Hashes passwords with salts from the seed: they are in the log, and decide its size."""
+    """Hashes passwords with seeded salts, because the hashes affect the size of the Raft log."""
 
     def __init__(self, process: Process, random: Random) -> None:
         self._process = process
         self._random = random
 
     def hash(self, password: str, finish: Done[ContextT, bytes], context: ContextT) -> None:
-        """See `PasswordHashing`."""
+        """Hash a password, and call `finish` after CHECK_S."""
         letters = "".join(self._random.choices(ascii_letters, k=21))
         salt = f"$2b${BCRYPT_COST:02}${letters}."
         found = bcrypt.hashpw(password.encode(), salt.encode())
@@ -132,7 +132,7 @@ def open_wal(
 
 
 class Run:
-    """One run of one member."""
+    """One process lifetime of one member."""
 
     def __init__(self, slot: Slot, number: int, config: ServerConfig) -> None:
         random, wires = slot.random, slot.wires
@@ -166,11 +166,11 @@ class Run:
         self.process.call_soon(self._boot)
 
     def _boot(self) -> None:
-        """Open what the disk holds, and begin to take turns."""
+        """Open the data on the disk, and start the engine."""
         slot, process = self.slot, self.process
         try:
             opened = self._open()
-        except (StorageError, DataUnusable, OSError) as error:  # the process says so and ends
+        except (StorageError, DataUnusable, OSError) as error:  # fatal in production too
             self._die(error)
         assert isinstance(opened.wal, RecordingWal)
         self.wal = opened.wal
@@ -262,7 +262,7 @@ class Run:
             self.process.stall(slot.random.uniform(0, step_s))
 
     def _serve_users(self, engine: Engine, watches: WatchService, record: UsersRecord) -> None:
-        """What stands between users and the services, and a record of what they may."""
+        """Register the auth services and interceptor, and record permission changes."""
         runtime, member = engine.runtime, engine.member
         for service in (AuthService, LoginService):
             service(runtime).register(self.router)
@@ -298,13 +298,13 @@ class Run:
             raise BackendCorrupt("backend", f"{type(error).__name__}: {error}") from error
 
     def _examine(self, opened: Opened, port: Port) -> None:
-        """Harm that was done to the disk is told now, or does not matter."""
+        """Run the initial corruption check if enabled; undo harmless or undetectable corruption."""
         disk, store = self.slot.disk, opened.member.store
         port.hash_kv = lambda revision: hash_of(store, revision)
         if self.slot.compares_first and not opened.is_new:
             try:
                 was_compared = compare_with_others(store, port)
-            except (DataUnusable, StorageError) as error:  # the process says so and ends
+            except (DataUnusable, StorageError) as error:  # fatal in production too
                 self._die(error)
             rotten, disk.rotten = disk.rotten, None
             if rotten is not None and not (was_compared and counts(rotten, store)):
@@ -313,14 +313,14 @@ class Run:
         disk.mend()
 
     def _recorded(self, wal: Wal) -> RecordingWal:
-        """From now on it is known what of the WAL is on the disk."""
+        """Wrap the WAL to track which of its records are durable."""
         return RecordingWal(wal, self.slot.invariants.durable(self.slot.id))
 
     def _published(self) -> None:
         self.ready = True
 
     def _prepare_segment(self) -> None:
-        """What the WAL's own thread does in production."""
+        """Preallocate the next segment, as the WAL's background thread does in production."""
         assert self.wal is not None
         self.wal.prepare()
         self.process.call_later(0.5, self._prepare_segment)
@@ -340,11 +340,11 @@ class Run:
         return slot.epoch_s * 10**9 + round((slot.schedule.now_s + slot.wall_offset_s) * 1e9)
 
     def http(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """What clients of API 2 ask."""
+        """Handle a v2 API request."""
         assert self.v2 is not None
         self.v2.handle(request, respond, ())
 
-    # -- the end ------------------------------------------------------------------------------
+    # -- shutdown -----------------------------------------------------------------------------
 
     def stop(self) -> None:
         """A clean stop, as by SIGTERM. It runs as an event of the process."""
@@ -363,14 +363,14 @@ class Run:
         self.process.call_later(self.slot.exit_delay_s, self._end_removed)
 
     def _end_removed(self) -> None:
-        """The cluster has removed this member: it ends, for good."""
+        """Stop the member permanently, because the cluster has removed it."""
         self.slot.is_retired = True
         if not self._is_stopping:
             self._is_stopping = True
             self._stop_serving()
 
     def _finish(self) -> None:
-        """Once nothing is under way any more, everything is made durable."""
+        """Wait for pending work, make all data durable, and exit."""
         engine, wal = self.engine, self.wal
         assert engine is not None and wal is not None
         if engine.is_busy:
@@ -379,13 +379,13 @@ class Run:
         try:
             engine.finish()
             wal.close()
-        except StorageFailed as error:  # the process says so and ends
+        except StorageFailed as error:  # fatal in production too
             self._die(error)
         self.process.end()
         raise ProcessKilled
 
     def kill_in_the_middle(self) -> NoReturn:
-        """The process dies in what it is doing."""
+        """Kill the process in the middle of the current event."""
         self.process.end()
         raise ProcessKilled
 
@@ -394,7 +394,7 @@ class Run:
         self.kill_in_the_middle()
 
     def bury(self, power_lost: bool) -> None:
-        """The process has ended: what it leaves behind."""
+        """Apply the effects of the process's exit to its workers, disk and connections."""
         disk = self.slot.disk
         self.process.end()
         disk.crash_in = 0
@@ -413,7 +413,7 @@ class Run:
 
 
 class Slot:
-    """A place for a member; `run` is None while it is not running."""
+    """One member across restarts. `run` is None while the member is not running."""
 
     def __init__(
         self,
@@ -437,14 +437,14 @@ class Slot:
         self.identity = Metadata(NodeID=info.id, ClusterID=cluster)
         self.founders = founders
         self.hosts: tuple[MemberInfo, ...] = ()
-        self.is_lost = False  # its disk is gone, or was damaged; another member is to come
+        self.is_lost = False  # its disk is lost or corrupt, so the member will be replaced
         self.is_retired = False
         self.config = config
         self.segment_bytes = segment_bytes
         self.disk = Disk(random)
-        # Larger watch responses are cut; 0: as in production, where none is so large here.
+        # Larger watch responses are fragmented. 0 keeps the production limit, which no run reaches.
         self.fragment_bytes = 0
-        # What is known of users and their rights; None: there are none.
+        # The record of users and their permissions; None in runs without authentication.
         self.users: UsersRecord | None = None
         self.leases: LeaseRecord | None = None
         # Whether the member requests the other members' versions, or assumes that all run 3.5.
@@ -456,7 +456,7 @@ class Slot:
         # What the members' continuous backups contain; None if the members make no backups.
         self.backups: BackupRecord | None = None
         self.drift = 0.0
-        # Whether it asks the others for their hashes before it serves.
+        # Whether the member compares its hash with its peers before it serves.
         self.compares_first = False
         # Whether the member scrubs its database, and compares hashes before it promotes a learner.
         self.checks_integrity = False
@@ -472,29 +472,29 @@ class Slot:
         return self.info.id
 
     def start(self) -> None:
-        """Begin a run, unless there is one or this place is given up."""
+        """Start a process, unless the member is running, lost or retired."""
         if self.run is not None or self.is_lost or self.is_retired:
             return
         self.runs += 1
         self.run = Run(self, self.runs, self.config)
 
     def end(self, power_lost: bool) -> None:
-        """Kill it between two events."""
+        """Kill the process between two events."""
         run, self.run = self.run, None
         assert run is not None
         run.bury(power_lost)
 
     def ended(self, process: Process) -> None:
-        """The process died in the middle of something."""
+        """Clean up after a process that exited in the middle of an event."""
         run = self.run
         if run is not None and run.process is process:
             self.run = None
             run.bury(self.power_lost)
 
     def died_of(self, error: BaseException) -> None:
-        """The member ended itself. Only an injected failure of the disk is a good reason.
+        """Record a fatal error, which is acceptable only after an injected disk fault.
 
-        One that finds its WAL damaged is given up: it may have forgotten a vote.
+        A member with a corrupt WAL is not restarted, because it may have lost a vote.
         """
         if self.disk.is_harmed and isinstance(error, WalError | BackendCorrupt | DataUnusable):
             self.is_lost = True
@@ -503,7 +503,7 @@ class Slot:
         self.disk.failed = ""
 
     def look(self) -> None:
-        """It has taken a step: Raft's laws must hold. Raises `sim.check.invariants.Broken`."""
+        """Check the invariants after a step. Raises `sim.check.invariants.Broken`."""
         run = self.run
         if run is not None and run.engine is not None:
             member = run.engine.member
@@ -512,13 +512,13 @@ class Slot:
             run.look()
 
     def look_at_users(self, record: UsersRecord) -> None:
-        """A snapshot may have brought others. Raises `sim.check.invariants.Broken`."""
+        """Check the auth state, which a snapshot may have replaced. Raises `Broken`."""
         run = self.run
         if run is not None and run.engine is not None:
             record.look(self.number, run.process.now_s(), run.engine.member.applier.users)
 
     def look_at_alarms(self, record: AlarmRecord) -> None:
-        """The same for what is replicated besides keys. Raises `sim.check.invariants.Broken`."""
+        """Check the alarms and the space in use. Raises `sim.check.invariants.Broken`."""
         engine = self.engine
         if engine is None:
             return
@@ -536,7 +536,7 @@ class Slot:
 
 
 def running(slots: list[Slot]) -> list[Slot]:
-    """Those with an open engine."""
+    """Return the slots that have an open engine."""
     return [slot for slot in slots if slot.engine is not None]
 
 
@@ -556,7 +556,7 @@ def _term(slot: Slot) -> int:
 
 
 def state_of(slot: Slot) -> dict[str, Any]:
-    """What to print of a member when something went wrong."""
+    """Return a member's state for a failure report."""
     engine = slot.engine
     if engine is None:
         return {"name": slot.info.name, "running": slot.run is not None}

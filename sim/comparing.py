@@ -23,7 +23,7 @@ from sim.network import Port
 
 
 def hash_of(store: Store, revision: int) -> PeerHash | None:
-    """What a member answers that is asked for its hash at a revision; 0 is the newest."""
+    """Return a member's response to a hash request. Revision 0 means the latest revision."""
     if store.compacting or not store.compact_revision <= (revision or store.revision):
         return None
     if revision > store.revision:
@@ -36,14 +36,16 @@ def hash_of(store: Store, revision: int) -> PeerHash | None:
 
 
 def counts(rotten: RottenRow, store: Store) -> bool:
-    """Whether every hash of the store has the row in it."""
+    """Whether every hash of the store covers the row."""
     main: int = unpack_row(rotten.row)[0]
     return main > store.compact_revision
 
 
 def compare_with_others(store: Store, port: Port) -> bool:
-    """Whether anybody could be compared with. Raises DataUnusable when somebody differs, and
-    StorageError when the store cannot be read."""
+    """Compare hashes with the peers, and return whether any peer was comparable.
+
+    Raises DataUnusable if a hash differs, and StorageError if the store cannot be read.
+    """
     try:
         own = hash_of(store, 0)
     except DecodeError as error:

@@ -30,9 +30,9 @@ from sim.disk import SECTOR_BYTES, Disk, Harm, RottenRow
 FRAME_BYTES = 8
 ENTRY = 2
 STATE = 3
-# How often another place is looked for.
+# The number of attempts to find a position to corrupt.
 TRIES = 50
-# So far behind the end of the log bits rot as well, where nothing is written yet.
+# Bit flips also reach this far into the unwritten space after the last record.
 BEHIND_BYTES = 64
 
 
@@ -45,7 +45,7 @@ class Record(NamedTuple):
 
 
 def records_of(data: bytes) -> list[Record]:
-    """The records of a segment, one behind the other, until something is no record."""
+    """Parse a segment's records, up to the first invalid frame."""
     found: list[Record] = []
     start = 0
     while start + FRAME_BYTES < len(data):
@@ -59,7 +59,7 @@ def records_of(data: bytes) -> list[Record]:
 
 
 def is_proved(records: list[Record], place: int) -> bool:
-    """Whether records from `place` on say that all before them was synced."""
+    """Whether the records from offset `place` on prove that all earlier data was synced."""
     kinds = [record.kind for record in records if record.start >= place]
     if ENTRY not in kinds:
         return False
@@ -68,7 +68,7 @@ def is_proved(records: list[Record], place: int) -> bool:
 
 
 def rotten_bits(disk: Disk, directory: str, random: Random) -> list[Harm]:
-    """One bit, or a few close together; none when no place was found."""
+    """Choose one bit flip or a few nearby flips; none if no position is suitable."""
     path, data = _some_segment(disk, directory, random)
     records = records_of(data)
     if not records:
@@ -87,7 +87,7 @@ def rotten_bits(disk: Disk, directory: str, random: Random) -> list[Harm]:
 
 
 def misplaced_write(disk: Disk, directory: str, random: Random) -> list[Harm]:
-    """A sector that was not written, and perhaps one that was written instead; or none."""
+    """Choose a lost sector write, and possibly a sector that it overwrites. May return []."""
     for _ in range(TRIES):
         path, data = _some_segment(disk, directory, random)
         missed = _some_sector(disk, directory, path, data, random)
@@ -130,7 +130,7 @@ def corrupt_row(store: MemoryStore, random: Random) -> bool:
 
 
 def _some_segment(disk: Disk, directory: str, random: Random) -> tuple[str, bytes]:
-    """The last segment as often as all others."""
+    """Choose a segment: the last one half of the time, otherwise any."""
     names = [name for name in disk.names(directory) if name.endswith(".wal")]
     name = names[-1] if random.random() < 0.5 else random.choice(names)
     path = f"{directory}/{name}"
@@ -138,7 +138,7 @@ def _some_segment(disk: Disk, directory: str, random: Random) -> tuple[str, byte
 
 
 def _some_sector(disk: Disk, directory: str, path: str, data: bytes, random: Random) -> Harm | None:
-    """A sector with something in it, as it was before some of that was written."""
+    """Choose a change that reverts a non-empty sector to an earlier state, or return None."""
     records = records_of(data)
     if not records:
         return None

@@ -33,13 +33,12 @@ from petcd.storage.memory import MemoryStore
 SECTOR_BYTES = 512
 
 
-# (offset, what stood there, length of the file before, what was written); written None for a
-# truncation.
+# (offset, previous data, previous file length, written data or None for a truncation)
 Pending = list[tuple[int, bytes, int, bytes | None]]
 
 
 class Harm(NamedTuple):
-    """What stood at a place of a file, and what stands there since; both have the same length."""
+    """The bytes at a file offset before and after corruption. Both have the same length."""
 
     path: str
     offset: int
@@ -48,7 +47,7 @@ class Harm(NamedTuple):
 
 
 class RottenRow(NamedTuple):
-    """What a row of the backend's keys held, and what it holds since."""
+    """A row of the backend's key bucket before and after corruption."""
 
     row: bytes
     before: bytes
@@ -56,10 +55,10 @@ class RottenRow(NamedTuple):
 
 
 class Inode:
-    """The bytes of a file as the process sees it, and how to take back what was not synced.
+    """A file's content as the process sees it, and an undo log of the unsynced writes.
 
-    `on_disk` is set after a failed sync, when the cache holds what the disk does not, and only
-    reads that drop the cache, or a crash, tell.
+    `on_disk` is set after a failed sync, when the page cache differs from the disk. Only a read
+    that drops the cache, or a crash, reveals the difference.
     """
 
     __slots__ = ("content", "on_disk", "unsynced")
@@ -86,21 +85,21 @@ class Inode:
             self.write(length, bytes(size - length))
 
     def drop_cache(self) -> None:
-        """See what the disk holds, if that is something else."""
+        """Replace the cached content with the content on disk, if they differ."""
         if self.on_disk is not None:
             self.content, self.on_disk = self.on_disk, None
 
     def fail_sync(self, random: Random) -> None:
-        """A sync that wrote something, or nothing, and will never try again."""
+        """Simulate a failed sync, which writes an arbitrary part of the data and never retries."""
         kept = bytearray(self.content)
         self.crash(random)
         self.content, self.on_disk = kept, self.content
 
     def crash(self, random: Random) -> None:
-        """Keep what was synced, and of the rest what chance lets through.
+        """Keep the synced data and a random part of the unsynced writes.
 
-        Either the first few writes and a part of the next one, or any sectors as they were after
-        any of the writes: a sector is written from the cache, where it is whole.
+        Either the first few writes and a part of the next survive, or each sector survives as it
+        was after any of its writes, because the page cache writes whole sectors.
         """
         self.drop_cache()
         pending, self.unsynced = self.unsynced, []
@@ -121,7 +120,7 @@ class Inode:
             content += bytes(length - len(content))
 
     def _keep_first(self, pending: Pending, random: Random) -> None:
-        """The first writes, and of the next one the first bytes."""
+        """Reapply the first few writes, and a prefix of the next write."""
         kept = random.randrange(len(pending) + 1)
         for offset, _, _, data in pending[:kept]:
             if data is None:
@@ -133,7 +132,7 @@ class Inode:
                 self._put(offset, data[: random.randrange(len(data) + 1)])
 
     def _keep_sectors(self, pending: Pending, random: Random) -> None:
-        """Each sector for itself, as it was after some of its writes."""
+        """Reapply a random prefix of each sector's writes, independently per sector."""
         sectors: dict[int, list[tuple[int, bytes]]] = {}
         for offset, _, _, data in pending:
             assert data is not None
@@ -161,11 +160,11 @@ Names = dict[str, "Inode | None"]  # None stands for a directory
 
 
 class Disk:
-    """One member's disk; it outlives the member's processes.
+    """One member's disk, which outlives the member's processes.
 
-    Faults, set by whoever injects them:
-    `sync_s` gives the duration of a sync; `full` refuses what grows; `sync_fails` makes the next
-    sync fail; `crash_in` counts calls down to the one in whose middle the process dies.
+    Attributes inject faults: `sync_s` returns the duration of a sync, `full` fails writes that
+    extend a file, `sync_fails` fails the next sync, and `crash_in` counts down to the call during
+    which the process is killed.
     """
 
     def __init__(self, random: Random) -> None:
@@ -174,14 +173,14 @@ class Disk:
         self.sync_s: Callable[[], float] = lambda: 0.0
         self.latency_s = 0.0  # added to every sync, whatever faults do to `sync_s`
         self.stall: Callable[[float], None] = lambda duration_s: None
-        # Whether a worker is at the WAL, so that nobody else may write it.
+        # Whether a worker is using the WAL, so that no other thread may write to it.
         self.is_taken: Callable[[], bool] = lambda: False
         self.full = False
         self.sync_fails = False
         self.crash_in = 0
         self.kill: Callable[[], NoReturn] | None = None
-        self.failed = ""  # what was injected that a process may die of
-        # To what was synced, as long as it may be met.
+        self.failed = ""  # the injected fault that justifies a fatal error
+        # The corruption of synced data that a member may still encounter.
         self.harms: list[Harm] = []
         self.rotten: RottenRow | None = None
         self.had_corrupt_row = False
@@ -200,14 +199,14 @@ class Disk:
     # -- faults -------------------------------------------------------------------------------
 
     def crash(self) -> None:
-        """The machine lost power: what was not synced survives in part."""
+        """Simulate a power loss, which only part of the unsynced data survives."""
         self.crash_in = 0
         self._crash_names()
         for inode in {id(found): found for found in self._names.values() if found}.values():
             inode.crash(self.random)
 
     def settle(self) -> None:
-        """The process was killed, the machine lives: all that was written gets to the disk."""
+        """Simulate a process exit without a power loss: all written data reaches the disk."""
         self.crash_in = 0
         self._unsynced_names.clear()
         for inode in self._names.values():
@@ -215,31 +214,31 @@ class Disk:
                 inode.unsynced.clear()
 
     def hurt(self, harms: list[Harm]) -> None:
-        """Spoil what was synced; nobody uses the disk at the moment."""
+        """Corrupt synced data. No process may be using the disk."""
         for harm in harms:
             self._replace(harm, harm.before, harm.after)
         self.harms += harms
 
     def rot(self, rotten: RottenRow | None) -> None:
-        """Spoil a row of the backend, if there is one."""
+        """Corrupt a backend row, unless `rotten` is None."""
         if rotten is not None:
             self._set_row(rotten.row, rotten.after)
             self.rotten = rotten
 
     @property
     def is_harmed(self) -> bool:
-        """Whether a start may find something that was synced otherwise."""
+        """Whether a starting member may find corrupt data."""
         return bool(self.harms) or self.rotten is not None or self.had_corrupt_row
 
     def mend(self) -> None:
-        """Nobody minded the harm that was done to files: take it back where it still is."""
+        """Undo file corruption that had no effect, unless it has been overwritten."""
         for harm in self.harms:
             if harm.path in self._names:
                 self._replace(harm, harm.after, harm.before)
         self.harms.clear()
 
     def mend_row(self, rotten: RottenRow) -> None:
-        """The same for a row of the backend."""
+        """Undo the corruption of a backend row, unless it has been overwritten."""
         rows = self.store.buckets[KEY]
         if rows.get(rotten.row) == rotten.after:
             self._set_row(rotten.row, rotten.before)
@@ -256,7 +255,7 @@ class Disk:
             inode.content[place] = new
 
     def wipe(self) -> None:
-        """A new, empty disk."""
+        """Erase the disk."""
         self._names.clear()
         self._unsynced_names.clear()
         self.store = MemoryStore()
@@ -283,17 +282,17 @@ class Disk:
     # -- files, as `petcd.storage.files.Files` ------------------------------------------------
 
     def create(self, path: str) -> SimFile:
-        """A new empty file."""
+        """Create an empty file."""
         self._change_names(os.path.dirname(path))
         inode = self._names[path] = Inode()
         return SimFile(self, path, inode)
 
     def open(self, path: str) -> SimFile:
-        """An existing file."""
+        """Open an existing file."""
         return SimFile(self, path, self._inode(path))
 
     def read(self, path: str) -> bytes:
-        """All bytes."""
+        """Return a file's content."""
         return bytes(self._inode(path).content)
 
     def names(self, directory: str) -> list[str]:
@@ -305,17 +304,17 @@ class Disk:
         )
 
     def make_directory(self, path: str) -> None:
-        """A directory."""
+        """Create a directory unless it exists."""
         if path not in self._names:
             self._change_names(os.path.dirname(path))
             self._names[path] = None
 
     def free_bytes(self, directory: str) -> int:
-        """Space that is left."""
+        """Return the free space."""
         return 0 if self.full else 1 << 60
 
     def rename(self, old: str, new: str) -> None:
-        """A new name for a file or a directory with all that is in it."""
+        """Rename a file or a directory tree."""
         if old not in self._names:
             raise OSError(errno.ENOENT, os.strerror(errno.ENOENT), old)
         self._change_names(os.path.dirname(new))
@@ -324,7 +323,7 @@ class Disk:
                 self._names[new + path[len(old) :]] = self._names.pop(path)
 
     def remove(self, path: str) -> None:
-        """A file, or a directory with all that is in it."""
+        """Remove a file or a directory tree."""
         if path in self._names:
             self._change_names(os.path.dirname(path))
             for name in list(self._names):
@@ -332,7 +331,7 @@ class Disk:
                     del self._names[name]
 
     def sync_dir(self, path: str) -> None:
-        """The names reach the disk, with those of all other directories: one journal."""
+        """Sync all directories, because they share one journal."""
         if self._call():
             self._die()
         self._unsynced_names.clear()
@@ -348,7 +347,7 @@ class Disk:
             self._die()
         self._unsynced_names.append((directory, dict(self._names)))
 
-    # -- what an open file does ---------------------------------------------------------------
+    # -- operations on open files -------------------------------------------------------------
 
     def write(self, path: str, inode: Inode, offset: int, data: bytes) -> None:
         """See `File.write`."""
@@ -408,4 +407,4 @@ class SimFile:
         return bytes(self._inode.content[start:end])
 
     def close(self) -> None:
-        """Nothing to give back."""
+        """Do nothing: a simulated file holds no resources."""

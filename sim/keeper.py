@@ -18,12 +18,12 @@ from sim.state import WorldState
 from sim.workload import Client
 
 PAUSE_S = 0.7
-# How often it compacts though nobody complains.
+# The probability that a poll is followed by a compaction even without an alarm.
 PRUDENCE = 0.01
 
 
 class Keeper(Client):
-    """See the module."""
+    """A client that polls for NOSPACE alarms, compacts, and disarms them."""
 
     def __init__(self, world: WorldState, number: int, random: Random) -> None:
         self.has_room = False
@@ -33,7 +33,7 @@ class Keeper(Client):
         super().__init__(world, number, PAUSE_S, random)
 
     def hurry(self) -> None:
-        """From now on there is always room."""
+        """Compact after every poll from now on, to stay below the quota."""
         self._prudence = 1.0
         self._disarms = self.random.random() < 0.5
 

@@ -25,16 +25,16 @@ from petcd.base.scheduler import Share
 
 Callback = Callable[..., object]
 
-# What happens at one moment has an end; whoever asks again without waiting would go on for ever.
+# Limits the events at one instant, to detect code that retries forever without a delay.
 STEPS_AT_ONCE_MAX = 100_000
 
 
 class ProcessKilled(BaseException):
-    """Unwinds whatever a process was doing when it ended; nothing in production may catch it."""
+    """Unwinds the stack of a process that has exited. Production code must not catch it."""
 
 
 class Handle:
-    """One event to come."""
+    """A scheduled event."""
 
     __slots__ = ("args", "callback", "due_s", "process")
 
@@ -47,7 +47,7 @@ class Handle:
         self.due_s = due_s
 
     def cancel(self) -> None:
-        """It will not happen; a second call does nothing."""
+        """Cancel the event. A second call does nothing."""
         self.callback = None
         self.args = ()
 
@@ -61,7 +61,7 @@ class Handle:
 
 
 class Schedule:
-    """All events of a world. `now_s` starts at 0 and only grows."""
+    """The event queue of a simulation run. `now_s` starts at 0 and never decreases."""
 
     def __init__(self) -> None:
         self.now_s = 0.0
@@ -74,16 +74,16 @@ class Schedule:
         self._sequence = 0
 
     def soon(self, handle: Handle) -> None:
-        """Run it at the present moment, after all that is there already."""
+        """Schedule an event for the current time, after the events that are already queued."""
         self._ready.append(handle)
 
     def at(self, due_s: float, handle: Handle) -> None:
-        """Run it at a time, at once when that is past."""
+        """Schedule an event for `due_s`, or for the current time if `due_s` has passed."""
         self._sequence += 1
         heappush(self._timers, (due_s, self._sequence, handle))
 
     def run(self, until_s: float) -> None:
-        """Run everything that is due before `until_s`; the time is `until_s` then."""
+        """Run all events that are due before `until_s`, and advance the time to `until_s`."""
         ready, timers = self._ready, self._timers
         while True:
             limit = self.steps + STEPS_AT_ONCE_MAX
@@ -95,7 +95,7 @@ class Schedule:
             if not timers or timers[0][0] >= until_s:
                 break
             self.now_s = due_s = max(self.now_s, timers[0][0])
-            # All that is due at one moment comes first, and then what follows from it.
+            # All timers that are due at one instant run before the events that they schedule.
             while timers and timers[0][0] <= due_s:
                 ready.append(heappop(timers)[2])
         self.now_s = max(self.now_s, until_s)
@@ -121,10 +121,10 @@ class Schedule:
 
 
 class Process:
-    """The event loop that one member sees.
+    """The event loop of one member.
 
-    `rate` is how many of its seconds pass in one real second; its clock starts anywhere, as the
-    clock of a machine does.
+    `rate` is the number of local seconds per global second. Like a machine's monotonic clock, the
+    local clock starts at an arbitrary value.
     """
 
     def __init__(
@@ -136,8 +136,7 @@ class Process:
         self.held_until_s = 0.0
         self.in_worker = False
         self.shares: list[Share] = []  # the scheduler shares that a member's connections use
-        # Set by what cannot have changed anything that is worth a look, such as a message that
-        # only waits from now on.
+        # Set by an event that needs no invariant check, such as one that only queues a message.
         self.is_unchanged = False
         self._rate = rate
         self._epoch_s = schedule.now_s
@@ -145,7 +144,7 @@ class Process:
         self._held: deque[Handle] = deque()
         self._wake: Handle | None = None
 
-    # -- the loop as production code knows it -------------------------------------------------
+    # -- the event loop interface for production code -----------------------------------------
 
     def time(self) -> float:
         """Monotonic seconds of this process."""
@@ -156,7 +155,7 @@ class Process:
         return self._started_s + (now_s - self._epoch_s) * self._rate
 
     def call_soon(self, callback: Callback, *args: Any, context: object = None) -> Handle:
-        """Run a function after what is there already."""
+        """Run a function after the events that are already queued."""
         handle = Handle(self, callback, args, self.schedule.now_s)
         self.schedule.soon(handle)
         return handle
@@ -164,7 +163,7 @@ class Process:
     def call_soon_threadsafe(
         self, callback: Callback, *args: Any, context: object = None
     ) -> Handle:
-        """There is one thread."""
+        """Delegate to `call_soon`, because the simulator has only one thread."""
         return self.call_soon(callback, *args)
 
     def call_later(
@@ -181,29 +180,29 @@ class Process:
         due_s = self._epoch_s + (when - self._started_s) / self._rate
         return self.call_at_global(due_s, callback, *args)
 
-    # -- what the world does with it ----------------------------------------------------------
+    # -- the interface for the simulator ------------------------------------------------------
 
     def call_at_global(self, due_s: float, callback: Callback, *args: Any) -> Handle:
-        """Run a function in this process at a time of the world."""
+        """Run a function in this process at a global time."""
         handle = Handle(self, callback, args, due_s)
         self.schedule.at(due_s, handle)
         return handle
 
     def now_s(self) -> float:
-        """The world's time as far as this process has come: later while it is held up."""
+        """Return the global time that this process has reached, which is ahead while it blocks."""
         return max(self.schedule.now_s, self.held_until_s)
 
     def local_s(self, world_s: float) -> float:
-        """What the clock of this process shows at a time of the world."""
+        """Convert a global time to this process's clock."""
         return self._started_s + (world_s - self._epoch_s) * self._rate
 
     def stall(self, duration_s: float) -> None:
-        """What runs now takes this long; a worker thread holds nobody up."""
+        """Block the event loop for `duration_s`, unless called from a worker thread."""
         if not self.in_worker and duration_s > 0.0:
             self.held_until_s = self.now_s() + duration_s
 
     def pause(self, duration_s: float) -> None:
-        """Run nothing for this long; what is due meanwhile runs afterwards, in order."""
+        """Pause for `duration_s`. Events that become due meanwhile run afterwards, in order."""
         self.held_until_s = max(self.held_until_s, self.schedule.now_s + duration_s)
 
     def resume(self) -> None:
@@ -212,7 +211,7 @@ class Process:
         self.call_at_global(self.schedule.now_s, self._go_on)
 
     def hold(self, handle: Handle) -> None:
-        """Keep an event until this process goes on."""
+        """Defer an event until this process resumes."""
         if handle is self._wake:
             self._wake = None
         elif not self.ended:
@@ -227,16 +226,16 @@ class Process:
             self.schedule.soon(handle)
 
     def end(self) -> None:
-        """Run nothing more, for ever."""
+        """Stop running events permanently."""
         self.ended = True
         self._held.clear()
 
 
 class Executor:
-    """Worker threads of a process. What is submitted is done after a while, and only then.
+    """The worker threads of a process. A job takes effect only at the end of its duration.
 
-    A thread takes one piece of work after the other; which of two threads ends first is up to the
-    seed. When the process ends, work under way was perhaps done just before.
+    Each thread runs its jobs in order, and the seed determines which thread finishes first. When
+    the process exits, a pending job may or may not have completed.
     """
 
     def __init__(
@@ -262,16 +261,16 @@ class Executor:
 
     @property
     def is_busy(self) -> bool:
-        """Whether work is under way."""
+        """Whether any job is pending."""
         return bool(self._under_way)
 
     def crash(self) -> None:
-        """The process ended: each piece of work under way was done before, or never."""
+        """Randomly complete or drop each pending job, because the process has exited."""
         for work, args in self._under_way.values():
             if self._random.random() < 0.5:
                 try:
                     work(*args)
-                except Exception:  # nobody is left to be told
+                except Exception:  # the caller has exited
                     continue
         self._under_way.clear()
 

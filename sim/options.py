@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Options(NamedTuple):
-    """See the words in `HELP`."""
+    """The options of one simulation run. `HELP` describes the fields."""
 
     seed: int = 1
     members: int = 0
@@ -25,7 +25,7 @@ class Options(NamedTuple):
     patience: int = 1
 
     def text(self) -> str:
-        """The options that differ from the defaults; the seed always."""
+        """Format the seed and all non-default options as command-line flags."""
         words = [f"--seed {self.seed}"]
         for name, value, default in zip(self._fields[1:], self[1:], _DEFAULTS[1:], strict=True):
             if value != default:

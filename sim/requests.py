@@ -28,7 +28,8 @@ _ALARM = b"/etcdserverpb.Maintenance/Alarm"
 _NOSPACE = maintenance.AlarmType.NOSPACE
 KEEP_ALIVE = _LEASE + b"LeaseKeepAlive"
 
-# Errors that a member gives before or instead of doing anything. All others may have been done.
+# Errors that guarantee that a request had no effect. After any other error, it may have been
+# applied.
 _REFUSALS = {
     "etcdserver: mvcc: required revision has been compacted": h.COMPACTED,
     "etcdserver: mvcc: required revision is a future revision": h.FUTURE_REVISION,
@@ -57,7 +58,7 @@ _RESULTS = {
 
 
 class V2Put(NamedTuple):
-    """A PUT of API 2; with `prev_index` only when the node was last changed there."""
+    """A v2 API PUT. A nonzero `prev_index` must match the node's modified index."""
 
     key: bytes
     value: bytes
@@ -65,7 +66,7 @@ class V2Put(NamedTuple):
 
     @property
     def record(self) -> Any:
-        """The same in the words of API 3, whose store it writes."""
+        """The equivalent v3 API request. Both APIs write to one store."""
         put = h.Put(self.key, self.value)
         if not self.prev_index:
             return put
@@ -165,7 +166,7 @@ def encoded(request: Any) -> tuple[bytes, bytes]:
 
 
 WATCH_PROGRESS = WatchRequest(progress_request=WatchProgressRequest()).encode()
-"""How far all watches of a stream are."""
+"""A progress request for all watches on a stream."""
 
 
 def watch_create(watch: h.Watch) -> bytes:
@@ -183,10 +184,10 @@ def watch_create(watch: h.Watch) -> bytes:
     return WatchRequest(create_request=create).encode()
 
 
-# ---- answers -------------------------------------------------------------------------------------
+# ---- responses -----------------------------------------------------------------------------------
 #
-# The answers to most requests, and watch events, are read here by hand and with a memory: the
-# simulator's speed depends on it. What is rare goes through the general codec.
+# Most responses and all watch events use specialized decoders with caches, because the
+# simulator's speed depends on it. Rare responses use the general codec.
 
 
 def _fields(data: bytes) -> Iterator[tuple[int, Any]]:
@@ -212,7 +213,7 @@ def _revision(header: bytes) -> int:
 
 @lru_cache(maxsize=4096)
 def key_value(data: bytes) -> h.KeyValue:
-    """An encoded KeyValue."""
+    """Decode a KeyValue."""
     key, create, mod, version, value, lease_id = decode_kv(data)
     return h.KeyValue(key, value, create, mod, version, lease_id)
 
@@ -284,12 +285,12 @@ def _general(
     return read
 
 
-# What API 2 says of a comparison that failed: another index, or no such node.
+# The v2 error codes for a failed comparison: index mismatch, and key not found.
 _V2_NOT_EQUAL = (101, 100)
 
 
 def _v2_answer(body: bytes) -> tuple[Any, int]:
-    """The record of an HTTP answer, made of status, index and body; None when nobody knows."""
+    """Convert `status index body` to (record, revision); no record if the outcome is unknown."""
     status, _, text = body.split(b" ", 2)
     said = json.loads(text)
     if status in (b"200", b"201"):
@@ -327,20 +328,20 @@ _READERS: dict[type[Any], Callable[[bytes], tuple[Any, int]]] = {
 
 
 def answer(request: Any, body: bytes) -> tuple[Any, int]:
-    """(response, the header's revision) for the answer to a request."""
+    """Decode the response to `request`. Return (record, the header's revision)."""
     if isinstance(request, USER_REQUESTS):
         return user_requests.answer(request, body)
     return _READERS[type(request)](body)
 
 
 def failure_text(body: bytes) -> str:
-    """Why API 2 did not do what it was asked for, in the words of API 3 if it has them."""
+    """Return the message of a v2 error, preferring the v3 error that caused it."""
     said = json.loads(body.split(b" ", 2)[2])
     return str(said.get("cause") or said.get("message"))
 
 
 def refusal(text: str) -> h.Refused | None:
-    """The record of an error, or None when nobody knows what became of the request."""
+    """Return the record of an error, or None if the request's outcome is unknown."""
     reason = _REFUSALS.get(text)
     return None if reason is None else h.Refused(reason)
 
@@ -349,7 +350,7 @@ _WATCH_KINDS = {3: "created", 4: "cancelled", 5: "compacted"}
 
 
 def watch_message(body: bytes, time_s: float) -> h.Message:
-    """One watch response."""
+    """Decode a watch response."""
     kind, revision, compact_revision, fragment = "", 0, 0, False
     events = []
     for number, value in _fields(body):

@@ -33,16 +33,16 @@ from sim.users import Users
 from sim.witness import Witness
 
 TOKEN = "sim"
-# Clients ask whenever they like, or all upon a common beat, which makes their requests meet.
+# Clients send at any time (0), or at multiples of a shared period so that requests coincide.
 BEATS_S = (0.0, 0.05, 0.1, 0.2)
 PROGRESS_S = 5.0
 REMOVED_RUNS_S = 3.0
 ELECTION_TIMEOUTS_MS = (600, 1000, 2000)
 # The snapshot count, and the entries retained for followers, with the feature `small-limits`.
 SMALL_LOG = (10, 2)
-# Tokens end now and then.
+# Short enough for tokens to expire during a run.
 TOKEN_TTL_S = 20.0
-# What fits into one watch response where watchers want fragments: an event or two.
+# The size limit of a fragmented watch response: one or two events.
 FRAGMENT_BYTES = 120
 
 
@@ -120,7 +120,7 @@ class WorldState:
     def make_slot(
         self, number: int, info: MemberInfo, cluster: int, founders: tuple[MemberInfo, ...]
     ) -> Slot:
-        """A place for a member that has never run."""
+        """Create the slot of a member that has never run."""
         options = self.options
         is_small = self.features.has("small-limits")
         count, kept = SMALL_LOG if is_small else (options.snapshot_count, options.catchup_entries)
@@ -190,11 +190,11 @@ class WorldState:
         return Step(self.schedule.now_s, self._looked_at.now_s())
 
     def connect(self, random: Random) -> Connection | None:
-        """A client's connection to any member that serves; None when it found none."""
+        """Connect to a random member. Return None if that member is not serving."""
         return self.connect_to(random.choice(self.slots), random)
 
     def connect_to(self, slot: Slot, random: Random) -> Connection | None:
-        """A connection to this member, None when it does not serve."""
+        """Connect to a member. Return None if the member is not serving."""
         run = slot.run
         if run is None or run.checks is None:
             return None
@@ -209,7 +209,7 @@ class WorldState:
         return connection
 
     def refused(self, text: str) -> None:
-        """Count what clients are told."""
+        """Count an error that a client received."""
         self.errors[text] = self.errors.get(text, 0) + 1
 
     def add(self, slot: Slot) -> None:
@@ -219,7 +219,7 @@ class WorldState:
         self._by_number[slot.number] = slot
 
     def retire(self, slot: Slot) -> None:
-        """A place whose member was removed."""
+        """Drop the slot of a removed member, and schedule the end of its process."""
         slot.is_retired = True
         self.slots.remove(slot)
         # A member that missed its removal keeps running, with the clients that it has.
@@ -227,7 +227,7 @@ class WorldState:
         self.clients_process.call_later(delay_s, _kill, slot)
 
     def supervise(self, slot: Slot, delay_s: float) -> None:
-        """Start a member again after a while, if nobody else did."""
+        """Restart a member after `delay_s`, unless it is running by then."""
 
         self.clients_process.call_later(delay_s, slot.start)
 

@@ -15,7 +15,7 @@ _ACCESS = {
     WRITE: a.PermissionType.WRITE,
     READWRITE: a.PermissionType.READWRITE,
 }
-# Errors that are certain; those of the second kind say that there was nothing to change.
+# Errors with a definite outcome. Those in POINTLESS mean that there was nothing to change.
 REFUSALS = {
     text: text.removeprefix("etcdserver: ")
     for text in (

@@ -70,7 +70,7 @@ class Warden(Client):
         return self._steps[0]
 
     def _any_changes(self) -> list[UserChange]:
-        """What comes next; as a rule one change."""
+        """Choose the next auth changes, usually just one."""
         random = self.random
         user, role = random.choice(NAMES), random.choice(ROLES)
         chance = random.random()
@@ -103,20 +103,20 @@ class Warden(Client):
         super()._failed(operation, text)
 
     def _did(self, request: Any) -> None:
-        """It is done, or was before, though nobody said so."""
+        """Drop a planned change that was applied, possibly by an attempt without a response."""
         if self._steps and request == self._steps[0]:
             self._steps.popleft()
 
 
 class UserClient(Client):
-    """See the module."""
+    """A client that draws its requests from USER_MIX."""
 
     def _next_request(self) -> Any:
         make: Maker = self.random.choices(MAKERS, cum_weights=WEIGHTS)[0]
         return make(self)
 
     def _learn(self, request: Any, response: Any, revision: int) -> None:
-        """All hang their keys on the same leases."""
+        """Share granted leases, so that different users attach keys to one lease."""
         super()._learn(request, response, revision)
         if type(request) is h.Grant:
             for client in self._world.client_states:
@@ -124,7 +124,7 @@ class UserClient(Client):
 
 
 def _nested(client: Client) -> Any:
-    """One of the few keys at the top, any other below."""
+    """Return a transaction that writes one key, and accesses another in a nested transaction."""
     random = client.random
     top, below = random.sample(KEYS, 2)
     wants_prev = random.random() < 0.5
@@ -135,7 +135,7 @@ def _nested(client: Client) -> Any:
 
 
 def _swap_with_prev(client: Client) -> Any:
-    """Like others that compare first, but the former pair is to be shown, or a lease is used."""
+    """Return a compare-and-swap that sets `prev_kv` or attaches a lease."""
     key = client.key()
     guess = h.Compare(key, "mod", "less", client.known_revision)
     if client.leases and client.random.random() < 0.5:
@@ -150,7 +150,7 @@ def _range(client: Client) -> Any:
 
 
 def any_watch(random: Random) -> h.Watch:
-    """A range that somebody may have a right to, or one that begins like it and has no end."""
+    """Return a watch on a permission's key range, or on an open-ended range with the same start."""
     key, end = random.choice(RANGES)
     if random.random() < 0.2:
         end = b"\0"

@@ -15,7 +15,7 @@ from sim.check.user_model import NOBODY, ROOT
 from sim.check.user_record import UsersRecord
 from sim.check.user_records import LogIn
 
-# Who asks, by number of the client; and of watches. Most requests are to be answered.
+# The users of clients and of watchers, by number. They are chosen so that most requests succeed.
 CAST = (ROOT, "ann", "bob", "cyd", "ann", ROOT, "bob", "cyd", ROOT, NOBODY)
 WATCHING_CAST = ("ann", "bob", ROOT)
 WITHOUT_NAME = "etcdserver: user name is empty"
@@ -26,7 +26,7 @@ PASSWORDS_KEPT = 3
 
 
 class Users:
-    """What clients know of themselves. `record` is for the judge."""
+    """The clients' credentials. `record` is the input of the permission checker."""
 
     def __init__(self) -> None:
         self.record = UsersRecord()
@@ -35,32 +35,32 @@ class Users:
         self._passwords: dict[str, deque[str]] = {}
 
     def name(self, number: int, user: str) -> None:
-        """Who a client is, or a watching."""
+        """Assign a user to a client or watcher."""
         self.record.user_of[number] = user
 
     def token_of(self, number: int) -> bytes:
-        """What its requests bring along; empty for none."""
+        """Return a client's auth token, which is empty if it has none."""
         return self._tokens.get(self.record.user_of[number], b"")
 
     def login_of(self, number: int) -> LogIn | None:
-        """The request to make first, if there is a need."""
+        """Return the login request that a client must send first, if any."""
         user = self.record.user_of[number]
         if user in self._lack_token and user in self._passwords:
             return LogIn(user, self._passwords[user][0])
         return None
 
     def has_password(self, user: str, password: str) -> None:
-        """It is being changed; nobody knows yet whether that succeeds."""
+        """Remember the password of a change whose outcome is not yet known."""
         known = self._passwords.setdefault(user, deque(maxlen=PASSWORDS_KEPT))
         known.appendleft(password)
 
     def logged_in(self, user: str, token: str) -> None:
-        """There is a new token."""
+        """Store a user's new token."""
         self._tokens[user] = token.encode()
         self._lack_token.discard(user)
 
     def refused(self, number: int, text: str, token: bytes) -> None:
-        """What a client was told whose request came with this token."""
+        """Update a client's credentials after its request with `token` failed."""
         user = self.record.user_of[number]
         if user == NOBODY:
             return

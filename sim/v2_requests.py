@@ -27,7 +27,7 @@ class Sent(NamedTuple):
 
 
 def sent(request: Any) -> Sent:
-    """What to send for a request."""
+    """Convert a history record to an HTTP request."""
     target = PREFIX + request.key.decode()
     if type(request) is v2.V2Get:
         return Sent("GET", target + ("?quorum=true" if request.quorum else ""))
@@ -50,9 +50,9 @@ def _form(wishes: dict[str, Any]) -> str:
 
 
 class Answer(NamedTuple):
-    """`response` is None when nobody knows what became of the request.
+    """A decoded response. `response` is None if the request's outcome is unknown.
 
-    `expirations` are those of the nodes that were shown, by the time of day since `epoch_s`.
+    `expirations` has the returned nodes' expiration times, in wall-clock seconds since `epoch_s`.
     """
 
     response: v2.V2Response | v2.V2Error | None
@@ -61,7 +61,7 @@ class Answer(NamedTuple):
 
 
 def answer(body: bytes, epoch_s: int) -> Answer:
-    """What an HTTP answer says."""
+    """Decode an HTTP response."""
     status, index, text = body.split(b" ", 2)
     said = json.loads(text)
     if status not in (b"200", b"201"):
@@ -74,7 +74,7 @@ def answer(body: bytes, epoch_s: int) -> Answer:
 
 
 def event(said: dict[str, Any], epoch_s: int) -> tuple[v2.V2Response, tuple[v2.V2Expiration, ...]]:
-    """What happened, and which expirations were shown with it."""
+    """Decode a v2 event and the expiration times of its nodes."""
     nodes = [said[name] for name in ("node", "prevNode") if name in said]
     expirations = tuple(
         v2.V2Expiration(node["key"].encode(), node["modifiedIndex"], _seconds(node, epoch_s))

@@ -12,14 +12,14 @@ from sim.v2_requests import event, sent
 from sim.workload import RECONNECT_S, V2_KEYS
 
 EVERYTHING = b"/"
-# A watch that was asked for so long ago has been told of everything.
+# A watch that has been open for this long must have received all events.
 CATCH_UP_S = 2.0
-# After this time somebody moves to another member of his own accord.
+# The range of times after which a watcher voluntarily switches members.
 STAYS_S = (5.0, 40.0)
 
 
 class V2Watching:
-    """Follows a file, or all of them, over changes of members; a request is a watch of its own."""
+    """Watches one key or all keys across reconnections. Each request is recorded as one watch."""
 
     def __init__(self, world: WorldState, number: int) -> None:
         self._world = world
@@ -34,7 +34,7 @@ class V2Watching:
 
     @property
     def resting_id(self) -> int:
-        """The watch that waits now, if it has done so for a while; else 0."""
+        """The ID of the current watch if it has been open for CATCH_UP_S, otherwise 0."""
         rested = self._world.schedule.now_s - self._began_s > CATCH_UP_S
         if self._connection is None or self._connection.broken or not rested:
             return 0
@@ -90,7 +90,7 @@ class V2Watching:
         self._lost(connection)
 
     def _ended(self, connection: Connection, place: int) -> None:
-        """After its event a poll comes back at once; else the member stops, or cut a stream."""
+        """Poll again after an event. Otherwise reconnect: the member stopped or closed a stream."""
         if not self._stream and self._world.history.v2_watches[place].events:
             self._ask(connection)
         else:

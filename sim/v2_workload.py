@@ -20,14 +20,14 @@ from sim.v2_requests import answer, sent
 from sim.workload import MIX, V2_KEYS, Client, Maker, v2_put
 
 REFRESHED_KEY = V2_KEYS[0]
-# Files that are written so seldom that their time comes.
+# Keys that are written so rarely that their TTLs expire.
 QUIET_KEYS = tuple(b"/q%d" % number for number in range(8))
 TTL_S = (1, 2, 4, 8)
 _REQUESTS = (V2Set, V2Delete, V2Get)
 
 
 class V2Client(Client):
-    """See the module. `known` is what it last saw of each file: modified index and value."""
+    """A client of both APIs. `known` has the last seen (modified index, value) of each v2 key."""
 
     def __init__(self, world: WorldState, number: int, pause_s: float, random: Random) -> None:
         self.known: dict[bytes, tuple[int, bytes]] = {}
@@ -84,7 +84,7 @@ def _refresh(client: Client) -> Any:
 
 
 def _known(client: Client) -> tuple[bytes, int, bytes]:
-    """A file, with an index or a value or both that it may have."""
+    """Return a key with its last seen index, value or both, for a conditional write."""
     key = _file(client)
     assert isinstance(client, V2Client)
     index, value = client.known.get(key, (1, b"nothing"))

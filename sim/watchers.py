@@ -21,14 +21,14 @@ from sim.requests import WATCH_PROGRESS, watch_create, watch_message
 from sim.state import WorldState
 from sim.workload import ALL_KEYS, EVERY_KEY, RECONNECT_S
 
-# A watcher that has been connected for this long has everything.
+# A watcher that has been connected for this long must have received all events.
 CATCH_UP_S = 2.0
-# How many bytes each byte counts that a slow client has not accepted: a member's bound for a stream
-# is made for busier clusters, and so becomes 4 KiB.
+# The multiplier for bytes that a slow client has not read. It lowers a member's buffer limit per
+# stream, which is sized for busier clusters, to 4 KiB.
 MAGNIFIED = 256
-# Beyond that bound a member may have made one more slice of history, or one more turn's events.
+# A member may exceed that limit by one batch of history, or by the events of one Raft cycle.
 HELD_BYTES_MAX = 96 * 1024
-# For how long it reads, and then does not.
+# How long a slow watcher reads, and how long it then pauses.
 READS_S = (1.0, 10.0)
 RESTS_S = (0.5, 3.0, 15.0, 60.0)
 ASKS_PROGRESS_S = (0.1, 5.0)
@@ -37,7 +37,7 @@ Step = Callable[[Connection, ServerCall], None]
 
 
 class Watching:
-    """A watch over restarts and changes of members; each part of it is a watcher of its own."""
+    """A watch across restarts and reconnections. Each connection is recorded as one watcher."""
 
     def __init__(self, world: WorldState, number: int, random: Random) -> None:
         self._world = world
@@ -57,11 +57,11 @@ class Watching:
         return any_watch(self._random)
 
     def hurry(self) -> None:
-        """From now on it takes what comes."""
+        """Read without pauses from now on."""
 
     @property
     def watcher_id(self) -> int:
-        """The watcher that hears now, if it has done so for a while; else 0."""
+        """The ID of the current watcher if it has been reading for CATCH_UP_S, otherwise 0."""
         connection = self._connection
         rested = self._world.schedule.now_s - self._began_s > CATCH_UP_S
         if connection is None or connection.broken or self._watcher is None or not rested:
@@ -69,7 +69,7 @@ class Watching:
         return self._watcher.id
 
     def stop(self) -> None:
-        """Hear nothing more."""
+        """Stop watching."""
         self._stopped = True
         if self._connection is not None:
             self._connection.close()
@@ -104,17 +104,17 @@ class Watching:
             lambda code, text: self._ended(),
         )
         self._created(connection, self._call)
-        # Now and then somebody moves to another member of his own accord.
+        # A watcher occasionally switches members voluntarily.
         world.clients_process.call_later(20 + 40 * self._random.random(), self._move, connection)
 
     def _created(self, connection: Connection, call: ServerCall) -> None:
-        """A watch was asked for."""
+        """A hook that runs after the watch request is sent."""
 
     def _heard(self, watcher: h.Watcher, sent_s: float, body: bytes) -> None:
         message = watch_message(body, self._world.schedule.now_s)._replace(sent_s=sent_s)
         watcher.messages.append(message)
         if message.kind == "cancelled" and self._world.users is not None:
-            self._wish, self._watcher = self._any_wish(), None  # there is no right to this one
+            self._wish, self._watcher = self._any_wish(), None  # permission denied
         if message.kind in ("compacted", "cancelled"):
             self._ended()
 
@@ -130,7 +130,7 @@ class Watching:
 
 
 class SlowWatching(Watching):
-    """See the module. It has a random of its own for what others do not do."""
+    """A watcher that pauses reading. Its additional choices use a separate RNG."""
 
     def __init__(self, world: WorldState, number: int, random: Random) -> None:
         self._slowness = Random(f"slow {number} {world.options.seed}")
@@ -148,7 +148,7 @@ class SlowWatching(Watching):
             self._read_on(self._connection, self._call)
 
     def _begin(self) -> None:
-        """A new watch begins somewhere; one that carries on has no choice."""
+        """Resume the watch, or sometimes start a new watch at a past or future revision."""
         random = self._slowness
         if self._is_slow and random.random() < 0.3:
             known = max([1, *(client.known_revision for client in self._world.client_states)])
@@ -189,7 +189,7 @@ class SlowWatching(Watching):
 
 
 def any_watch(random: Random) -> h.Watch:
-    """What somebody may want to hear of: everything more often than not."""
+    """Return a random watch request, usually for all keys."""
     key, end = ALL_KEYS
     if random.random() < 0.4:
         key, end = random.choice(EVERY_KEY), b""
@@ -207,11 +207,11 @@ def any_watch(random: Random) -> h.Watch:
 
 
 def next_revision(watcher: h.Watcher) -> int:
-    """Where a watch that carries on must begin; 0 when it may begin with the next change."""
+    """Return the revision at which to resume a watch; 0 means the next change."""
     position = watcher.request.start_revision
     for message in watcher.messages:
         if message.kind == "events":
-            # Of the last revision in a fragment a part may be still to come.
+            # The last revision in a fragment may be incomplete.
             last = message.events[-1].kv.mod_revision
             position = max(position, last if message.fragment else last + 1)
         elif message.kind == "compacted":

@@ -21,14 +21,14 @@ EVERYTHING = b"\0"
 
 
 class Witness:
-    """`watchers` follow each other: a new one begins behind what a compaction took first."""
+    """Records all revisions in `watchers`. A new watcher starts after each compacted gap."""
 
     def __init__(self, first_revision: int = 1) -> None:
         self.watchers: list[h.Watcher] = []
         self._newest = first_revision
 
     def look(self, store: Store, now_s: float) -> None:
-        """A member has taken a step."""
+        """Record the new revisions after a member's step."""
         if store.revision > self._newest:
             self._read(store, now_s)
 

@@ -23,9 +23,9 @@ from sim.state import ClientState, WorldState
 KEYS = tuple(b"k%02d" % number for number in range(12))
 V2_KEYS = tuple(b"/v%d" % number for number in range(4))
 EVERY_KEY = KEYS + V2_KEYS
-# All of them: "/" comes before the letters.
+# The range of all keys: "/" sorts before the letters.
 ALL_KEYS = (b"/", b"l")
-# A client that hears nothing waits this long at least, and half as long again at most.
+# The request timeout, randomized between 1x and 1.5x.
 PATIENCE_S = 3.0
 RECONNECT_S = 0.2
 LEASE_TTL_S = (1, 3, 5, 10)
@@ -55,21 +55,21 @@ class Client(ClientState):
         self._later(random.random() * pause_s * 2)
 
     def stop(self) -> None:
-        """Ask nothing more."""
+        """Stop sending requests."""
         self._stopped = True
 
     @property
     def waits(self) -> bool:
-        """Whether an answer is awaited."""
+        """Whether a request is in flight."""
         return self._operation is not None
 
     def value(self) -> bytes:
-        """One that nobody else writes."""
+        """Return a unique value."""
         self._writes += 1
         return b"%d-%d" % (self.number, self._writes)
 
     def key(self) -> bytes:
-        """Any of the few keys."""
+        """Return a random key."""
         return EVERY_KEY[int(self.random.random() * len(EVERY_KEY))]
 
     def usable_leases(self) -> list[int]:
@@ -79,10 +79,10 @@ class Client(ClientState):
         return self.leases
 
     def last_write(self, key: bytes) -> int:
-        """The revision of the last write of a key that any client has heard of, or 0."""
+        """Return the revision of the last put of `key` acknowledged to any client, or 0."""
         return self._world.written.get(key, 0)
 
-    # -- asking -------------------------------------------------------------------------------
+    # -- requests -----------------------------------------------------------------------------
 
     def _later(self, delay_s: float) -> None:
         world = self._world
@@ -150,7 +150,7 @@ class Client(ClientState):
         make: Maker = self.random.choices(MAKERS, cum_weights=WEIGHTS)[0]
         return make(self)
 
-    # -- what comes back ----------------------------------------------------------------------
+    # -- responses ----------------------------------------------------------------------------
 
     def _answered(self, operation: h.Operation, request: Any, body: bytes) -> None:
         if operation is not self._operation:
@@ -168,7 +168,7 @@ class Client(ClientState):
         self._next()
 
     def _learn(self, request: Any, response: Any, revision: int) -> None:
-        """Remember of an answer what later requests need."""
+        """Remember the parts of a response that later requests need."""
         self.known_revision = max(self.known_revision, revision)
         self.answered += 1
         if isinstance(request, V2Put | h.Put):
@@ -187,7 +187,7 @@ class Client(ClientState):
             world.users.refused(self.number, text, self._connection.token)
         refused = refusal(text)
         if refused is not None:
-            # Users are refused much, and that is judged, too.
+            # Rejections count as responses: with authentication they are frequent, and checked too.
             self.answered += world.users is not None and refused.reason != h.NO_SPACE
             world.history.end(operation, world.schedule.now_s, refused)
         elif self._connection is not None:
@@ -195,7 +195,7 @@ class Client(ClientState):
         self._next()
 
     def _lost(self) -> None:
-        """No answer in time, or the connection ended: the outcome stays open."""
+        """Handle a timeout or a closed connection. The request's outcome remains unknown."""
         if self._connection is not None:
             self._connection.close()
         if self._operation is not None:
@@ -237,7 +237,7 @@ def _delete(client: Client) -> Any:
 
 
 def _swap(client: Client) -> Any:
-    """Write when nobody wrote in between, as far as the client can guess."""
+    """Return a compare-and-swap based on the client's last known revision."""
     random = client.random
     key = client.key()
     guess = h.Compare(key, "mod", "less", client.known_revision)
@@ -263,7 +263,7 @@ def _wide(client: Client) -> Any:
 
 
 def v2_put(client: Client) -> Any:
-    """API 2 writes into the same store; sometimes it compares first."""
+    """Return a v2 put, sometimes conditional. It writes to the same store as the v3 API."""
     random = client.random
     key = random.choice(V2_KEYS)
     guess = client.last_write(key) if random.random() < 0.4 else 0
@@ -275,7 +275,7 @@ def _grant(client: Client) -> Any:
 
 
 def with_lease(make: Callable[[Client, int], Any]) -> Maker:
-    """Needs a lease, so the first one is a grant."""
+    """Wrap a request factory that needs a lease. A client without a lease grants one instead."""
 
     def made(client: Client) -> Any:
         if not client.leases:

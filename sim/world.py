@@ -37,29 +37,29 @@ from sim.versions import VersionOperator
 from sim.watchers import SlowWatching, Watching
 from sim.workload import Client
 
-# After healing: everything must be well within this time, by a wide margin.
+# A generous limit on the time to recover after all faults have healed.
 LIVENESS_S = 30.0
-# Fair weather before the rate is measured, and while it is.
+# The fault-free periods before and during the throughput measurement.
 CALM_S = 5.0
 FAIR_S = 5.0
 V2_WATCHERS = 2
-# How often members are looked at; one look in so many compares hashes.
+# The interval between samples of member state. One in HASH_ONE_IN samples includes hashes.
 SAMPLE_S = 5.0
 HASH_ONE_IN = 4
 COMPARED = (
     *(b"alarm", b"auth", b"authRoles", b"authUsers", b"cluster", b"lease", b"members"),
     *(b"members_removed", b"v2"),
 )
-# Below this many committed requests a simulated second in fair weather a run proves nothing.
+# A run is invalid if it commits fewer requests per simulated second while no fault is active.
 COMMITTED_PER_S_MIN = 20
 
 
 class Failed(Exception):
-    """The run broke a promise; the message says which."""
+    """The run violated the guarantee that the message names."""
 
 
 class World(WorldState):
-    """A cluster with its clients. `run` once."""
+    """A simulated cluster and its clients. Call `run` only once."""
 
     def __init__(self, options: Options) -> None:
         super().__init__(options)
@@ -94,7 +94,7 @@ class World(WorldState):
     # -- the run ------------------------------------------------------------------------------
 
     def run(self) -> None:
-        """The whole of it. Raises Failed."""
+        """Run the safety phase, the liveness phase and the checkers. Raises Failed."""
         options = self.options
         if options.faults:
             self.admin = Admin(self, Random(f"admin {options.seed}"))
@@ -112,13 +112,13 @@ class World(WorldState):
         try:
             self._settle()
         except Failed as complaint:
-            # Why there is no agreement is told best by the promise that was broken before.
+            # An earlier safety violation is the best explanation for a failure to converge.
             self._judge_what_was(complaint)
             raise
         self._judge()
 
     def _start(self) -> None:
-        """Members, clients, watchers."""
+        """Start the members, clients and watchers."""
         options = self.options
         if self.features.has("versions"):
             self.version_operator = VersionOperator(self, Random(f"versions {options.seed}"))
@@ -152,7 +152,7 @@ class World(WorldState):
         ]
 
     def _name_users(self, users: Users) -> None:
-        """Who is who, also the operator and the administrator."""
+        """Assign users to the clients, watchers, operator and administrators."""
         clients, watchers = self.options.clients, self.options.watchers
         for number in range(1, clients + 1):
             users.name(number, CAST[number % len(CAST)])
@@ -162,7 +162,7 @@ class World(WorldState):
             users.name(number, WATCHING_CAST[number % len(WATCHING_CAST)])
 
     def _settle(self) -> None:
-        """Nothing is in the way any more: the cluster must serve at full rate, and then agree."""
+        """Check that the healed cluster serves at full rate and then converges."""
         schedule = self.schedule
         if self.version_operator is not None:
             self.version_operator.stop()
@@ -180,7 +180,7 @@ class World(WorldState):
         if self.keeper is not None:
             self.keeper.hurry()
             self._until(schedule.now_s + LIVENESS_S, "there is no room again", self._has_room)
-        # Whoever asked before has either been answered or given up by now.
+        # Wait until all earlier requests have completed or timed out.
         schedule.run(schedule.now_s + CALM_S)
         self._check_rate()
         self._until(schedule.now_s + LIVENESS_S, "members are not placed", self._is_placed)
@@ -213,7 +213,7 @@ class World(WorldState):
     def _check_rate(self) -> None:
         """Fail unless the healed cluster serves its clients.
 
-        A small quota can fill up again during the measurement, so such a world gets more attempts.
+        A small quota can fill up again during the measurement, so such a run gets more attempts.
         """
         schedule = self.schedule
         for _ in range(1 if self.keeper is None else 4):
@@ -225,14 +225,14 @@ class World(WorldState):
         raise Failed(f"void: only {self.fair_per_s:.0f} responses per second without faults")
 
     def _has_room(self) -> bool:
-        """The operator has made room, and no alarm is left."""
+        """Whether the operator has freed space, and no alarm remains."""
         return self.keeper is None or self.keeper.has_room
 
     def _is_placed(self) -> bool:
         return self.admin is None or self.admin.is_idle
 
     def _agree(self) -> bool:
-        """Whether all members have applied the same and no lease of API 3 is left to expire."""
+        """Whether all members have applied the same entries, and no v3 lease is left to expire."""
         members = [slot.engine.member for slot in self.slots if slot.engine is not None]
         states = {
             (m.applied_index, m.committed_index, m.store.revision, _leases_left(m)) for m in members
@@ -246,12 +246,12 @@ class World(WorldState):
     # -- the verdict --------------------------------------------------------------------------
 
     def _sample(self) -> None:
-        """Look at what members say of themselves, every now and then."""
+        """Record the members' state every SAMPLE_S."""
         history, now_s = self.history, self.schedule.now_s
         for slot in running(self.slots):
             assert slot.engine is not None
             if not slot.engine.wal_writer.is_free:
-                continue  # the term that it has heard of meanwhile may be lost with it
+                continue  # its current term may not be durable yet
             member = slot.engine.member
             if member.is_entry_unfinished:
                 continue  # the entry may have completed a revision before its last step
@@ -286,7 +286,7 @@ class World(WorldState):
             )
 
     def _judge_what_was(self, complaint: Failed) -> None:
-        """Judge a history that has no proper end."""
+        """Check the history of a run that failed in the liveness phase."""
         self._sample_hashes()
         drift = 0.0 if self.nemesis is None else self.nemesis.drift
         found = judge(
@@ -303,7 +303,7 @@ class World(WorldState):
             raise Failed(f"{violations[0]}; {complaint}") from complaint
 
     def _judge(self) -> None:
-        """Equal data on all members, and a history without a broken promise."""
+        """Check that the history violates no guarantee, and that all members have equal data."""
         self._sample_hashes()
         stores = [slot.engine.member.store for slot in self.slots if slot.engine is not None]
         drift = 0.0 if self.nemesis is None else self.nemesis.drift
@@ -326,7 +326,7 @@ class World(WorldState):
         self._compare_buckets()
 
     def _compare_buckets(self) -> None:
-        """What else is replicated is the same as well, row by row."""
+        """Check that the other replicated buckets are identical on all members."""
         for bucket in COMPARED:
             rows = []
             for slot in self.slots:
@@ -341,11 +341,11 @@ class World(WorldState):
 
     @property
     def answered(self) -> int:
-        """Requests that were answered."""
+        """The number of requests that received a response."""
         return sum(client.answered for client in self.clients)
 
     def digest(self) -> int:
-        """A number that two runs of the same options have in common."""
+        """Return a hash of the run, which is equal for runs with equal options."""
         parts: list[object] = [self.schedule.digest, self.schedule.steps, self.wires.sent]
         for slot in self.slots:
             parts.append((slot.disk.bytes_written, slot.disk.syncs, slot.runs))
@@ -356,7 +356,7 @@ class World(WorldState):
         return hash(tuple(parts)) & (1 << 64) - 1
 
     def states(self) -> list[str]:
-        """What the members look like, for a failure."""
+        """Describe the members' state for a failure report."""
         leader = leader_of(self.slots)
         lines = [str(state_of(slot)) for slot in self.slots]
         lines.append(f"leader: {leader.info.name if leader else 'none'}")
@@ -365,5 +365,5 @@ class World(WorldState):
 
 
 def _leases_left(member: Member) -> int:
-    """Leases but those of API 2, whose nodes end by the time of day: some tomorrow."""
+    """Count leases, except those of v2 nodes, whose wall-clock expiry may be a day away."""
     return sum(each in TTLS_S or each & LEASE_BASE != LEASE_BASE for each in member.lessor.leases())

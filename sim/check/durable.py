@@ -18,14 +18,14 @@ from petcd.storage.wal.reader import Replay
 
 
 class Durable:
-    """Term, vote and the terms of the entries that one disk holds for certain.
+    """The term, vote and entry terms that are durable on one disk.
 
-    `terms[i]` is the term of the entry `base + 1 + i`; up to `base` a snapshot stands in.
+    `terms[i]` is the term of entry `base + 1 + i`. A snapshot covers the entries up to `base`.
     """
 
     def __init__(self) -> None:
         self.forgotten = ""
-        """What was synced and not found again, for people."""
+        """A description of synced data that was lost."""
         self.term = 0
         self.vote = 0
         self.commit = 0
@@ -36,11 +36,11 @@ class Durable:
         self._snapshot = (0, 0)  # the index and term of the last snapshot record
 
     def saved(self, hard_state: HardState | None, entries: list[Entry]) -> None:
-        """A batch is being written; if the process dies in that, all of it may be there."""
+        """Record the start of a write. The whole batch may survive a crash during the write."""
         self._pending.append((hard_state, entries))
 
     def synced(self) -> None:
-        """All that was written is on the disk."""
+        """Mark all written batches as durable."""
         for hard_state, entries in self._pending:
             if hard_state is not None and not hard_state.is_empty():
                 self._store(hard_state)
@@ -63,7 +63,7 @@ class Durable:
             self.base, self.base_term, self.terms = index, term, []
 
     def resumed(self, start: tuple[int, int], replay: Replay) -> None:
-        """A new run has opened the log at a snapshot record (index, term)."""
+        """Record that a restarted member has opened the WAL at a snapshot record (index, term)."""
         self._install(start[0])
         self._snapshot = (0, 0)
         self._take_what_survived(replay.entries)
@@ -76,7 +76,7 @@ class Durable:
         self.terms += [entry.term for entry in replay.entries]
 
     def _take_what_survived(self, found: list[Entry]) -> None:
-        """Of a write that was not synced the first entries may be there, and no others behind."""
+        """Adopt the surviving prefix of each unsynced write, which replaces all later entries."""
         terms = {entry.index: entry.term for entry in found}
         for _, entries in self._pending:
             kept = list(takewhile(lambda entry: terms.get(entry.index) == entry.term, entries))
@@ -113,21 +113,21 @@ class Durable:
         return self.base + len(self.terms)
 
     def holds(self, index: int, term: int) -> bool:
-        """Whether the entry (index, term) is on the disk, or something that stands in for it."""
+        """Whether the entry (index, term) is on disk, or is covered by a snapshot."""
         if index <= self.base:
             return True
         place = index - self.base - 1
         return place < len(self.terms) and self.terms[place] == term
 
     def term_at(self, index: int) -> int:
-        """The term of an entry that is here; 0 if a snapshot stands in for it."""
+        """Return the term of a durable entry, or 0 if a snapshot covers it."""
         return self.terms[index - self.base - 1] if index > self.base else 0
 
 
 class RecordingWal:
-    """The WAL, and what of it is on the disk; see `petcd.server.start.opening.WriteAheadLog`.
+    """A `petcd.server.start.opening.WriteAheadLog` that tracks which records are durable.
 
-    It wraps the production one, since a compiled one has no subclasses.
+    It wraps the production WAL, because a compiled class cannot be subclassed.
     """
 
     def __init__(self, wal: Wal, record: Durable) -> None:

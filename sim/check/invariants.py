@@ -13,8 +13,8 @@
                           majority of its voters, and counts only what they acknowledged in its
                           term; a follower commits only what matches its leader   (5.4.2, 10.2.1)
     state machine safety  no two members commit different entries at one index             (5.4.3)
-    promises              a vote or acknowledgment is on disk before it is sent     (figure 2, 3.8)
-    memory                synced data survives a restart; term and vote never regress; only a
+    persistence           a vote or acknowledgment is on disk before it is sent     (figure 2, 3.8)
+    durability            synced data survives a restart; term and vote never regress; only a
                           conflicting entry or snapshot shortens a log
     order                 applied <= committed <= last; terms never decrease along a log; the
                           commit index never decreases between restarts
@@ -49,7 +49,7 @@ Configuration = tuple[tuple[int, ...], ...]
 
 
 class Broken(Exception):
-    """A law of Raft does not hold."""
+    """An invariant is violated."""
 
     def __init__(self, law: str, detail: str) -> None:
         super().__init__(f"{law}: {detail}")
@@ -57,7 +57,7 @@ class Broken(Exception):
 
 
 class _View:
-    """What was seen of one member at the last look; `terms` is its log as of then."""
+    """One member's state at the previous check. `terms` has the terms of its log entries."""
 
     __slots__ = (
         "applied", "base", "committed", "compared", "conf_index", "config", "durable", "last_index",
@@ -89,9 +89,9 @@ class _View:
 
 
 class Invariants:
-    """The laws over one cluster's life. Members are known by their raft ids.
+    """Checks the invariants over one cluster's lifetime. Members are identified by Raft ID.
 
-    `lease_ends` is told of all entries.
+    All entries are reported to `lease_ends`.
     """
 
     def __init__(self, lease_ends: LeaseEnds | None = None, initial_members: int = 0) -> None:
@@ -106,7 +106,7 @@ class Invariants:
         self._inherited: dict[int, tuple[int, list[int]]] = {}
         """term -> the `base` and `terms` of its leader's log at the election."""
         self._votes: dict[tuple[int, int], int] = {}
-        """(voter, term) -> whom it promised its vote."""
+        """(voter, term) -> the candidate that received the vote."""
         self._candidates: dict[tuple[int, int], tuple[int, int]] = {}
         """(candidate, term) -> the term and index of its last entry."""
         self._acknowledged: dict[tuple[int, int], int] = {}
@@ -124,7 +124,7 @@ class Invariants:
         self._conf_indexes: list[int] = []
         """Committed configuration changes, ascending."""
         self._configurations: dict[int, Configuration] = {}
-        """Index of a configuration change -> what it led to."""
+        """Index of a configuration change -> the resulting configuration."""
 
     def durable(self, member: int) -> Durable:
         """The record of a member's disk."""
@@ -137,11 +137,11 @@ class Invariants:
 
     @property
     def leaders_seen(self) -> int:
-        """In how many terms somebody led."""
+        """The number of terms that had a leader."""
         return len(self._leaders)
 
     def replaced(self, member: int) -> None:
-        """A member's disk was emptied on purpose and its id is not used any more."""
+        """Forget a member whose disk was deliberately erased and whose ID is no longer used."""
         self._views.pop(member, None)
 
     def _view(self, member: int) -> _View:
@@ -153,7 +153,7 @@ class Invariants:
     # ---- after every step ----
 
     def look(self, member: int, raft: Raft) -> None:
-        """A member has taken a step, or has just been started."""
+        """Check a member that has taken a step or has just started."""
         self.looks += 1
         if self._found is not None:
             raise self._found
@@ -185,7 +185,7 @@ class Invariants:
         view.term, view.vote, view.state = raft.term, raft.vote, raft.state
 
     def _look_at_start(self, member: int, view: _View, raft: Raft) -> None:
-        """A new run remembers all that was synced in the runs before."""
+        """Check that a restarted member has all the data that it had synced."""
         durable = view.durable
         if raft.term < durable.term:
             broken("a term went back", f"{member:x} had synced {durable.term}, has {raft.term}")
@@ -217,7 +217,7 @@ class Invariants:
     # ---- the log ----
 
     def _look_at_log(self, member: int, view: _View, raft: Raft, last: int) -> None:
-        """Read the log backwards until it is as it was at the last look."""
+        """Scan the log backwards to the last unchanged entry, and check the entries after it."""
         log = raft.log
         first = log.first_index()
         start = last + 1
@@ -272,9 +272,9 @@ class Invariants:
             before = term
 
     def _look_at_change(self, member: int, view: _View, raft: Raft, index: int, term: int) -> None:
-        """A leader proposes a change only when it has applied the one before.
+        """Check that a leader proposes a configuration change only after applying the previous one.
 
-        The founding entries are of term 1, and no leader has proposed them.
+        The bootstrap entries have term 1, and no leader has proposed them.
         """
         before, view.conf_index = view.conf_index, index
         if term == raft.term and raft.state == _LEADER and raft.log.applied < before < index:
@@ -333,7 +333,7 @@ class Invariants:
     def _is_quorum(
         self, config: GroupConfig, before: GroupConfig | None, members: set[int]
     ) -> bool:
-        """Of the present configuration, or of the one at the last look: it may have changed."""
+        """Whether `members` are a quorum now, or in the configuration at the previous check."""
         return has_majorities(config, members) or (
             before is not None and before is not config and has_majorities(before, members)
         )
@@ -368,7 +368,7 @@ class Invariants:
         view.committed = committed
 
     def _look_at_quorum(self, member: int, view: _View, raft: Raft) -> None:
-        """This leader itself has moved the commit index: it may, if the disks say so."""
+        """Check that the on-disk state justifies the commit index that this leader has advanced."""
         index = raft.log.committed
         term = raft.log.maybe_term(index)
         if term != raft.term:
@@ -417,9 +417,9 @@ class Invariants:
         return [each for change, each in self._configurations.items() if change <= index]
 
     def compare(self, member: int, raft: Raft, membership: Membership) -> None:
-        """Raft and a member's list of members agree about who votes and who only learns.
+        """Check that Raft and the member list agree on the voters and learners.
 
-        Looked at when raft's configuration has changed, and no install is half done.
+        The check runs after a configuration change, unless a snapshot is being installed.
         """
         view, config = self._view(member), raft.tracker.config
         if config is view.compared or raft.log.unstable.snapshot is not None:
@@ -437,9 +437,9 @@ class Invariants:
     # ---- before a message leaves ----
 
     def sent(self, member: int, message: Message) -> None:
-        """A member is about to send a message to another: its promises are on disk.
+        """Check that a vote or acknowledgment is durable before a member sends it.
 
-        Called from within the member, so what is found is raised by the next look.
+        This method runs inside the member's code, so the next `look` raises any violation.
         """
         kind = message.type
         if message.commit or kind == MessageType.SNAP:
@@ -484,8 +484,8 @@ class Invariants:
         if durable.term < message.term:
             detail = f"{member:x} sends {message} and has synced term {durable.term}"
             broken("an acknowledgement before the term is on disk", detail)
-        # Of one whose entries a later leader has replaced in the same turn: that one was elected by
-        # members that had not acknowledged them, so there is no majority of which this is a part.
+        # A later leader may have replaced the entries in the same Raft cycle. Its voters had not
+        # acknowledged them, so this acknowledgment cannot be part of a majority.
         is_replaced = durable.term_at(durable.last_index) > message.term
         if durable.last_index < message.index and not is_replaced:
             detail = f"{member:x} sends {message} and has synced up to {durable.last_index}"
@@ -504,12 +504,12 @@ def broken(law: str, detail: str) -> None:
 
 
 def _has_led(view: _View, raft: Raft) -> bool:
-    """Whether all that happened since the last look was done as the leader of one term."""
+    """Whether the member has been the leader of one term since the previous check."""
     return raft.state == _LEADER and view.state == _LEADER and raft.term == view.term
 
 
 def has_majorities(config: GroupConfig, members: set[int]) -> bool:
-    """Own arithmetic on purpose: what is checked does not check itself."""
+    """Whether `members` are a quorum. Deliberately independent of the code under test."""
     return all(
         2 * sum(voter in members for voter in half) > len(half)
         for half in (config.voters.incoming, config.voters.outgoing)

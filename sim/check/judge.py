@@ -27,9 +27,10 @@ from sim.check.v2_evidence import V2Evidence
 
 
 class Judgement(NamedTuple):
-    """`undecided`: too much is unknown to judge the key-value operations, and watches with them.
+    """The result of all checkers.
 
-    `revisions` is how many revisions were replayed.
+    `undecided` means that too many outcomes are unknown to check the key-value operations, and
+    therefore the watches. `revisions` is the number of replayed revisions.
     """
 
     violations: list[Violation]
@@ -52,13 +53,13 @@ def judge(
     users: UsersRecord | None = None,
     first_revision: int = FIRST_REVISION,
 ) -> Judgement:
-    """Judge the history of a cluster that began empty, at `first_revision`.
+    """Check the history of a cluster that started empty, at `first_revision`.
 
-    `drift`, `calm_since_s` and `lease_slack_s` are explained in `leases`, `alive` and
-    `final_revision` in `watching`. `alarm_record`: in a world with a quota. `v2_resting`: see
-    `v2_judge.check_watches`. `patience`: see `linear.check`. `lease_ends`: `LeaseEnds.wanted`,
-    None when nobody looked into the log. `witnesses`: watchers that are no clients; what they were
-    told is evidence, and not judged. `users`: in a world with users.
+    See `leases` for `drift`, `calm_since_s` and `lease_slack_s`, `watching` for `alive` and
+    `final_revision`, `v2_judge.check_watches` for `v2_resting`, and `linear.check` for `patience`.
+    `alarm_record` is for runs with a quota, and `users` for runs with authentication. `lease_ends`
+    is `LeaseEnds.wanted`, or None if the Raft log was not observed. `witnesses` are watchers that
+    are not clients; their events are evidence, and are not checked.
     """
     watchers = [*history.watchers, *witnesses]
     answered = {op.revision for op in history.operations if has_written(op.response)}

@@ -20,19 +20,21 @@ from petcd.wire.lease import LeaseRevokeRequest
 
 
 class Step(NamedTuple):
-    """When a member began what it did in one go, and had done it: later where its disk is slow."""
+    """The start and end times of one step of a member. They differ if its disk is slow."""
 
     begun_s: float
     done_s: float
 
 
 class LeaseEnds:
-    """Fed by `Invariants` with each entry once. `step` tells, by the clock that operations have,
-    what the member that is looked at has just done."""
+    """Records lease revocations. `Invariants` reports each entry once.
+
+    `step` returns the latest step of the member being checked, on the history's clock.
+    """
 
     def __init__(self, step: Callable[[], Step]) -> None:
         self.wanted: dict[int, Step] = {}
-        """Lease -> when the first committed end of it was wanted."""
+        """Lease ID -> the step that proposed its first committed revocation."""
         self._step = step
         self._appended: dict[tuple[int, int], tuple[int, Step]] = {}
 

@@ -42,10 +42,10 @@ from sim.check.history import (
 from sim.check.lease_ends import Step
 from sim.check.model import seen_kvs
 
-# Refusals of requests that may be in the log, where they change nothing.
+# A request that is rejected for these reasons may be in the Raft log, but has no effect.
 _REFUSED_LATE = (DENIED, OLD_RIGHTS, NO_USER)
 REQUEST_LIMIT_S = 10.0
-"""A renewal without an outcome happens within this time, or never, when no member is paused."""
+"""A renewal with an unknown outcome takes effect within this time or never, barring pauses."""
 
 
 class _Life:
@@ -56,14 +56,14 @@ class _Life:
         self.renewals: list[Operation] = []
         """Grants and renewals that succeeded."""
         self.latest_s = 0.0
-        """When it may have been renewed last, at the latest."""
+        """The latest possible time of the last renewal."""
         self.granted_s = inf
         """When the first grant returned."""
         self.revoke_called_s = inf
         self.revoked_s = inf
         """When a revoke had returned."""
         self.gone: list[tuple[float, str]] = []
-        """(by then, how it was seen) it had ended."""
+        """Observations that the lease no longer exists, as (time, evidence)."""
 
 
 def check(
@@ -75,9 +75,12 @@ def check(
     slack_s: float = 5.0,
     lease_ends: Mapping[int, Step] | None = None,
 ) -> list[Violation]:
-    """Judge all leases whose ids are known. `ended`: revision -> lease that ended by itself then
-    (`linear.Verdict.ended_leases`), a guess, so it counts only without `lease_ends`: when the
-    end of each lease that has ended was wanted."""
+    """Check all leases whose IDs are known.
+
+    `lease_ends` maps each revoked or expired lease to the step that proposed its revocation.
+    `ended` maps a revision to the lease that expired at it (`linear.Verdict.ended_leases`). That
+    mapping is inferred, so it is used only without `lease_ends`.
+    """
     lives = _lives(operations)
     seen_s = first_seen(operations, watchers)
     if lease_ends is not None:
@@ -115,7 +118,7 @@ def _note(life: _Life, op: Operation) -> None:
     request, response = op.request, op.response
     return_s = op.call_s + REQUEST_LIMIT_S if op.return_s is None else op.return_s
     if type(request) is Revoke:
-        # One that was refused for want of rights may be in the log all the same.
+        # A revocation that was denied permission may still be in the Raft log.
         if type(response) is not Refused or response.reason in _REFUSED_LATE:
             life.revoke_called_s = min(life.revoke_called_s, op.call_s)
         if response is not None and type(response) is not Refused:
@@ -190,7 +193,7 @@ def _late(
     calm_since_s: float,
     slack_s: float,
 ) -> list[Violation]:
-    """Linearizable reads in calm times that show keys of leases which must have ended."""
+    """Find linearizable reads, after faults have stopped, that return keys of overdue leases."""
     for op in operations:
         if type(op.request) is not Range or op.request.serializable or op.request.revision:
             continue

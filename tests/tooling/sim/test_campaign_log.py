@@ -1,4 +1,4 @@
-"""A campaign's log holds what was run, and a campaign goes on where its log ends."""
+"""A campaign's log records the completed runs, and a campaign resumes from its log."""
 
 from pathlib import Path
 
@@ -25,7 +25,7 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "campaign.md"
 
 
-def test_a_slice_is_written_once_it_is_complete(path: Path) -> None:
+def test_a_batch_of_seeds_is_logged_once_it_is_complete(path: Path) -> None:
     log = CampaignLog(path, WORLDS, "abc")
     for seed in reversed(range(12, 61)):
         log.add(outcome(seed, undecided=seed in (20, 30)))
@@ -38,9 +38,9 @@ def test_a_slice_is_written_once_it_is_complete(path: Path) -> None:
     assert "2 histories undecided, 1 violations." in path.read_text()
 
 
-def test_what_is_in_the_log_is_not_run_again(path: Path) -> None:
+def test_logged_seeds_are_not_run_again(path: Path) -> None:
     first = CampaignLog(path, WORLDS, "abc")
-    for seed in [*range(61, 111), 11]:  # the second slice, and one world of the first
+    for seed in [*range(61, 111), 11]:  # the second batch, and one run of the first
         first.add(outcome(seed))
     second = CampaignLog(path, WORLDS, "def")
     assert [options.seed for options in second.left()] == [*range(11, 61), *range(111, 131)]
@@ -52,7 +52,7 @@ def test_what_is_in_the_log_is_not_run_again(path: Path) -> None:
     assert rows == [(11, 60, "def"), (61, 110, "abc"), (111, 130, "def")]
 
 
-def test_the_log_of_other_worlds_is_left_alone(path: Path) -> None:
+def test_the_log_of_another_campaign_is_not_modified(path: Path) -> None:
     log = CampaignLog(path, WORLDS, "abc")
     for options in WORLDS:
         log.add(outcome(options.seed))
@@ -62,14 +62,14 @@ def test_the_log_of_other_worlds_is_left_alone(path: Path) -> None:
     assert path.read_text() == before
 
 
-def test_a_campaign_goes_on_from_the_command_line(
+def test_a_campaign_resumes_from_the_command_line(
     path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ["--seeds", "2", "--duration-s", "3", "--no-faults", "--log", str(path)]
     assert main(words) == 0
     assert "2 of 2 runs" in capsys.readouterr().out
     written = path.read_text()
-    assert main(words) == 0  # at once: nothing is left to run
+    assert main(words) == 0  # nothing is left to run
     assert "2 of 2 runs" in capsys.readouterr().out and path.read_text() == written
     assert main([*words, "--seed", "5"]) == 2
     assert "use another file" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""What a disk certainly holds, when the process died in the middle of a write."""
+"""Tracking of durable entries when a process crashes during a write."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def replay_of(found: list[Entry]) -> Replay:
     return replay
 
 
-def test_a_write_that_survived_in_part_may_replace_what_was_synced() -> None:
+def test_a_partly_surviving_write_may_replace_synced_entries() -> None:
     durable = Durable()
     durable.saved(HardState(3, 0, 1), entries((1, 3), (2, 3), (3, 3)))
     durable.synced()
@@ -30,7 +30,7 @@ def test_a_write_that_survived_in_part_may_replace_what_was_synced() -> None:
     assert durable.last_index == 2
 
 
-def test_what_was_synced_may_not_vanish_for_a_write_that_did_not_survive() -> None:
+def test_a_lost_write_does_not_justify_losing_synced_entries() -> None:
     durable = Durable()
     durable.saved(HardState(3, 0, 1), entries((1, 3), (2, 3), (3, 3)))
     durable.synced()

@@ -1,4 +1,4 @@
-"""Recipes of programs that are cut off, on members that run in a simulated world."""
+"""Client recipes during outages of a simulated cluster."""
 
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 
 class Calm(World):
-    """A cluster whose members are all there, or all gone."""
+    """A cluster whose members are either all running or all stopped."""
 
     def __init__(self) -> None:
         super().__init__(Options(seed=1, members=1, features="none", clients=0, watchers=0))
@@ -29,7 +29,7 @@ class Calm(World):
             slot.start()
 
     def play(self, client: SimClient, actor: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Until it has returned."""
+        """Run the simulation until `actor` returns."""
         task = client.io.spawn(actor)
         self._until(self.schedule.now_s + 300, "it takes for ever", lambda: not task.is_running())
 
@@ -52,8 +52,8 @@ def test_a_service_registers_again_after_a_long_outage() -> None:
     world.play(client, main)
 
 
-def test_who_waits_for_a_lock_does_not_ask_without_a_pause_after_an_outage() -> None:
-    """The new leader gives all leases their whole time again, also those that are lost here."""
+def test_a_lock_waiter_does_not_busy_loop_after_an_outage() -> None:
+    """The new leader resets all lease TTLs, even for leases that the client considers lost."""
     world = Calm()
     holder, waiter = SimClient(world, "holder"), SimClient(world, "waiter")
     calls = []
@@ -79,7 +79,7 @@ def test_who_waits_for_a_lock_does_not_ask_without_a_pause_after_an_outage() -> 
     world.play(holder, main)
 
 
-def test_a_push_is_given_up_when_its_own_time_is_over() -> None:
+def test_a_push_fails_after_its_own_timeout() -> None:
     world = Calm()
     client = SimClient(world, "pusher")
 

@@ -1,4 +1,4 @@
-"""Recipes keep their promises while leaders are killed and clients paused.
+"""Recipes keep their guarantees while leaders are killed and clients paused.
 
 PETCD_RECIPE_WORLDS=100 ./dev test tests/tooling/sim/test_recipe_worlds.py
 """
@@ -15,7 +15,7 @@ WORLDS = int(os.environ.get("PETCD_RECIPE_WORLDS", "2"))
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + WORLDS))
-def test_recipes_keep_their_promises_in_a_simulated_world(seed: int) -> None:
+def test_recipes_keep_their_guarantees_under_simulated_faults(seed: int) -> None:
     seen = played(seed, duration_s=15.0)
     assert seen.pop("services died", 3) == 3
     assert min(seen.values()) > 5, seen

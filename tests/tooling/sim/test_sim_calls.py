@@ -1,4 +1,4 @@
-"""Calls of simulated clients: slow streams, and what is said to API 2 and by it."""
+"""Calls of simulated clients: slow streams, and v2 API requests and responses."""
 
 from random import Random
 
@@ -46,7 +46,7 @@ class Stream:
         self.schedule.run(self.schedule.now_s + 0.1)
 
 
-def test_what_is_sent_waits_while_the_client_reads_nothing() -> None:
+def test_messages_are_buffered_while_the_client_does_not_read() -> None:
     stream = Stream()
     drained: list[int] = []
     stream.call.on_drain = lambda: drained.append(stream.call.queued_bytes)
@@ -64,7 +64,7 @@ def test_what_is_sent_waits_while_the_client_reads_nothing() -> None:
     assert (stream.call.queued_bytes, stream.call.held_bytes_max, drained) == (0, 8, [0])
 
 
-def test_the_end_of_a_stream_waits_behind_what_was_sent() -> None:
+def test_the_status_of_a_stream_arrives_after_its_buffered_messages() -> None:
     stream = Stream()
     stream.connection.hold(stream.call)
     stream.run()
@@ -77,7 +77,7 @@ def test_the_end_of_a_stream_waits_behind_what_was_sent() -> None:
     assert (stream.heard, stream.ended) == ([b"last"], [14])
 
 
-def test_requests_of_api_2_are_written_and_their_answers_read() -> None:
+def test_v2_requests_are_encoded_and_responses_decoded() -> None:
     assert sent(V2Get(b"/k", quorum=True)).target == "/v2/keys/k?quorum=true"
     assert sent(V2Delete(b"/k", 7, b"x")) == ("DELETE", "/v2/keys/k?prevIndex=7&prevValue=x", b"")
     assert sent(V2Set(b"/k", b"1", 5, prev_exist="true")).body == b"prevExist=true&ttl=5&value=1"

@@ -1,4 +1,4 @@
-"""A starting member compares its history with the others': alike, different, or nothing to say."""
+"""A starting member compares its hash with its peers: equal, different or not comparable."""
 
 from types import SimpleNamespace
 from typing import cast
@@ -44,7 +44,7 @@ def compared(slot: Slot) -> bool:
     return compare_with_others(slot.engine.member.store, port_of(slot))
 
 
-def test_members_with_one_history_are_alike(world: World) -> None:
+def test_members_with_the_same_history_have_equal_hashes(world: World) -> None:
     assert [compared(slot) for slot in world.slots] == [True, True, True]
 
 
@@ -68,14 +68,14 @@ def test_a_member_with_a_row_that_cannot_be_read_does_not_start(world: World) ->
         compare_with_others(cast(Store, store), port_of(world.slots[0]))
 
 
-def test_who_reaches_nobody_is_told_nothing(world: World) -> None:
+def test_a_partitioned_member_cannot_compare_hashes(world: World) -> None:
     slot = world.slots[0]
     others = [other.id for other in world.slots[1:]]
     world.wires.cut_links({(other, slot.id) for other in others}, world.schedule.now_s)
     assert not compared(slot)
 
 
-def test_a_hash_is_given_of_what_is_there_only(world: World) -> None:
+def test_only_retained_revisions_have_a_hash(world: World) -> None:
     engine = world.slots[0].engine
     assert engine is not None
     store = engine.member.store

@@ -1,4 +1,4 @@
-"""Harm to what a disk had synced: no reader may miss it, and a member that meets it is replaced."""
+"""Corruption of synced data is detected, and the affected member is replaced."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -58,7 +58,7 @@ def what(replay: Replay) -> tuple[object, ...]:
 
 
 @pytest.mark.parametrize("choose", [rotten_bits, misplaced_write])
-def test_whatever_harm_is_drawn_is_found_or_does_not_matter(choose: Choose) -> None:
+def test_injected_corruption_is_detected_or_has_no_effect(choose: Choose) -> None:
     found = harmless = 0
     for seed in range(300):
         disk = disk_with_a_log(seed)
@@ -78,7 +78,7 @@ def test_whatever_harm_is_drawn_is_found_or_does_not_matter(choose: Choose) -> N
     assert harmless < 60
 
 
-def test_records_are_walked_as_they_were_written() -> None:
+def test_records_are_parsed_in_write_order() -> None:
     disk = disk_with_a_log(3)
     name = disk.names(DIRECTORY)[0]
     records = records_of(disk.read(f"{DIRECTORY}/{name}"))
@@ -86,7 +86,7 @@ def test_records_are_walked_as_they_were_written() -> None:
     assert all(record.start % 8 == 0 for record in records)
 
 
-def test_only_an_entry_its_state_and_one_more_record_prove_a_place() -> None:
+def test_only_an_entry_its_state_and_one_more_record_prove_a_sync() -> None:
     disk = disk_with_a_log(3)
     name = disk.names(DIRECTORY)[0]
     records = records_of(disk.read(f"{DIRECTORY}/{name}"))
@@ -97,7 +97,7 @@ def test_only_an_entry_its_state_and_one_more_record_prove_a_place() -> None:
     assert not is_proved(records[: state + 2], records[state].start)
 
 
-def test_harm_that_was_written_over_is_not_mended() -> None:
+def test_overwritten_corruption_is_not_undone() -> None:
     disk = disk_with_a_log(1)
     path = f"{DIRECTORY}/{disk.names(DIRECTORY)[-1]}"
     before = disk.read(path)
@@ -109,7 +109,7 @@ def test_harm_that_was_written_over_is_not_mended() -> None:
     assert not disk.harms
 
 
-def test_a_rotten_row_is_mended_when_it_is_still_there() -> None:
+def test_a_corrupt_row_is_restored_unless_overwritten() -> None:
     disk = Disk(Random(1))
     disk.rot(rotten_row(disk.store, Random(1)))
     assert not disk.is_harmed
@@ -131,7 +131,7 @@ def slot_of(world: World) -> Slot:
     return world.slots[0]
 
 
-def test_only_a_member_with_a_damaged_disk_may_say_that_its_log_is_damaged() -> None:
+def test_a_wal_corruption_error_is_accepted_only_after_injected_corruption() -> None:
     slot = slot_of(World(Options(members=3)))
     slot.died_of(WalCorrupt("/wal/x", 0, "crc"))
     assert slot.deaths and not slot.is_lost
@@ -142,7 +142,7 @@ def test_only_a_member_with_a_damaged_disk_may_say_that_its_log_is_damaged() -> 
 
 
 @pytest.mark.parametrize("kind", ["bit-rot", "misplaced-write", "rotten-row", "corrupt-row"])
-def test_a_member_with_a_damaged_disk_is_replaced(kind: str) -> None:
+def test_a_member_with_a_corrupt_disk_is_replaced(kind: str) -> None:
     world = World(
         Options(seed=1, members=3, features="none", duration_s=20.0, kinds=kind, interval_s=1.0)
     )
@@ -151,7 +151,7 @@ def test_a_member_with_a_damaged_disk_is_replaced(kind: str) -> None:
     assert len(world.slots) == 3
 
 
-def test_one_member_alone_is_not_damaged() -> None:
+def test_no_corruption_is_injected_in_a_single_member_cluster() -> None:
     options = Options(
         seed=1, members=1, features="none", duration_s=10.0, kinds="bit-rot", interval_s=1.0
     )

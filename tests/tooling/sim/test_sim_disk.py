@@ -1,4 +1,4 @@
-"""The simulated disk: what is synced stays, everything else may be lost, and in every way."""
+"""The simulated disk preserves synced data, and may lose any part of the unsynced data."""
 
 import errno
 from random import Random
@@ -25,7 +25,7 @@ def disk_with(data: bytes, seed: int = 1) -> Disk:
 
 
 def outcomes(write: bytes, before: bytes, seeds: int = 300) -> set[bytes]:
-    """What a crash makes of one write that was not synced."""
+    """Return the file contents that crashes leave after one unsynced write."""
     found = set()
     for seed in range(seeds):
         disk = disk_with(before, seed)
@@ -35,7 +35,7 @@ def outcomes(write: bytes, before: bytes, seeds: int = 300) -> set[bytes]:
     return found
 
 
-def test_what_was_synced_survives_a_crash() -> None:
+def test_synced_data_survives_a_crash() -> None:
     disk = disk_with(b"synced")
     disk.crash()
     assert disk.read(PATH) == b"synced"
@@ -50,7 +50,7 @@ def test_an_unsynced_write_survives_whole_in_part_or_not_at_all() -> None:
     assert any(data.count(b"x") % SECTOR_BYTES > 0 for data in found), "torn within a sector"
 
 
-def test_two_writes_into_one_sector_never_mix_the_wrong_way_round() -> None:
+def test_two_writes_to_one_sector_are_never_reordered() -> None:
     for seed in range(300):
         disk = disk_with(bytes(64), seed)
         file = disk.open(PATH)
@@ -69,7 +69,7 @@ def test_a_killed_process_loses_nothing_that_it_wrote() -> None:
     assert disk.read(PATH) == b"new"
 
 
-def test_names_are_kept_in_order_and_for_certain_once_the_directory_is_synced() -> None:
+def test_directory_operations_are_ordered_and_durable_after_a_sync() -> None:
     found = set()
     for seed in range(50):
         disk = disk_with(b"", seed)
@@ -86,14 +86,14 @@ def test_names_are_kept_in_order_and_for_certain_once_the_directory_is_synced() 
     }
 
 
-def test_a_directory_is_renamed_with_all_that_is_in_it() -> None:
+def test_a_directory_is_renamed_with_its_contents() -> None:
     disk = disk_with(b"data")
     disk.rename("/d", "/e")
     assert disk.names("/d") == [] and disk.names("/e") == ["file"]
     assert disk.read("/e/file") == b"data"
 
 
-def test_after_a_failed_sync_the_cache_holds_what_the_disk_does_not() -> None:
+def test_the_cache_may_differ_from_the_disk_after_a_failed_sync() -> None:
     lost = 0
     for seed in range(50):
         disk = disk_with(b"old", seed)
@@ -110,7 +110,7 @@ def test_after_a_failed_sync_the_cache_holds_what_the_disk_does_not() -> None:
     assert 5 < lost < 45
 
 
-def test_a_full_disk_takes_what_does_not_grow() -> None:
+def test_a_full_disk_accepts_only_writes_that_do_not_extend_a_file() -> None:
     disk = disk_with(b"0123456789")
     disk.full = True
     file = disk.open(PATH)
@@ -123,7 +123,7 @@ def test_a_full_disk_takes_what_does_not_grow() -> None:
     assert disk.read(PATH) == b"xx234567yyyy"
 
 
-def test_a_process_dies_in_the_very_call_that_was_chosen() -> None:
+def test_a_process_is_killed_during_the_chosen_disk_call() -> None:
     disk = disk_with(bytes(100))
 
     def kill() -> None:
@@ -140,7 +140,7 @@ def test_a_process_dies_in_the_very_call_that_was_chosen() -> None:
     assert written[50:].rstrip(b"\0") == b"b" * written.count(b"b")
 
 
-def test_a_worker_at_the_log_is_not_disturbed() -> None:
+def test_a_wal_write_fails_while_a_worker_uses_the_wal() -> None:
     disk = disk_with(b"")
     file = disk.create("/d/1.wal")
     disk.is_taken = lambda: True

@@ -1,4 +1,4 @@
-"""Simulated time: the order of events, the clocks of processes, pauses, ends, workers."""
+"""Simulated time: event order, process clocks, pauses, exits and worker threads."""
 
 from random import Random
 
@@ -14,7 +14,7 @@ def schedule() -> Schedule:
     return Schedule()
 
 
-def test_what_is_due_runs_in_order_and_the_time_is_right(schedule: Schedule) -> None:
+def test_events_run_in_order_at_their_due_times(schedule: Schedule) -> None:
     process = Process(schedule, 1)
     seen: list[tuple[str, float]] = []
     process.call_later(2.0, lambda: seen.append(("late", schedule.now_s)))
@@ -25,7 +25,7 @@ def test_what_is_due_runs_in_order_and_the_time_is_right(schedule: Schedule) -> 
     assert schedule.now_s == 3.0
 
 
-def test_all_that_is_due_at_one_moment_comes_before_what_follows_from_it(
+def test_simultaneous_timers_run_before_the_events_that_they_schedule(
     schedule: Schedule,
 ) -> None:
     process = Process(schedule, 1)
@@ -46,7 +46,7 @@ def test_a_cancelled_event_does_not_happen(schedule: Schedule) -> None:
     assert seen == [] and handle.cancelled()
 
 
-def test_a_fast_clock_shows_more_and_its_timers_come_early(schedule: Schedule) -> None:
+def test_a_fast_clock_runs_ahead_and_its_timers_fire_early(schedule: Schedule) -> None:
     process = Process(schedule, 1, rate=2.0, started_s=100.0)
     seen: list[float] = []
     process.call_later(4.0, lambda: seen.append(schedule.now_s))
@@ -66,7 +66,7 @@ def test_a_paused_process_catches_up_afterwards_in_order(schedule: Schedule) -> 
     assert seen == [(1, 2.5), (2, 2.5), (3, 3.0)]
 
 
-def test_a_pause_that_grows_holds_everything_until_its_end(schedule: Schedule) -> None:
+def test_an_extended_pause_defers_events_until_its_end(schedule: Schedule) -> None:
     process, other = Process(schedule, 1), Process(schedule, 2)
     seen: list[float] = []
     process.call_later(1.0, lambda: seen.append(schedule.now_s))
@@ -76,7 +76,7 @@ def test_a_pause_that_grows_holds_everything_until_its_end(schedule: Schedule) -
     assert seen == [6.5]
 
 
-def test_a_pause_may_be_ended(schedule: Schedule) -> None:
+def test_a_paused_process_can_be_resumed_early(schedule: Schedule) -> None:
     process, other = Process(schedule, 1), Process(schedule, 2)
     seen: list[float] = []
     process.call_later(1.0, lambda: seen.append(schedule.now_s))
@@ -86,7 +86,7 @@ def test_a_pause_may_be_ended(schedule: Schedule) -> None:
     assert seen == [3.0]
 
 
-def test_what_stalls_a_process_delays_what_comes_next(schedule: Schedule) -> None:
+def test_a_stall_delays_later_events(schedule: Schedule) -> None:
     process = Process(schedule, 1)
     seen: list[float] = []
 
@@ -100,7 +100,7 @@ def test_what_stalls_a_process_delays_what_comes_next(schedule: Schedule) -> Non
     assert seen == [0.5, 0.5]
 
 
-def test_a_process_that_ended_runs_nothing_more(schedule: Schedule) -> None:
+def test_an_exited_process_runs_no_more_events(schedule: Schedule) -> None:
     process = Process(schedule, 1)
     seen: list[str] = []
     killed: list[Process] = []
@@ -117,7 +117,7 @@ def test_a_process_that_ended_runs_nothing_more(schedule: Schedule) -> None:
     assert seen == [] and killed == [process]
 
 
-def test_a_worker_ends_its_work_after_a_while_and_one_after_the_other(schedule: Schedule) -> None:
+def test_a_worker_completes_jobs_in_order_after_their_durations(schedule: Schedule) -> None:
     process = Process(schedule, 1)
     worker = Executor(process, Random(1), 1, lambda: 1.0)
     seen: list[tuple[str, float]] = []
@@ -130,7 +130,7 @@ def test_a_worker_ends_its_work_after_a_while_and_one_after_the_other(schedule: 
     assert not worker.is_busy
 
 
-def test_work_that_fails_says_so_to_whoever_asked(schedule: Schedule) -> None:
+def test_a_failed_job_sets_the_exception_of_its_future(schedule: Schedule) -> None:
     process = Process(schedule, 1)
     worker = Executor(process, Random(1), 2, lambda: 0.1)
 
@@ -142,7 +142,7 @@ def test_work_that_fails_says_so_to_whoever_asked(schedule: Schedule) -> None:
     assert isinstance(future.exception(), OSError)
 
 
-def test_work_under_way_at_a_crash_is_done_or_never_done(schedule: Schedule) -> None:
+def test_a_crash_completes_or_drops_a_pending_job(schedule: Schedule) -> None:
     fates = set()
     for seed in range(20):
         process = Process(schedule, 1)
@@ -156,7 +156,7 @@ def test_work_under_way_at_a_crash_is_done_or_never_done(schedule: Schedule) -> 
     assert fates == {0, 1}
 
 
-def test_who_never_waits_is_found_out(schedule: Schedule) -> None:
+def test_a_busy_loop_is_detected(schedule: Schedule) -> None:
     process = Process(schedule, 1)
 
     def again() -> None:

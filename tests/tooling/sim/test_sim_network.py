@@ -1,4 +1,4 @@
-"""The simulated network: order, loss, copies, cuts, snapshots and short requests."""
+"""The simulated network: order, loss, duplicates, partitions, snapshots and short requests."""
 
 from dataclasses import replace
 from random import Random
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 
 class Inbox:
-    """Takes everything down."""
+    """Records all peer events."""
 
     def __init__(self) -> None:
         self.messages: list[Message] = []
@@ -72,7 +72,7 @@ def pair() -> Pair:
     return Pair()
 
 
-def test_in_fair_weather_everything_arrives_in_order(pair: Pair) -> None:
+def test_without_faults_all_messages_arrive_in_order(pair: Pair) -> None:
     assert pair.send(100) == list(range(100))
 
 
@@ -82,14 +82,14 @@ def test_a_link_may_reorder(pair: Pair) -> None:
     assert arrived != sorted(arrived) and sorted(arrived) == list(range(100))
 
 
-def test_a_link_may_lose_and_repeat(pair: Pair) -> None:
+def test_a_link_may_drop_and_duplicate_messages(pair: Pair) -> None:
     pair.wires.weather = Weather(lost=0.3, doubled=0.3)
     arrived = pair.send(200)
     assert 100 < len(set(arrived)) < 180
     assert len(arrived) > len(set(arrived))
 
 
-def test_a_cut_link_is_cut_in_one_direction(pair: Pair) -> None:
+def test_a_partitioned_link_blocks_only_one_direction(pair: Pair) -> None:
     pair.wires.cut_links({(1, 2)}, 0.0)
     assert pair.send(3) == []
     pair.ports[2].send([Message(MessageType.HEARTBEAT, 1, 2)])
@@ -106,7 +106,7 @@ def test_a_peer_that_does_not_run_is_reported(pair: Pair) -> None:
     assert pair.inboxes[1].lost == [2]
 
 
-def test_what_is_under_way_dies_with_the_receiver(pair: Pair) -> None:
+def test_messages_in_flight_are_lost_when_the_receiver_exits(pair: Pair) -> None:
     pair.ports[1].send([Message(MessageType.HEARTBEAT, 2, 1)])
     pair.ports[2].process.end()
     pair.schedule.run(1.0)
@@ -131,13 +131,13 @@ def test_some_messages_go_through_their_encoding(pair: Pair) -> None:
     assert 3 < sum(commit >= 1000 for commit in arrived) < 20
 
 
-def test_one_who_was_removed_is_not_listened_to(pair: Pair) -> None:
+def test_messages_from_a_removed_member_are_ignored(pair: Pair) -> None:
     pair.inboxes[2].removed.add(1)
     assert pair.send(3) == []
 
 
-def test_a_stranger_is_answered_once_it_has_introduced_itself(pair: Pair) -> None:
-    """As one that was added while this member was away, and has become the leader."""
+def test_an_unknown_member_is_reachable_after_it_has_sent_a_message(pair: Pair) -> None:
+    """For example, a member that was added during this member's downtime and is now the leader."""
     pair.ports[2].remove(1)
     answer = Message(MessageType.HEARTBEAT_RESP, 1, 2)
     pair.ports[2].send([answer])
@@ -149,7 +149,7 @@ def test_a_stranger_is_answered_once_it_has_introduced_itself(pair: Pair) -> Non
     assert pair.inboxes[2].lost == [1] and len(pair.inboxes[1].messages) == 1
 
 
-def test_a_snapshot_arrives_or_the_sender_hears_that_it_did_not(pair: Pair) -> None:
+def test_a_snapshot_arrives_or_its_sender_is_notified_of_the_failure(pair: Pair) -> None:
     snapshot = object()
     message = Message(MessageType.SNAP, 2, 1)
     pair.ports[1].send_snapshot(message, snapshot, 1_000_000)
@@ -161,7 +161,7 @@ def test_a_snapshot_arrives_or_the_sender_hears_that_it_did_not(pair: Pair) -> N
     assert pair.inboxes[2].snapshots == [snapshot] and pair.inboxes[1].sent[1] == (2, False)
 
 
-def test_a_short_request_is_answered_or_times_out(pair: Pair) -> None:
+def test_a_short_request_gets_a_response_or_times_out(pair: Pair) -> None:
     pair.ports[2].answer = lambda target, body, respond: respond(200, target.encode() + body)
     answers: list[tuple[int, bytes]] = []
 
@@ -176,20 +176,20 @@ def test_a_short_request_is_answered_or_times_out(pair: Pair) -> None:
     assert answers == [(200, b"/xy"), (0, b"")]
 
 
-def test_what_arrives_as_no_message_ends_the_connection_for_a_while(pair: Pair) -> None:
+def test_an_undecodable_message_closes_the_connection_until_the_next_dial(pair: Pair) -> None:
     pair.wires.weather = Weather(garbled=0.02)
     arrived = pair.send(3000)
     assert pair.wires.resets > 3
     lost = [number for number in range(3000) if number not in set(arrived)]
     runs = [number for number in lost if number - 1 not in lost]
     assert arrived == sorted(arrived)
-    # A message is sent every tenth of a millisecond, and none while nobody has dialled again.
+    # A message is sent every 0.1 ms, and none arrives until the next dial.
     least = DIAL_EVERY_S / 0.0001 - 1
     assert all(set(range(run, min(3000, int(run + least)))) <= set(lost) for run in runs)
     assert pair.wires.connected_since_s(1, 2) is not None
 
 
-def test_a_reader_may_refuse_what_is_no_message_and_nothing_else_may_come_of_it(
+def test_a_reader_may_reject_a_corrupt_message_but_not_fail_otherwise(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     entries = [Entry(EntryType.NORMAL, 3, 8, b"data")]
@@ -201,7 +201,7 @@ def test_a_reader_may_refuse_what_is_no_message_and_nothing_else_may_come_of_it(
 
     class Careless:
         def __init__(self, local_id: int, remote_id: int) -> None:
-            """It reads what the one sends to the other."""
+            """Accept the arguments of a stream reader."""
 
         def feed(self, data: bytes) -> list[Message]:
             raise IndexError("a byte that is not there")

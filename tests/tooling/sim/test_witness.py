@@ -1,4 +1,4 @@
-"""The witness: every revision once, and none that a compaction may have touched."""
+"""The witness records each revision once, except those that a compaction may have affected."""
 
 import pytest
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 
 def ran() -> tuple[World, Store]:
-    """A world after two seconds of faults, and the store of one of its members."""
+    """Return a run with two seconds of faults, and the store of one of its members."""
     world = World(Options(seed=7, duration_s=2.0, members=3, features="none"))
     world.run()
     engine = running(world.slots)[0].engine
@@ -26,7 +26,7 @@ def seen(witness: Witness) -> list[tuple[int, str, bytes]]:
     return [(event.kv.mod_revision, event.kind, event.kv.key) for event in events]
 
 
-def test_it_sees_all_that_members_apply() -> None:
+def test_the_witness_records_every_applied_revision() -> None:
     world, store = ran()
     told = seen(world.witness)
     assert told == sorted(told, key=lambda event: event[0])
@@ -34,7 +34,7 @@ def test_it_sees_all_that_members_apply() -> None:
     assert {kind for _, kind, _ in told} == {"put", "delete"}
 
 
-def test_it_begins_anew_behind_a_compaction() -> None:
+def test_the_witness_starts_a_new_watcher_after_a_compaction() -> None:
     _, store = ran()
     witness = Witness()
     first = store.put_plain(b"a", b"1")

@@ -1,4 +1,4 @@
-"""Whole worlds: a seed decides everything, failures are found and repeat, silence is no success."""
+"""Complete simulation runs are deterministic, detect violations, and fail without traffic."""
 
 import os
 import re
@@ -39,19 +39,19 @@ def digest_of(hash_seed: str, seed: int, *more: str) -> str:
     return found[1]
 
 
-def test_one_seed_gives_one_world_in_any_process() -> None:
+def test_a_seed_gives_the_same_run_in_any_process() -> None:
     first = digest_of("1", seed=5)
     assert digest_of("2", seed=5) == first
     assert f"{run_seed(SHORT._replace(seed=5)).digest:x}" == first
     assert digest_of("1", seed=6) != first
 
 
-def test_users_have_their_passwords_and_tokens_from_the_seed() -> None:
+def test_the_seed_determines_passwords_and_tokens() -> None:
     with_users = ("--features", "users", "--members", "3")
     assert digest_of("1", 12, *with_users) == digest_of("2", 12, *with_users)
 
 
-def test_a_world_keeps_its_promises_and_counts_what_happened() -> None:
+def test_a_run_passes_and_reports_its_statistics() -> None:
     outcome = run_seed(SHORT._replace(seed=7))
     assert outcome.failure == ""
     assert outcome.answered > 300
@@ -59,7 +59,7 @@ def test_a_world_keeps_its_promises_and_counts_what_happened() -> None:
     assert sum(outcome.faults.values()) > 0
 
 
-def test_a_term_that_is_not_on_the_disk_yet_is_no_promise() -> None:
+def test_a_term_that_is_not_yet_durable_is_not_sampled() -> None:
     world = World(SHORT._replace(seed=7, duration_s=2.0))
     world.run()
     members, slots = world.history.members, running(world.slots)
@@ -145,7 +145,7 @@ def test_the_seed_draws_members_and_features() -> None:
         features_of(Options(features="v2,users"))
 
 
-def test_a_world_with_users_keeps_its_promises_and_refuses_some_requests() -> None:
+def test_a_run_with_authentication_passes_and_rejects_some_requests() -> None:
     world = World(SHORT._replace(seed=9, members=3, features="quota,slow-watchers,users"))
     world.run()
     reasons = {getattr(op.response, "reason", "") for op in world.history.operations}
@@ -153,16 +153,16 @@ def test_a_world_with_users_keeps_its_promises_and_refuses_some_requests() -> No
     assert world.users is not None and len(world.users.record.moments()) > 15
 
 
-def test_a_world_with_everything_keeps_its_promises() -> None:
+def test_a_run_with_a_quota_slow_watchers_and_v2_passes() -> None:
     everything = SHORT._replace(seed=9, members=3, features="quota,slow-watchers,v2")
     assert run_seed(everything).failure == ""
 
 
-def test_a_disk_that_lies_about_syncs_is_found_and_the_command_repeats_it(
+def test_a_disk_that_ignores_syncs_causes_a_reproducible_failure(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def lie(self: Disk, path: str, inode: Inode) -> None:
-        """Says that it is done."""
+        """Report success without syncing."""
 
     monkeypatch.setattr(Disk, "sync", lie)
     worlds = [
@@ -177,7 +177,7 @@ def test_a_disk_that_lies_about_syncs_is_found_and_the_command_repeats_it(
     assert failure_lines(failed)[-1].endswith(command_of(failed.options))
 
 
-def test_no_disk_is_harmed_while_somebody_does_not_count_a_new_voter(
+def test_no_disk_fault_is_injected_until_all_members_have_applied_a_promotion(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     world = World(SHORT._replace(seed=7, members=3, duration_s=2.0, kinds="disk-lost"))
@@ -191,7 +191,7 @@ def test_no_disk_is_harmed_while_somebody_does_not_count_a_new_voter(
     assert not admin.can_spare_a_disk()
 
 
-def test_a_world_that_stays_undecided_is_named(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_undecided_run_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     outcome = run_seed(SHORT)
     for each in (outcome, outcome._replace(undecided=True)):
         Reporter(runs=9).add(each)
@@ -200,12 +200,12 @@ def test_a_world_that_stays_undecided_is_named(capsys: pytest.CaptureFixture[str
     assert Options.parse(told.split("./dev sim ")[1].split()) == SHORT._replace(patience=20)
 
 
-def test_a_world_without_traffic_is_void() -> None:
+def test_a_run_without_traffic_is_invalid() -> None:
     outcome = run_seed(SHORT._replace(clients=0, faults=False))
     assert "void" in outcome.failure
 
 
-def test_options_are_written_as_they_are_read() -> None:
+def test_options_round_trip_through_their_text_form() -> None:
     options = Options(
         seed=9, members=5, faults=False, duration_s=1.5, kinds="split,power-cut", snapshot_count=7
     )
@@ -220,6 +220,6 @@ SHORT_REGRESSIONS = [options for options in saved_regressions() if options.durat
 
 
 @pytest.mark.parametrize("options", SHORT_REGRESSIONS, ids=Options.text)
-def test_what_failed_once_does_not_fail_again(options: Options) -> None:
+def test_saved_regressions_pass(options: Options) -> None:
     outcome = run_seed(options)
     assert outcome.failure == "", "\n".join(failure_lines(outcome))

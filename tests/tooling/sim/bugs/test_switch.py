@@ -1,4 +1,4 @@
-"""Switches of the museum: they go in, they come out, and they notice when their target is gone."""
+"""The patches of seeded bugs apply, revert, and detect a target that has changed."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def owners() -> Iterator[tuple[str, Any]]:
                     yield key, one
 
 
-def test_there_are_enough_exhibits_each_with_its_story() -> None:
+def test_there_are_enough_seeded_bugs_and_each_is_documented() -> None:
     assert len(names()) >= 40
     for exhibit in EXHIBITS.values():
         assert exhibit.source
@@ -46,8 +46,8 @@ def test_there_are_enough_exhibits_each_with_its_story() -> None:
 
 
 @pytest.mark.parametrize("name", names())
-def test_a_switch_goes_in_and_comes_out_without_a_trace(name: str) -> None:
-    """Rotten here means: the code has changed, and the exhibit must be fitted to it."""
+def test_a_seeded_bug_is_applied_and_fully_reverted(name: str) -> None:
+    """`Rotten` means that the code has changed, and that the seeded bug must be updated."""
     switched(name)  # everything it needs is imported
     before = state()
     with switched(name):
@@ -60,7 +60,7 @@ def test_a_switch_goes_in_and_comes_out_without_a_trace(name: str) -> None:
     )
 
 
-def test_a_switch_comes_out_after_an_error_too() -> None:
+def test_a_seeded_bug_is_reverted_after_an_error() -> None:
     before = state()
     with pytest.raises(ZeroDivisionError), switched("torn tail accepted"):
         assert state() != before
@@ -88,6 +88,6 @@ def test_a_function_is_replaced_under_every_name() -> None:
         Patch(election, "PRE_ELECTION", lambda: None),
     ],
 )
-def test_what_does_not_fit_any_more_is_refused(patch: Patch) -> None:
+def test_a_patch_that_does_not_match_its_target_is_rejected(patch: Patch) -> None:
     with pytest.raises(Rotten):
         applied([patch])
