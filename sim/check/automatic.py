@@ -76,7 +76,7 @@ class AutomaticChanges:
     Attributes:
         replaceable: The IDs whose machine has lost or given up their data.
         retired: The IDs that a scale-down has dropped.
-        changes: The number of entries checked.
+        changes: The number of entries checked, including the `promotions`.
         quorum_s: The latest time since which a quorum has been in contact with its leader.
     """
 
@@ -84,7 +84,7 @@ class AutomaticChanges:
         self.replaceable: set[int] = set()
         self.retired: set[int] = set()
         self.quorum_s = -inf
-        self.changes = 0
+        self.changes = self.promotions = 0
         self._schedule = schedule
         self._terms: dict[tuple[int, int], _Leadership] = {}
         self._contacts_s: dict[tuple[int, int], float] = {}
@@ -158,6 +158,7 @@ class AutomaticChanges:
                 raise Broken("a removal without a quorum", detail)
         elif fields.get("isPromote") and target.is_learner:
             self.changes += 1
+            self.promotions += 1
             if target.id not in self._readers or target.id not in responsive:
                 raise Broken("an early promotion", f"{detail}: it has not read, or is silent")
 

@@ -20,6 +20,8 @@ FAULTS = (3, 6)
 PAUSES_S = (0.1, 0.5, 2.0, 4.0, 9.0)
 CONVERGENCE_S = 120.0
 OLD_DISK_CHANCE = 0.3
+EARLY_FAULT_CHANCE = 0.6  # during the bootstrap
+RARE_RESPONSES_CHANCE = 0.5
 SCALING_SEEDS = 10  # every tenth run ends with scaling, which makes it much longer
 RENAMING_SEEDS = 5  # every fifth run renames members, starting with seed 1
 WRITE_CHANCE = 0.3  # in each POLL_S
@@ -45,6 +47,9 @@ class Scenario:
         kinds += ["deaths", "wipes"]  # these are often impossible, so they get more tries
         with state.automatic.checked_decisions():
             self._poll()
+            if random.random() < EARLY_FAULT_CHANCE:
+                self._advance(random.choice((0.0, 0.3, 1.2)))
+                self._faults.inject(["partitions", "wipes"])
             self._advance(random.choice((0.3, 1.2, 4.0, 4.0, 4.0, 7.0)))
             for _ in range(random.randint(*FAULTS)):
                 self._faults.inject(kinds)
@@ -55,6 +60,8 @@ class Scenario:
             if random.random() < OLD_DISK_CHANCE:
                 self._return_old_disk(random.choice(self._voters()))
                 self._converge()
+            if state.removes_dead and random.random() < RARE_RESPONSES_CHANCE:
+                self._respond_rarely()
             if self._renames:
                 self._rename()
             if self._scales:
@@ -82,6 +89,20 @@ class Scenario:
             state.random.choice(self._voters()).kill()
             self._advance(4.0)
         victim.down_until_s = 0.0
+
+    def _respond_rarely(self) -> None:
+        """Add a spare voter and a standby learner. The voter responds rarely, but is not dead."""
+        state = self.state
+        self._faults.inject(["standby learners"])
+        self._machines.append(Machine(state, self._machines, "spare"))
+        self._converge()
+        for _ in range(3):
+            for muted, span_s in (("spare", state.random.uniform(5.0, 7.0)), ("", 0.25)):
+                state.muted = muted
+                state.partition(state.isolated)
+                self._advance(span_s)
+        self._converge()
+        state.counts["rarely responding voters"] += 1
 
     def _rename(self) -> None:
         """Restart a majority with new names and URLs, in turn or at once, and undo that."""

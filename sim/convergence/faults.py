@@ -41,9 +41,8 @@ class Faults:
             "partitions": self._partition,
             "outages": self._stop,
             "lossy networks": self._lose_messages,
-            "rare responses": self._respond_rarely,
         }
-        self._interruptions = self._random.choice((0, 1, 2, 3))
+        self._interruptions = self._random.choice((0, 2, 3, 4))
         state.on_change = self._interrupt_change
 
     def inject(self, kinds: list[str]) -> None:
@@ -208,24 +207,6 @@ class Faults:
             state.counts["interrupted changes"] += 1
             state.partition({leader.info.name})
             state.process.call_later(INTERRUPTION_S, state.partition, set())
-
-    def _respond_rarely(self, victim: Machine) -> bool:
-        """Let a member's messages pass only briefly, but too often for it to count as dead."""
-        state = self._state
-
-        def mute(name: str) -> None:
-            state.muted = name
-            state.partition(state.isolated)
-
-        if state.muted or not (state.removes_dead and victim.serves and self._has_room()):
-            return False
-        self._add()  # The cluster can now do without `victim`.
-        at_s = 0.0
-        for _ in range(3):
-            state.process.call_later(at_s, mute, victim.name)
-            at_s += self._random.uniform(4.0, 7.0)
-            state.process.call_later(at_s - 0.25, mute, "")
-        return True
 
     def _lose_messages(self, _: Machine) -> bool:
         self._state.wires.weather = Weather(delay_s=0.02, jitter_s=0.1, lost=0.1, late=0.05)

@@ -49,13 +49,13 @@ class Cluster:
         self.log = RunLog("run", network.schedule)
         self._client = SocketLoop(network, CLIENT)
         names = [f"m{number + 1}" for number in range(size)]
-        sends_snapshots = self.sends_snapshots = random.random() < 0.3
+        sends_snapshots = self.sends_snapshots = random.random() < 0.4
         self._flags = replace(
             _DEFAULTS,
             join=replace(_DEFAULTS.join, urls=tuple(f"http://{name}:2379" for name in names)),
             bootstrap_expect=0 if is_static else size,
-            snapshot_count=4 if sends_snapshots else random.choice((4, 1000)),
-            snapshot_catchup_entries=1 if sends_snapshots else 1000,
+            snapshot_count=4 if sends_snapshots else 1000,
+            snapshot_catchup_entries=random.choice((1, 1, 100)),
             pre_vote=random.random() < 0.8,
             min_cluster_size=size,
             remove_dead_members_after_s=6 * ELECTION_S,

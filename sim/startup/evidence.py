@@ -85,7 +85,10 @@ class Evidence:
             self._foreign_s = self._network.schedule.now_s
         elif self.violation is None and (member := life.member) is not None:
             self.raft.look(member.id, member.node.raft)
+            promotions = self.automatic.promotions
             self.automatic.look(member, life.config)
+            if promotions != self.automatic.promotions:
+                self._require(not life.facts.has_wrong_rows, "a promotion with another hash", life)
             if member.applied_index > self._applied_index:
                 self._applied_index = member.applied_index
                 self._timeline_id = self._timeline_id or member.timeline_id
@@ -137,17 +140,23 @@ class Evidence:
     def _running(self) -> list[Life]:
         return [each for each in self.lives.values() if each.member and not each.facts.is_foreign]
 
+    def _reachable(self, life: Life) -> list[Life]:
+        """Return the members that `life` could have asked at any time since its start."""
+        return [
+            each
+            for each in self._running()
+            if max(each.raft_s, self._network.changed_s) <= life.started_s
+            if self._network.reaches(life.host, each.host)
+        ]
+
+    def _is_quorum(self, lives: list[Life]) -> bool:
+        voters = {member.id for member in self.members if not member.is_learner}
+        return 2 * len(voters & {each.facts.member_id for each in lives}) > len(voters)
+
     def _forced(self, life: Life) -> None:
         self.counts["forced starts"] += 1
-        network, voters = self._network, {m.id for m in self.members if not m.is_learner}
-        reachable = {
-            each.facts.member_id
-            for each in self._running()
-            if max(each.raft_s, network.changed_s) <= life.started_s
-            if network.reaches(life.host, each.host)
-        }
-        if reachable and not life.facts.is_foreign:
-            has_quorum = 2 * len(voters & {*reachable, life.facts.member_id}) > len(voters)
+        if (reachable := self._reachable(life)) and not life.facts.is_foreign:
+            has_quorum = self._is_quorum([*reachable, life])
             self._require(not has_quorum, "a working cluster is split", life)
         life.facts.is_foreign = True
 
@@ -156,6 +165,9 @@ class Evidence:
         self.counts["repairs"] += 1
         facts, life.donor_id = life.facts, donor_id
         self._require(facts.is_corrupt or facts.has_wrong_rows, "a repair without a cause", life)
+        if not facts.is_corrupt or any(x.facts.has_wrong_rows for x in self._reachable(life)):
+            correct = [each for each in self._running() if not each.facts.has_wrong_rows]
+            self._require(self._is_quorum(correct), "a disputed repair without a majority", life)
         facts.has_wrong_rows = False
 
     def setting_aside(self, life: Life) -> None:

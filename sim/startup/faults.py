@@ -6,7 +6,8 @@ that the manual asks of an operator, if any. The cluster must then converge by i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import TypeVar
 
@@ -14,7 +15,7 @@ from petcd.client import methods
 from petcd.core.member.timeline import TIMELINE_KEY
 from petcd.server.config.settings import ServerConfig
 from petcd.wire.cluster import MemberRemoveRequest
-from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType, MoveLeaderRequest
 from sim.startup.cluster import COMMIT_S, ELECTION_S, Cluster, member_of
 from sim.startup.host import Host
 from sim.startup.volume import Volume
@@ -28,23 +29,24 @@ _T = TypeVar("_T")
 
 
 class Faults:
-    """Injects faults. `old_volumes` are from an earlier cluster that had the same IDs."""
+    """Injects faults into one cluster."""
 
-    def __init__(self, cluster: Cluster, old_volumes: dict[str, Volume]) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._hosts, self._random = cluster, cluster.hosts, cluster.random
-        self._evidence, self._old_volumes = cluster.evidence, old_volumes
+        self._evidence = cluster.evidence
         disturbances = (self._restart, self._crash_at_sync, self._partition, self._stop_another)
         self._disturbances = [each for each in disturbances if self._random.random() < 0.6]
 
     def incidents(self) -> list[Callable[[Host], None]]:
         """Return the incidents that this cluster can survive."""
         found: list[Callable[[Host], None]] = [self.wal_rot, self.renames, self.clone]
+        found += [self.lost_writes, self.bit_rot]
         found += 2 * [self.bit_rot, self.rollback, self.leftover_force_flag]
         if not self._cluster.sends_snapshots:  # A leader's snapshot would spread its wrong rows.
-            found += 2 * [self.wrong_rows]
+            found += [self.wrong_donor, self.wrong_donor, self.wrong_leader]
         if len(self._hosts) > 2:
             found += [self.bit_rot_during_replacement, self.late_volume, self.dismissal]
-        return found + [self.old_disks] * 3 if self._old_volumes else found
+        return found
 
     # -- disturbances -------------------------------------------------------------------------
 
@@ -89,7 +91,7 @@ class Faults:
         """Isolate a host during some writes. A leader keeps entries that never commit."""
         cluster = self._cluster
         cluster.network.partition({host.name})
-        if not cluster.write():
+        if not cluster.write() and len(self._hosts) > 2:
             cluster.wait(4 * ELECTION_S, lambda: cluster.leader() not in (host, None))
         cluster.write(self._random.choice((1, 6)))
 
@@ -112,7 +114,7 @@ class Faults:
         return any(member.id == member_id for member in self._evidence.members)
 
     def _retire(self, host: Host) -> None:
-        """Switch an additional host off for good. The leader must remove its member."""
+        """Switch an additional host off for good."""
         host.stop(power_lost=True)
         self._hosts.remove(host)
 
@@ -121,7 +123,7 @@ class Faults:
     def _corrupt(self, victim: Host, *, may_lose_timeline: bool = True) -> None:
         """Corrupt a database. The member is stopped afterwards."""
         # Without its timeline ID, a member needs a majority or a log entry that the donor retains.
-        may_lose_timeline &= len(self._hosts) > 2 or victim.config.snapshot_count > 100
+        may_lose_timeline &= len(self._hosts) > 2 or not self._cluster.sends_snapshots
         if self._happens(0.6) or not may_lose_timeline:
             victim.volume.corrupt_rows(self._values()[0], self._random)
             if victim.serves and self._happens():
@@ -136,14 +138,17 @@ class Faults:
 
     def bit_rot(self, victim: Host) -> None:
         """Corrupt a database that is level with its donors, behind them or ahead of one."""
-        network, lagging = self._cluster.network, self._random.choice((victim, *self._hosts))
-        if self._happens(0.7):
+        network, leader = self._cluster.network, self._cluster.leader()
+        lagging = leader if leader and self._happens(0.7) else self._random.choice(self._hosts)
+        if self._happens(0.8):
             self._fall_behind(lagging)
         self._corrupt(victim)
         network.partition(set())
-        if lagging is not victim and self._happens():
-            for host in self._others(victim, lagging):
+        if lagging is not victim and self._happens(0.8):
+            for host in self._others(victim):
                 host.stop()
+            lagging.start()  # The restart has dropped the messages that the partition delayed.
+            self._cluster.wait(0.1)
         if self._happens():
             self._crash_at_sync(victim)
         self.disturb(victim)
@@ -173,48 +178,87 @@ class Faults:
             victim.stop()
             victim.volume = intact
 
-    def wrong_rows(self, wrong: Host) -> None:
-        """Give one member a wrong value with a valid checksum, and corrupt another database."""
-        cluster, victim = self._cluster, self._random.choice(self._others(wrong))
-        wrong.stop()
-        wrong.volume.falsify(value := self._values()[1])
-        wrong.start()
-        cluster.expect("a member must restart", lambda: wrong.serves)
-        if len(self._hosts) > 2 and self._happens(0.3):
-            alarm = AlarmRequest(
-                action=AlarmAction.ACTIVATE,
-                memberID=wrong.volume.facts.member_id,
-                alarm=AlarmType.CORRUPT,
-            )
-            cluster.expect("the alarm", lambda: cluster.call(victim, methods.ALARM, alarm))
-            cluster.expect("the repair", lambda: not wrong.volume.facts.has_wrong_rows)
+    def lost_writes(self, victim: Host) -> None:
+        """Corrupt a database on a disk that has also lost synced WAL writes, and undo that."""
+        earlier = victim.volume.copy()
+        if not self._cluster.write():
             return
+        self._cluster.wait(COMMIT_S)
         victim.stop()
-        if len(self._hosts) > 2 and self._happens():
-            victim.volume.corrupt_rows(value, self._random)  # Only the hashes show the difference.
+        intact, volume = victim.volume.copy(), victim.volume
+        if self._happens():
+            volume.restore_wal(earlier)
+            volume.corrupt_rows(self._values()[0], self._random)
         else:
-            self._corrupt(victim, may_lose_timeline=False)
-            for host in self._some(self._others(victim, wrong)):
-                host.stop()
+            volume.tear_wal(self._values()[-1])
+            volume.corrupt_header()
         victim.start()
-        cluster.wait(ELECTION_S)
-        wrong.stop()
-        wrong.volume.falsify(value.swapcase())
+        self._cluster.wait(STARTUP_S, lambda: victim.error or not victim.volume.facts.is_unsafe)
+        if victim.volume.facts.is_unsafe:
+            victim.stop()
+            victim.volume = intact
 
-    def old_disks(self, victim: Host) -> None:
-        """Start hosts from the disks of an earlier cluster, while a member needs a repair."""
+    @contextmanager
+    def _wrong_value(self, host: Host) -> Iterator[bytes]:
+        """Run a member with a wrong value that has a valid checksum. Yields the right value."""
+        host.stop()
+        host.volume.falsify(value := self._values()[1])
+        host.start()
+        self._cluster.expect("a member must restart", lambda: host.serves)
+        yield value
+        if host.volume.facts.has_wrong_rows:
+            host.stop()
+            host.volume.falsify(value.swapcase())
+
+    def wrong_donor(self, victim: Host) -> None:
+        """Corrupt a database while a possible donor has a wrong value."""
+        wrong = self._random.choice(self._others(victim))
+        with self._wrong_value(wrong) as value:
+            victim.stop()
+            if len(self._hosts) > 2 and self._happens(0.6):
+                victim.volume.corrupt_rows(value, self._random)  # Only hashes show the difference.
+            else:
+                self._corrupt(victim, may_lose_timeline=False)
+                for host in self._others(victim, wrong):
+                    host.stop()
+            victim.start()
+            self._cluster.wait(ELECTION_S)
+
+    def wrong_leader(self, wrong: Host) -> None:
+        """Let a host join a leader that has a wrong value, and then raise the CORRUPT alarm."""
+        cluster, member_id = self._cluster, wrong.volume.facts.member_id
+        with self._wrong_value(wrong):
+            if leader := cluster.leader():
+                cluster.call(leader, methods.MOVE_LEADER, MoveLeaderRequest(targetID=member_id))
+            # After a repair, the log may be incomplete. A snapshot would have the wrong value too.
+            if (member := member_of(wrong)) and member.node.raft.log.first_index() == 1:
+                learner = cluster.add_host()
+                cluster.expect("a host must join", lambda: member_of(learner))
+                cluster.wait(2 * ELECTION_S)
+                self._retire(learner)
+                self._remove(learner.volume.facts.member_id)
+            if len(self._hosts) > 2:
+                alarm = AlarmRequest(
+                    action=AlarmAction.ACTIVATE, memberID=member_id, alarm=AlarmType.CORRUPT
+                )
+                asked = self._others(wrong)[0]
+                cluster.expect("an alarm", lambda: cluster.call(asked, methods.ALARM, alarm))
+                cluster.expect("a repair", lambda: not wrong.volume.facts.has_wrong_rows)
+
+    def old_disks(self, victim: Host, old_volumes: dict[str, Volume]) -> None:
+        """Start hosts from the disks of an earlier cluster with the same IDs, during a repair."""
         strays = {}
         for host in self._some(self._others(victim), 1):
             host.stop()
             strays[host], flags = (host.volume, host.config), self._cluster.flags(host.name)
-            host.volume = self._old_volumes[host.name].copy()
+            host.volume = old_volumes[host.name].copy()
             host.config = _without_join(flags) if self._happens() else flags
             host.start()
         self._cluster.wait(self._random.choice((0.1, 2 * ELECTION_S)))
         if self._happens(0.8):
             # A member that has lost its timeline ID trusts a majority.
             self._corrupt(victim, may_lose_timeline=2 * len(strays) <= len(self._hosts))
-        for host in [victim, *self._some(self._others(victim, *strays))]:
+        for host in self._others(*strays) if self._happens(0.7) else [victim]:
             host.stop()
         victim.start()
         self._cluster.wait(ELECTION_S)
@@ -240,10 +284,10 @@ class Faults:
         victim.volume, earlier.facts.is_outdated = earlier, True
         if victim is not leader and len(self._hosts) > 2 and self._happens(0.7):
             earlier.facts.is_unsafe = True
-            for host in self._some(self._others(victim, leader)):
+            for host in self._others(victim, leader) if self._happens(0.7) else ():
                 host.stop()
             victim.start()
-            cluster.wait(STARTUP_S)
+            cluster.wait(2 * STARTUP_S, lambda: not victim.volume.facts.is_unsafe)
             return
         if victim is leader:
             cluster.expect("the others must elect a leader", cluster.write)

@@ -6,6 +6,7 @@ import os
 import tempfile
 from collections.abc import Mapping
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 
@@ -43,7 +44,7 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
         old_volumes = _earlier_history(new_cluster()) if is_static else {}
         with closing(new_cluster()) as cluster, cluster.evidence.automatic.checked_decisions():
             try:
-                _run(cluster, Faults(cluster, old_volumes), incidents)
+                _run(cluster, old_volumes, incidents)
             finally:
                 if history_path:
                     _write_logs(cluster, Path(history_path))
@@ -55,19 +56,23 @@ def _earlier_history(cluster: Cluster) -> dict[str, Volume]:
     """Run a cluster whose IDs the next static bootstrap repeats, and return its volumes."""
     with closing(cluster):
         cluster.converge()
-        cluster.write(cluster.random.choice((0, 12)))
+        cluster.write(cluster.random.choice((0, 6, 6)))
     for host in cluster.hosts:
         host.volume.facts.is_foreign = True
     return {host.name: host.volume for host in cluster.hosts}
 
 
-def _run(cluster: Cluster, faults: Faults, incidents: int) -> None:
-    random, hosts = cluster.random, cluster.hosts
+def _run(cluster: Cluster, old_volumes: dict[str, Volume], incidents: int) -> None:
+    random, hosts, faults = cluster.random, cluster.hosts, Faults(cluster)
     chosen = random.sample(faults.incidents(), incidents)
     faults.disturb(random.choice(hosts))
     cluster.converge()
     for host in hosts:
-        host.config = cluster.flags(host.name)
+        host.config = replace(host.config, join=cluster.flags(host.name).join)
+    if old_volumes:
+        cluster.evidence.counts["old disks"] += 1
+        faults.old_disks(random.choice(hosts), old_volumes)
+        cluster.converge()
     if random.random() < 0.5:
         term = random.choice(TERM_BOUNDARIES) - random.randint(1, 4)
         for host in hosts:

@@ -71,6 +71,19 @@ class Volume:
         for segment in self.segments():
             self.facts.is_unsafe |= _flip(segment, text, random)
 
+    def tear_wal(self, text: bytes) -> None:
+        """End the WAL in the middle of the entry that contains `text`."""
+        segment = self.segments()[-1]
+        before, found, _ = segment.read_bytes().partition(text)
+        segment.write_bytes(before)
+        self.facts.is_unsafe |= bool(found)
+
+    def restore_wal(self, earlier: Volume) -> None:
+        """Replace the WAL with that of an earlier copy."""
+        shutil.rmtree(self._wal)
+        shutil.copytree(earlier._wal, self._wal)
+        self.facts.is_unsafe = True
+
     def falsify(self, value: bytes) -> None:
         """Swap the case of a value in a stopped member's database, with a valid checksum."""
         with closing(LmdbBackend(str(self._database))) as backend:
