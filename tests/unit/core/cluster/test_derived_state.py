@@ -1,10 +1,14 @@
 """The flags that follow from the member list, and their equality after a reload."""
 
+import json
+
 import pytest
 
 from petcd.core.cluster import MemberInfo, Membership, kinds
+from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.membership import MemberNotFound, annotation
 from petcd.core.cluster.quorum_check import is_outdated
+from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.cluster.versions import Downgrade, load_storage_version, version_in_effect
 from petcd.storage.memory import MemoryBackend
 
@@ -89,3 +93,16 @@ def test_a_malformed_record_is_rejected_or_ignored(body):
     for record in (Downgrade, MemberInfo):
         with pytest.raises(ValueError):
             record.from_json(body)
+
+
+def test_a_snapshot_whose_removed_members_are_no_directory_is_rejected():
+    tree = json.loads(MemberRecords((MemberInfo(1, ("u1",)),), (5,), "3.5.0").encode())
+    tree["Root"]["Children"]["0"]["Children"]["removed_members"]["Children"] = "abc"
+    with pytest.raises(ValueError):
+        MemberRecords.decode(json.dumps(tree).encode())
+
+
+def test_an_id_has_64_bits():
+    assert (parse_id("0"), parse_id("f" * 16)) == (0, 2**64 - 1)
+    with pytest.raises(ValueError):
+        parse_id(f"{2**64:x}")

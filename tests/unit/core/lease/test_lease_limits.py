@@ -20,6 +20,7 @@ def leading(backend, count=1, **settings) -> Lessor:
 def test_a_new_leader_spreads_many_expiries_over_seconds(backend):
     lessor = leading(backend, 8, revoke_rate=8)
     assert [len(lessor.expired(now_s, 99)) for now_s in (9, 10, 11)] == [0, 6, 2]
+    lessor.promote(0, 0)  # this term ends before any expiry is assigned
     lessor.revoke(8)
     lessor.promote(0, 0)
     assert len(lessor.expired(10, 99)) == 7

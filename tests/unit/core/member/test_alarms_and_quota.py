@@ -70,3 +70,13 @@ def test_an_undecodable_entry_is_announced_and_stops_the_member(rig):
     with pytest.raises(apply.UnreadableEntry):
         rig.member.applier.apply(data, 9)
     assert announced == {9: data}
+
+
+def test_the_cache_of_decoded_transactions_fills_again_after_an_overflow(rig, monkeypatch):
+    monkeypatch.setattr(apply, "REMEMBERED_BYTES_MAX", 2 * apply.REMEMBERED_OVERHEAD_BYTES)
+    applier = rig.member.applier
+    for number in range(1, 5):  # only the cached form of each transaction has a put
+        applier.remember(number, b"", TxnRequest(success=[PUT]))
+    for number, revision in ((1, 1), (2, 1), (3, 2), (4, 3)):
+        applier.apply(internal_request(number, apply.TXN, b""))
+        assert applier.store.revision == revision

@@ -139,3 +139,59 @@ def test_a_watch_skips_the_keys_of_a_deleted_directory_without_reading_them_all(
     assert [watchers.catch_up_step() for _ in range(2)] == [True, False]
     assert [event.action for event in events] == ["delete", "set"]
     assert len(read) < 2 * STEP_REQUESTS
+
+
+def test_a_watch_gets_the_same_events_as_the_writer(rig, view):
+    put_together(rig, [b"/implicit/f", b"/file"])
+    watchers, events = V2Watchers(view, Mock()), []
+    watchers.add(b"/", True, True, 0, events.append)
+    written = [v2(rig, "PUT", "/file", Dir=True), v2(rig, "DELETE", "/implicit", Recursive=True)]
+    watchers.notify(view.store.take_changes())
+    assert repr(events) == repr(written)
+
+
+@pytest.mark.parametrize("is_live", [False, True])
+def test_long_polls_continue_within_a_transaction(rig, view, is_live):
+    watchers, events = V2Watchers(view, Mock()), []
+    polls = [watchers.add(b"/", True, False, since, events.append) for since in (2, 3)]
+    put_together(rig, [b"/a", b"/b"])
+    put_together(rig, [b"/c"])
+    if is_live:
+        watchers.notify(view.store.take_changes())
+    else:
+        watchers.skip_to(3)
+    watchers.add(b"/", True, False, 2, events.append, told=1)
+    while watchers.catch_up_step():
+        pass
+    assert [event.node.path for event in events] == [b"/a", b"/c", b"/b"]
+    assert [poll.told for poll in polls] == [1, 0] and not watchers.open()
+
+
+def test_a_stream_gets_each_event_once_across_a_snapshot(rig, view):
+    signal, events = Mock(), []
+    watchers = V2Watchers(view, signal)
+    watchers.add(b"/", True, True, 0, events.append)
+    put_together(rig, [b"/a"])
+    watchers.notify(view.store.take_changes())
+    put_together(rig, [b"/b"])
+    watchers.skip_to(3)
+    assert signal.called and not watchers.catch_up_step()
+    assert [event.node.path for event in events] == [b"/a", b"/b"]
+
+
+def test_a_watch_that_is_catching_up_gets_a_write_that_arrives_meanwhile(rig, view):
+    put_together(rig, [b"/%d" % number for number in range(STEP_REQUESTS)])
+    watchers, events = V2Watchers(view, Mock()), []
+    watchers.add(b"/", True, True, 2, events.append)
+    assert watchers.catch_up_step()
+    put_together(rig, [b"/later"])
+    watchers.notify(view.store.take_changes())
+    assert [watchers.catch_up_step() for _ in range(2)] == [True, False]
+    assert len(events) == STEP_REQUESTS + 1
+
+
+def test_a_store_without_notes_is_not_searched_for_them():
+    backend = Mock(scan_chunks=lambda *bounds: [])
+    stored = notes.Notes(backend)
+    stored.load()
+    assert stored.get(5) is None and not backend.get.called

@@ -3,8 +3,10 @@
 from unittest.mock import Mock
 
 import pytest
-from isolated import isolated
+from isolated import isolated, take_calls
 
+from petcd.core.mvcc.revision import LargeRevision
+from petcd.server.cycle import change_listeners
 from petcd.server.cycle.applying import PAUSED_MAX, Applying
 from petcd.server.cycle.watch_catch_up import STEP_S, WatchCatchUp
 
@@ -57,3 +59,16 @@ def test_watchers_earn_credit_only_while_they_lag_and_spend_no_more_than_that():
     assert catch_up.is_due and mocks.scheduler.job().start.called
     catch_up.spend()
     assert mocks.step.call_count == 1 and not catch_up.is_due
+
+
+def test_cached_listings_are_dropped_before_any_watcher_learns_of_a_change(monkeypatch):
+    monkeypatch.setattr(change_listeners, "split_at_large", list)
+    listeners, mocks = isolated(change_listeners.ChangeListeners, view=Mock(), scheduler=Mock())
+    listeners.listings, listeners.v2 = mocks.listings, mocks.v2
+    listeners.notify([[], Mock(LargeRevision)])
+    listeners.skip_to(9)
+    assert take_calls(mocks) == [
+        *("listings.forget", "hub.notify", "v2.notify"),
+        *("listings.forget_all", "hub.skip_to", "v2.notify_large"),
+        *("listings.forget_all", "hub.skip_to", "v2.skip_to"),
+    ]

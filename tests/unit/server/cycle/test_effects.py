@@ -51,3 +51,11 @@ def test_reads_and_heartbeats_continue_for_one_election_timeout_of_a_slow_write(
     effects.perform()
     assert mocks.reads.confirmed.called == mocks.mailbox.send_while_syncing.called == continues
     assert mocks.member.queue_durable.called
+
+
+def test_the_hard_state_is_written_and_early_messages_do_not_wait_for_that():
+    ready = Ready([], [])
+    ready.hard_state, ready.must_sync, ready.messages = HardState(2, 3, 6), True, [object()]
+    mocks = performed(ready)
+    assert mocks.wal_writer.hard_state == ready.hard_state
+    assert mocks.mailbox.send_before_sync.called and not mocks.mailbox.send_after_sync.called

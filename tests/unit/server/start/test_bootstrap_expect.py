@@ -65,3 +65,21 @@ def test_all_initial_members_need_the_root_password_if_one_has_it(second_has_pas
     decision = decide_bootstrap(one, 2, responses)
     assert (decision.action is Action.BOOTSTRAP) == second_has_password
     assert decision.reason.startswith("m2 must have") != second_has_password
+
+
+@pytest.mark.parametrize(
+    ("other", "reason"),
+    [
+        (Report(cluster_id=7), "has data of the cluster 7"),
+        (Report(True, candidate=Candidate("m2", ("u1",), "a")), "its own --name"),
+        (Report(True, candidate=Candidate("m1", ("u2",), "a")), "its own --name"),
+        (Report(), "is loading its data"),
+        (Report(True), "runs without --bootstrap-expect"),
+        (Report(True, candidate=Candidate("m2", ("u2",), "b")), "lead to 1 members"),
+        (Report(True, candidate=Candidate("m1", ("u1",), "a")), "m1 must reach the same"),
+        (Report(True, candidate=Candidate("m1", ("u1",), "a"), sees=("a", "b")), "m1 is about to"),
+    ],
+)
+def test_a_waiting_member_names_its_obstacle(other, reason):
+    own = Report(True, candidate=Candidate("m2", ("u2",), "b"), sees=("a", "b"))
+    assert reason in decide_bootstrap(own.candidate, 2, {"own": own, "other": other}).reason
