@@ -35,9 +35,11 @@ class LineMap:
         files = sorted(str(file.relative_to(root)) for file in found)
         cached = {file: self._load(file) for file in files}
         self._results = [result for results in cached.values() for result in results or ()]
-        if missing := [file for file in files if cached[file] is None]:
-            print(f"measuring the coverage of {len(missing)} test files", flush=True)
-            self._results += self._measure(missing)
+        missing = [file for file in files if cached[file] is None]
+        directories = sorted({Path(file).parent for file in missing})
+        for number, directory in enumerate(directories, 1):
+            print(f"measuring coverage ({number}/{len(directories)}): {directory}", flush=True)
+            self._results += self._measure([f for f in missing if Path(f).parent == directory])
 
     def files(self) -> list[str]:
         """Returns the test files that execute any mutated module."""

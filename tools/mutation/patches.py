@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 from tools.mutation.mutant import Mutant, MutationError
 
+DISTINCTIVE_CHARS = 25  # shorter code, such as `return False`, needs context to identify it
+MOVED_CONTEXT_MIN = 2  # the lines of context that must match in another module
 CAUGHT_BY = re.compile(r"(?m)^Caught by: (.*)\n")
 HUNK_HEADER = re.compile(r"@@ -(\d+)(?:,(\d+))? \+\d+(?:,(\d+))? @@")
 
@@ -32,16 +34,30 @@ def read_patch(patch: Path, root: Path) -> Mutant:
         text = patch.read_text()
     except (OSError, UnicodeDecodeError) as error:
         raise MutationError(f"cannot read the patch: {error}") from None
-    sources = {}
+    sources: dict[str, str] = {}
     for path, changes in parse(text).items():
         if not (root / path).resolve().is_relative_to(root.resolve() / "src"):
             raise MutationError(f"a patch may change only existing files in src/, not {path}")
+        path = current_path(changes, root, path)
         if not (root / path).is_file():
             raise MutationError(f"the patch is stale: {path} does not exist")
-        sources[path] = apply(changes, (root / path).read_text(), path)
+        sources[path] = apply(changes, sources.get(path) or (root / path).read_text(), path)
     if all(source == (root / path).read_text() for path, source in sources.items()):
         raise MutationError("the file has no changes in the unified diff format of `git diff`")
     return Mutant(str(patch), sources, tuple(CAUGHT_BY.findall(text)))
+
+
+def current_path(changes: list[Change], root: Path, path: str) -> str:
+    """Returns `path`, or the one module of the same package to which the changed code has moved."""
+
+    def match(file: Path) -> int:
+        lines = file.read_text().splitlines() if file.is_file() else []
+        return min((max(places(each, lines).values(), default=-1) for each in changes), default=0)
+
+    if match(root / path) >= 0:
+        return path
+    moved = [file for file in (root / path).parent.glob("*.py") if match(file) >= MOVED_CONTEXT_MIN]
+    return str(moved[0].relative_to(root)) if len(moved) == 1 else path
 
 
 def record(patch: Path, runs: list[str]) -> None:
@@ -97,8 +113,8 @@ def apply(changes: list[Change], source: str, path: str) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def locate(change: Change, lines: list[str], path: str) -> int:
-    """Returns the index in `lines` at which `change` applies."""
+def places(change: Change, lines: list[str]) -> dict[int, int]:
+    """Returns the number of matching context lines for each index at which `change` may apply."""
     size = len(change.removed)
     scores = {
         start: matching(change.above[::-1], lines[:start][::-1])
@@ -106,8 +122,15 @@ def locate(change: Change, lines: list[str], path: str) -> int:
         for start in range(len(lines) - size + 1)
         if lines[start : start + size] == change.removed
     }
+    is_distinctive = sum(len(line.strip()) for line in change.removed) >= DISTINCTIVE_CHARS
+    return {start: score for start, score in scores.items() if score or is_distinctive}
+
+
+def locate(change: Change, lines: list[str], path: str) -> int:
+    """Returns the index in `lines` at which `change` applies."""
+    scores = places(change, lines)
     highest = max(scores.values(), default=0)
-    best = [start for start, score in scores.items() if score == highest and (size or score)]
+    best = [start for start, score in scores.items() if score == highest]
     if len(best) == 1:
         return best[0]
     problem = f"matches {len(best)} places in" if best else "matches nothing in"

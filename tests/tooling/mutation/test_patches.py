@@ -15,7 +15,7 @@ TWO_CHANGES = HEADER + "@@ -1,3 +1,2 @@\n-a\n b\n-c\n+C\n"
 
 
 def patched(root: Path, patch: str, lines: str) -> Mutant:
-    """Each character of `lines` is a line of the source file."""
+    """Each item of `lines` is a line of the source file."""
     (root / "src").mkdir()
     (root / "src/m.py").write_text("".join(f"{line}\n" for line in lines))
     (root / "m.patch").write_text(patch)
@@ -27,7 +27,9 @@ def patched(root: Path, patch: str, lines: str) -> Mutant:
     [
         (REPLACE, "abc", "aBc"),
         (REPLACE, "xxabc", "xxaBc"),
-        (REPLACE, "xby", "xBy"),
+        (REPLACE, "xbc", "xBc"),
+        (REPLACE.replace("-b", "-" + "b" * 25), ["x", "b" * 25, "y"], "xBy"),
+        (REPLACE.replace("m.py", "n.py"), "abc", "aBc"),
         (REPLACE, "abxabc", "abxaBc"),
         (INSERT, "axac", "axaBc"),
         (TWO_CHANGES, "axbc", "xbC"),
@@ -43,8 +45,9 @@ def test_a_patch_tolerates_moved_lines_and_changed_context(tmp_path, patch, befo
         (REPLACE, "axc", "stale: its change of line 2 matches nothing"),
         (REPLACE, "abcabc", "stale.* matches 2 places"),
         (INSERT, "axc", "stale.* matches 2 places"),
+        (REPLACE, "xby", "stale.* matches nothing"),
         (INSERT, "xy", "stale.* matches nothing"),
-        (REPLACE.replace("m.py", "n.py"), "abc", "stale: src/n.py does not exist"),
+        (REPLACE.replace("m.py", "n.py"), "abx", "stale: src/n.py does not exist"),
         (REPLACE.replace("m.py", "../m.py"), "abc", "only existing files in src/"),
         (REPLACE.removesuffix(" c\n"), "abc", "shorter than its header"),
         ("only prose", "abc", "no changes"),
