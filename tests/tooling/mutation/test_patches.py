@@ -32,7 +32,7 @@ def patched(root: Path, patch: str, lines: str) -> Mutant:
         (REPLACE.replace("m.py", "n.py"), "abc", "aBc"),
         (REPLACE, "abxabc", "abxaBc"),
         (INSERT, "axac", "axaBc"),
-        (TWO_CHANGES, "axbc", "xbC"),
+        (TWO_CHANGES, "xabc", "xbC"),
     ],
 )
 def test_a_patch_tolerates_moved_lines_and_changed_context(tmp_path, patch, before, after):

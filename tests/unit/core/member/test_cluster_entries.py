@@ -10,7 +10,9 @@ from petcd.core.member.bare_requests import bare_publication
 from petcd.core.member.meta import load_applied
 from petcd.core.member.publishing import PublishRequest
 from petcd.core.member.timeline import PENDING
-from petcd.core.raft import ConfChange, ConfChangeType, Message, MessageType
+from petcd.core.raft import ConfChange, ConfChangeType, Entry, Message, MessageType
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.errors import ProposalDropped
 from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from petcd.wire.membership import Attributes
@@ -46,9 +48,12 @@ def test_every_membership_change_is_checked_when_it_is_applied(rig):
     assert load_applied(rig.backend) == (rig.member.committed_index, rig.member.term)
 
 
-def test_the_leader_drops_its_own_change_if_that_was_checked_with_other_voters(rig):
+def test_the_leader_drops_a_local_or_forwarded_change_that_was_checked_with_other_voters(rig):
     outdated = checked_with(LEARNER.to_json(), [MemberInfo(1, ())])
     assert change(rig, ConfChangeType.ADD_LEARNER_NODE, context=outdated) is None
+    kind, data = encode_conf_change(ConfChange(ConfChangeType.ADD_LEARNER_NODE, 8, outdated, 1))
+    with pytest.raises(ProposalDropped):
+        rig.member.step(Message(MessageType.PROP, OWN_ID, 2, entries=[Entry(kind, data=data)]))
 
 
 def test_a_deposed_leader_stops_expiring_leases_and_sends_nothing_before_its_sync(rig):

@@ -7,6 +7,7 @@ from isolated import isolated
 
 from petcd.core.raft import ConfChange, Entry, HardState, Message, MessageType, Ready
 from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.kinds import SnapshotStatus
 from petcd.server.cycle.mailbox import Mailbox, OtherHistory, latest_acknowledgements
 
 REMOVED = 9
@@ -84,7 +85,9 @@ def test_each_network_event_requests_a_cycle_and_is_reported_once(rig):
     rig.mailbox.refused(3)
     for _ in range(2):
         rig.mailbox.step_received(True)
-    assert (rig.schedule_cycle.call_count, rig.member.node.report_snapshot.call_count) == (4, 2)
+    assert rig.schedule_cycle.call_count == 4
+    reports = [call.args for call in rig.member.node.report_snapshot.mock_calls]
+    assert reports == [(2, SnapshotStatus.FINISH), (3, SnapshotStatus.FAILURE)]
     rig.failover.refused.assert_called_once_with(2)
     rig.snapshot_sender.ended.assert_called_once_with(2, True)
 
