@@ -11,7 +11,7 @@ from typing import NamedTuple
 from tools.mutation import patches
 from tools.mutation.generator import Site, equivalent_mutants
 from tools.mutation.line_map import LineMap
-from tools.mutation.mutant import Mutant
+from tools.mutation.mutant import Mutant, MutationError, suggests_stale_patch
 from tools.mutation.pytest_process import collected
 from tools.mutation.simulation import Simulator, name_of, replay_command
 from tools.mutation.testing import Selection, Tests, nearest_directories
@@ -87,6 +87,9 @@ class Checks:
     def _simulate(self, mutant: Mutant) -> Verdict:
         needed = self._options.runs
         catches = self._simulator.find_catches(mutant, needed, self._options.simulator_budget)
+        for _, violation, _ in catches:
+            if mutant.is_patch and suggests_stale_patch(violation):
+                raise MutationError(f"the patch is probably stale: {violation}")
         if self._options.record and catches:
             patches.record(Path(mutant.name), [name_of(each.run) for each in catches])
         lines = [

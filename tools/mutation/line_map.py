@@ -54,7 +54,7 @@ class LineMap:
         covering = [each for each in self._results if lines & set(each.lines.get(site.path, ()))]
         covering.sort(key=lambda each: (not each.test.startswith(nearest), each.elapsed_s))
         limits_s = {}
-        for test, has_passed, elapsed_s, _ in covering:
+        for test, has_passed, elapsed_s, *_ in covering:
             if has_passed and elapsed_s <= budget_s:
                 budget_s -= elapsed_s
                 limits_s[test] = HANG_S + HANG_FACTOR * elapsed_s

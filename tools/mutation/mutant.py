@@ -1,12 +1,21 @@
 """A mutant, and the error for a mutant that cannot be judged."""
 
 import difflib
+import re
 from pathlib import Path
 from typing import NamedTuple
 
 
 class MutationError(Exception):
     """The mutant is invalid, or a check could not run. This never counts as a catch."""
+
+
+def suggests_stale_patch(failure: str) -> bool:
+    """Returns whether code used a name or a signature that does not exist.
+
+    An error about None is a real effect of a mutation, such as a dropped check.
+    """
+    return bool(re.search(r"\b(Attribute|Name|Type)Error\b", failure)) and "NoneType" not in failure
 
 
 class Mutant(NamedTuple):
@@ -18,6 +27,7 @@ class Mutant(NamedTuple):
     name: str
     sources: dict[str, str]
     caught_by: tuple[str, ...] = ()
+    is_patch: bool = False
 
     def diff(self, root: Path) -> str:
         """Returns the mutant as a patch against the checkout `root`."""

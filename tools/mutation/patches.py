@@ -1,7 +1,7 @@
 """Applies a unified diff that may have been written for an earlier commit.
 
-Line numbers are ignored. The lines that a hunk removes must exist unchanged. If they occur more
-than once, or the hunk only adds lines, one place must match more context than every other place.
+A hunk that matches exactly at its line number applies there. Otherwise, the lines that it removes
+must exist unchanged at one place that matches some context, and more than every other place.
 `patch --fuzz` does not fit, because it chooses the nearest of several equally good places.
 """
 
@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from tools.mutation.mutant import Mutant, MutationError
 
-DISTINCTIVE_CHARS = 25  # shorter code, such as `return False`, needs context to identify it
 MOVED_CONTEXT_MIN = 2  # the lines of context that must match in another module
 CAUGHT_BY = re.compile(r"(?m)^Caught by: (.*)\n")
 HUNK_HEADER = re.compile(r"@@ -(\d+)(?:,(\d+))? \+\d+(?:,(\d+))? @@")
@@ -44,7 +43,7 @@ def read_patch(patch: Path, root: Path) -> Mutant:
         sources[path] = apply(changes, sources.get(path) or (root / path).read_text(), path)
     if all(source == (root / path).read_text() for path, source in sources.items()):
         raise MutationError("the file has no changes in the unified diff format of `git diff`")
-    return Mutant(str(patch), sources, tuple(CAUGHT_BY.findall(text)))
+    return Mutant(str(patch), sources, tuple(CAUGHT_BY.findall(text)), is_patch=True)
 
 
 def current_path(changes: list[Change], root: Path, path: str) -> str:
@@ -85,6 +84,8 @@ def parse(text: str) -> dict[str, list[Change]]:
                 elif body[0] != "\\":
                     raise MutationError(f"the hunk {header[0]} is shorter than its header says")
             files.setdefault(path, []).extend(changes_of(hunk, start))
+        elif path and line.startswith(("+", "-")) and not line.startswith("--"):
+            raise MutationError(f"a hunk is longer than its header says: {line}")
     return files
 
 
@@ -122,12 +123,14 @@ def places(change: Change, lines: list[str]) -> dict[int, int]:
         for start in range(len(lines) - size + 1)
         if lines[start : start + size] == change.removed
     }
-    is_distinctive = sum(len(line.strip()) for line in change.removed) >= DISTINCTIVE_CHARS
-    return {start: score for start, score in scores.items() if score or is_distinctive}
+    return {start: score for start, score in scores.items() if score}
 
 
 def locate(change: Change, lines: list[str], path: str) -> int:
     """Returns the index in `lines` at which `change` applies."""
+    old, first = change.above + change.removed + change.below, change.line - 1 - len(change.above)
+    if old and lines[first : first + len(old)] == old:
+        return change.line - 1
     scores = places(change, lines)
     highest = max(scores.values(), default=0)
     best = [start for start, score in scores.items() if score == highest]

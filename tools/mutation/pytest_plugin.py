@@ -17,6 +17,13 @@ from coverage import Coverage
 from tools.mutation.code_swap import functions_by_file, swap_code
 from tools.mutation.pytest_process import EVENTS, READY, REQUEST, TEST_CPU_S_MAX, Request, Result
 
+ERROR = pytest.StashKey[str]()
+
+
+def pytest_exception_interact(node: pytest.Item, call: pytest.CallInfo[object]) -> None:
+    if call.excinfo:
+        node.stash[ERROR] = call.excinfo.exconly()
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session: pytest.Session) -> bool | None:
@@ -63,7 +70,8 @@ def run_tests(session: pytest.Session, request: Request) -> None:
             signal.setitimer(signal.ITIMER_PROF, 0)
             has_passed, elapsed_s = session.testsfailed == failures, time.monotonic() - start_s
             lines = take_lines(coverage, root) if coverage else {}
-            print(json.dumps(Result(test, has_passed, elapsed_s, lines)), file=events)
+            error = item.stash.get(ERROR, "")
+            print(json.dumps(Result(test, has_passed, elapsed_s, lines, error)), file=events)
             if not has_passed and not coverage:
                 return
 

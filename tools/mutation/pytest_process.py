@@ -45,6 +45,7 @@ class Result(NamedTuple):
     has_passed: bool
     elapsed_s: float
     lines: dict[str, list[int]]
+    error: str = ""
 
 
 class PytestProcess:

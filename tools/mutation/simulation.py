@@ -62,7 +62,8 @@ class Simulator:
         return catches
 
     def _is_caused_by(self, mutant: Mutant, run: Run) -> bool:
-        if SUITES[run.suite].has_real_timeouts:  # it can fail by chance, so it must fail twice
+        # A run can fail by chance or because of an earlier run, so it must also fail alone.
+        if SUITES[run.suite].has_real_timeouts or name_of(run) not in mutant.caught_by:
             with self._workspace.mutated(mutant):
                 if self._passes(run):
                     return False

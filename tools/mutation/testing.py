@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tools.mutation.mutant import Mutant
+from tools.mutation.mutant import Mutant, suggests_stale_patch
 from tools.mutation.pytest_process import TEST_CPU_S_MAX, PytestProcess, Request, Result, collected
 from tools.mutation.workspace import Workspace
 
@@ -52,8 +52,12 @@ class Tests:
         return None
 
     def _first_failure(self, mutant: Mutant, selection: Selection) -> str | None:
-        results = self._run(mutant, selection)
-        return next((each.test for each in results if not each.has_passed), None)
+        for result in self._run(mutant, selection):
+            # The missing name may be one of the test's fakes, so the simulator must decide.
+            is_stale = mutant.is_patch and suggests_stale_patch(result.error)
+            if not result.has_passed and not is_stale:
+                return result.test
+        return None
 
     def _passes_unmutated(self, test: str, alone: Selection) -> bool:
         if test not in self._passing:

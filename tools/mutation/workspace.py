@@ -10,12 +10,14 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 from tools.mutation.mutant import Mutant, MutationError
 
 MEMORY_BYTES_MAX = 4 << 30  # per process; a mutant may allocate in an endless loop
+STOP_TIMEOUT_S = 2
 NOT_COPIED = (".*", "build", "dist", "site", "*.etcd")  # in the top directory
 # With CI set, Hypothesis generates the same examples in every run.
 VARIABLES = {"PYTHONUNBUFFERED": "1", "PYTHONHASHSEED": "0", "CI": "1"}
@@ -48,23 +50,25 @@ class Workspace:
     def start(self, *arguments: str) -> Iterator[subprocess.Popen[str]]:
         """Starts Python in the copy. Leaving the context kills the process and its children."""
         path = f"{self.root / 'src'}{os.pathsep}{self.root}"
-        with subprocess.Popen(
-            [sys.executable, *arguments],
-            cwd=self.root,
-            env=dict(os.environ, PYTHONPATH=path, **VARIABLES),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            errors="replace",
-            process_group=0,
-            preexec_fn=limit_memory,
-        ) as process:
+        with (
+            tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch,
+            subprocess.Popen(
+                [sys.executable, *arguments],
+                cwd=self.root,
+                env=dict(os.environ, PYTHONPATH=path, TMPDIR=scratch, **VARIABLES),
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                errors="replace",
+                process_group=0,
+                preexec_fn=prepare_child,
+            ) as process,
+        ):
             try:
                 yield process
             finally:
-                with contextlib.suppress(ProcessLookupError, PermissionError):
-                    os.killpg(process.pid, signal.SIGKILL)
+                stop_group(process)
 
     def run(self, *arguments: str) -> tuple[int, str]:
         """Runs Python in the copy, and returns the exit code and the output."""
@@ -89,7 +93,16 @@ class Workspace:
                     raise MutationError(f"the patched code is invalid:\n{last_lines(output)}")
 
 
-def limit_memory() -> None:
+def stop_group(process: subprocess.Popen[str]) -> None:
+    """Interrupts first, so that a simulator run can remove its files from /dev/shm."""
+    for number in (signal.SIGINT, signal.SIGKILL):
+        with contextlib.suppress(ProcessLookupError, PermissionError, subprocess.TimeoutExpired):
+            os.killpg(process.pid, number)
+            process.wait(STOP_TIMEOUT_S)
+
+
+def prepare_child() -> None:
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # a shell's `&` ignores it
     with contextlib.suppress(ValueError, OSError):  # macOS does not support the limit
         resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
 

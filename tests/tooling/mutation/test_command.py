@@ -108,8 +108,8 @@ def test_invalid_code_and_a_simulator_that_dies_are_errors_and_no_catches(projec
 
 
 def test_only_a_test_that_passes_without_the_patch_counts(project):
-    code, _, output = mutate(project, a="votes >= 4")
-    assert code == 0
+    code, _, output = mutate(project, a="votes >= 4", b="votes.renamed")
+    assert code == 2 and "probably stale: AttributeError" in output
     assert f"s)\n    {TESTS}::test_three\n" in output
 
 
