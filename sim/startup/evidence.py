@@ -67,7 +67,7 @@ class Evidence:
         self.violation: Broken | None = None
         self._network = network
         self._first_flags: dict[int, ServerConfig] = {}
-        self._cluster_id = self._timeline_id = self._applied_index = 0
+        self._cluster_id = self._timeline_id = self._applied_index = self._commit_index = 0
         self._foreign_s = -1.0
 
     def _require(self, holds: object, invariant: str, life: Life, detail: object = "") -> None:
@@ -85,6 +85,7 @@ class Evidence:
             self._foreign_s = self._network.schedule.now_s
         elif self.violation is None and (member := life.member) is not None:
             self.raft.look(member.id, member.node.raft)
+            self._commit_index = max(self._commit_index, member.committed_index)
             promotions = self.automatic.promotions
             self.automatic.look(member, life.config)
             if promotions != self.automatic.promotions:
@@ -124,6 +125,8 @@ class Evidence:
         if life.donor_id:
             is_adopted = member.term >= life.terms.get(life.donor_id, 0)
             self._require(is_adopted, "a repair keeps an old term", life, member.term)
+            is_committed = member.committed_index <= self._commit_index
+            self._require(is_committed, "a repair commits an entry", life, member.committed_index)
         if not life.facts.has_wrong_rows:
             rows = opened.backend.scan(KEY, b"", None)
             wrong = self.wrong_key((KeyValue.decode(row) for _, row in rows), member.store.revision)

@@ -188,7 +188,7 @@ class Faults:
         intact, volume = victim.volume.copy(), victim.volume
         if self._happens():
             volume.restore_wal(earlier)
-            volume.corrupt_rows(self._values()[0], self._random)
+            volume.corrupt_rows(TIMELINE_KEY, self._random)
         else:
             volume.tear_wal(self._values()[-1])
             volume.corrupt_header()
