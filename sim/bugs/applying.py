@@ -88,6 +88,7 @@ EXHIBITS = (
         "Members decide by what only they know whether a committed request is done.",
         DIVERGED,
         _apply_looks_at_the_clock,
+        options={"duration_s": 60.0},
         stage=_leases_in_use,
         first_seed=7,
     ),
@@ -113,6 +114,6 @@ EXHIBITS = (
         DIVERGED,
         _old_lease_keeps_the_key,
         stage=_leases_in_use,
-        first_seed=6,
+        first_seed=7,
     ),
 )

@@ -115,7 +115,7 @@ EXHIBITS = (
         "Zeros in a sector end the log, though what stands behind was written later.",
         _FORGOTTEN,
         _lost_sector_taken_for_a_torn_write,
-        options={"kinds": "misplaced-write", "interval_s": 1.0},
+        options={"kinds": "misplaced-write", "interval_s": 1.0, "operations_per_s": 12.0},
         first_seed=2,
     ),
     Exhibit(
@@ -133,7 +133,7 @@ EXHIBITS = (
         "A damaged size ends the process with a trace instead of a word on what is damaged.",
         ("MemoryError",),
         _size_of_a_record_believed,
-        options={"kinds": "bit-rot", "interval_s": 1.0},
+        options={"kinds": "bit-rot", "interval_s": 1.0, "duration_s": 60.0},
         first_seed=11,
     ),
     Exhibit(

@@ -113,7 +113,7 @@ EXHIBITS = (
         _DISAGREE,
         _update_promotes,
         options={**_CHANGES, "kinds": "learner-added,member-updated,kill"},
-        first_seed=2,
+        first_seed=5,
     ),
     Exhibit(
         "removed member counts on",

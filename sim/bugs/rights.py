@@ -150,7 +150,7 @@ EXHIBITS = (
         (*_WROTE, *_READ),
         _put_in_transaction_needs_the_key_only,
         options=_FAIR,
-        first_seed=12,
+        first_seed=15,
     ),
     Exhibit(
         "endless watch checked as one key",
@@ -200,6 +200,6 @@ EXHIBITS = (
             "interval_s": 3.0,
         },
         stage=_rights_change_seldom,
-        first_seed=41,
+        first_seed=42,
     ),
 )

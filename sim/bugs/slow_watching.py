@@ -83,6 +83,7 @@ EXHIBITS = (
         ("too much waits for a slow client",),
         _queue_without_bound,
         options={**_SLOW, "operations_per_s": 150.0, "clients": 20, "duration_s": 50.0},
+        first_seed=2,
     ),
     Exhibit(
         "events for a slow watcher dropped",
@@ -124,7 +125,7 @@ EXHIBITS = (
         ("a fragment without the rest",),
         _last_fragment_promises_more,
         options=_SLOW,
-        first_seed=2,
+        first_seed=3,
     ),
     Exhibit(
         "fragments without a flag",

@@ -168,6 +168,7 @@ EXHIBITS = (
         _install_not_finished,
         options=_FALLING_BEHIND,
         stage=_crashes_during_installs,
+        first_seed=2,
     ),
     Exhibit(
         "watch goes back after an install",
@@ -204,6 +205,7 @@ EXHIBITS = (
             "kinds": "power-cut,power-cut-of-all",
             "interval_s": 0.7,
             "watchers": 0,
+            "duration_s": 60.0,
             "clients": 2,
             "operations_per_s": 20.0,
         },
