@@ -16,6 +16,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from petcd.base.scheduler import Share
+from petcd.storage.errors import BackendCorrupt
 from petcd.transport.http import Header, HttpHandler, HttpRequest
 from petcd.transport.router import UNARY, Router
 from sim.loop import Process
@@ -359,7 +360,13 @@ class Connection:
     def _to_server(self, callback: Callable[..., object], *args: Any) -> None:
         due_s = self._client.now_s() + DELAY_S + JITTER_S * self._random()
         due_s = self._server_due_s = max(on_grid(due_s), self._server_due_s)
-        self._server.call_at_global(due_s, callback, *args)
+        self._server.call_at_global(due_s, self._serve, callback, args)
+
+    def _serve(self, callback: Callable[..., object], args: tuple[Any, ...]) -> None:
+        try:
+            callback(*args)
+        except BackendCorrupt:  # The transport fails the request, and the member stops by itself.
+            self.break_off(0.0)
 
     def _begin(self, call: ServerCall, path: bytes, body: bytes) -> None:
         method = self._router.find(path)

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from random import Random
 
 from petcd.core.member import Member
+from petcd.storage.errors import BackendCorrupt
 from sim.admin import NUMBER as ADMIN
 from sim.admin import Admin
 from sim.check import history as h
@@ -278,7 +279,10 @@ class World(WorldState):
         for number, store in stores:
             if revision <= 1 or store.compacting or revision < store.compact_revision:
                 continue
-            found, _ = store.hash_kv(revision)
+            try:
+                found, _ = store.hash_kv(revision)
+            except BackendCorrupt:  # The member has noticed, and stops by itself.
+                continue
             self.history.hashes.append(
                 h.HashSample(
                     number, self.schedule.now_s, revision, found.compact_revision, found.hash

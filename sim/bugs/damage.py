@@ -115,8 +115,8 @@ EXHIBITS = (
         "Zeros in a sector end the log, though what stands behind was written later.",
         _FORGOTTEN,
         _lost_sector_taken_for_a_torn_write,
-        options={"kinds": "misplaced-write", "interval_s": 1.0, "operations_per_s": 12.0},
-        first_seed=2,
+        options={"kinds": "misplaced-write,slow-apply", "interval_s": 0.3, "segment_bytes": 4096},
+        first_seed=1,
     ),
     Exhibit(
         "damaged log begun anew",

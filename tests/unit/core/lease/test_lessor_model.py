@@ -16,6 +16,7 @@ class Known:
     """A lease as the model knows it."""
 
     ttl_s: int
+    promised_s: int
     remaining_s: int = 0
     expiry_s: float = 0.0
     proposed_s: float | None = None
@@ -38,7 +39,7 @@ class Compared:
             return
         ttl_s = max(2, number)
         assert self.lessor.grant(lease_id, number, self.now_s) == ttl_s
-        self.known[lease_id] = Known(ttl_s, expiry_s=self.now_s + ttl_s)
+        self.known[lease_id] = Known(ttl_s, max(1, number), expiry_s=self.now_s + ttl_s)
 
     def do_revoke(self, lease_id: int, number: int) -> None:
         if lease_id not in self.known:
@@ -70,8 +71,8 @@ class Compared:
         if lease is None or expiring:
             assert ttl_s == 0
         else:
-            assert ttl_s == lease.ttl_s
-            lease.expiry_s = max(lease.expiry_s, self.now_s + ttl_s)
+            assert ttl_s == lease.promised_s
+            lease.expiry_s = max(lease.expiry_s, self.now_s + lease.ttl_s)
 
     def do_checkpoint(self, lease_id: int, number: int) -> None:
         self.lessor.checkpoint(lease_id, number, self.now_s)
