@@ -116,7 +116,7 @@ EXHIBITS = (
         _FORGOTTEN,
         _lost_sector_taken_for_a_torn_write,
         options={"kinds": "misplaced-write,slow-apply", "interval_s": 0.3, "segment_bytes": 4096},
-        first_seed=1,
+        first_seed=15,
     ),
     Exhibit(
         "damaged log begun anew",

@@ -53,7 +53,7 @@ def crash_after_a_membership_change(faults: Injector, leader: Slot) -> bool:
     The administrator then requests the next change, which waits for the next leader.
     """
     random, first = faults.random, _raft(leader).log.last_index() + 1
-    index_of = random.choice(CHANGE_STEPS)
+    index_of = random.choices(CHANGE_STEPS, (2, 1, 1))[0]
     watched = random.choice((leader, random.choice(faults.world.slots)))
     victims = random.choice(([leader], [watched], list(faults.world.slots)))
 
@@ -188,8 +188,12 @@ def _depose(faults: Injector, leader: Slot) -> None:
 
 
 def _change_membership(faults: Injector) -> bool:
-    admin = faults.admin
-    return admin is not None and (faults.random.choice(CHANGES)(admin) or admin.update())
+    """Request any change, and then an update, which the strict quorum check cannot reject."""
+    if faults.admin is None:
+        return False
+    faults.random.choice(CHANGES)(faults.admin)
+    faults.after(0.01, faults.admin.update)
+    return True
 
 
 def _follower(faults: Injector, leader: Slot) -> Slot | None:
