@@ -50,7 +50,7 @@ class _Change:
 
     lease_id: int
     ttl_s: int
-    appended_s: float  # the earliest possible time of a grant, and the latest of a revocation
+    appended_s: float
     is_expiry: bool = False
 
 
@@ -68,7 +68,7 @@ class LeaseRecord:
         self.rate_max = 1.0
         self.live: dict[int, _Lease] = {}
         self.promised_s: dict[int, float] = {}
-        self.ttls_s: dict[int, int] = {}  # the longest TTL that each ID was granted with
+        self.ttls_s: dict[int, int] = {}  # the longest TTL among the grants of each live lease
         self.last_changes: dict[int, int] = {}
         self.checkpointed: set[int] = set()
         self.requested: set[bytes] = set()
@@ -99,7 +99,7 @@ class LeaseRecord:
             self._committed += 1
             change = self.changes.get((entry.index, entry.term))
             if change is not None:
-                self._commit(change, entry.term)
+                self._commit(change, entry.term, process.schedule.now_s)
             for lease_id, end_s in self.checkpoints.get((entry.index, entry.term), {}).items():
                 self._check_promise("a checkpoint shortens a lease", lease_id, end_s)
 
@@ -109,8 +109,7 @@ class LeaseRecord:
         _, kind, body = parse_internal(entry.data)
         if kind == LEASE_GRANT:
             grant = LeaseGrantRequest.decode(body)
-            self.ttls_s[grant.ID] = max(grant.TTL, self.ttls_s.get(grant.ID, 0))
-            return _Change(grant.ID, grant.TTL, process.schedule.now_s)
+            return _Change(grant.ID, grant.TTL, process.now_s())
         if kind == LEASE_REVOKE:
             lease_id = LeaseRevokeRequest.decode(body).ID
             return _Change(
@@ -126,17 +125,19 @@ class LeaseRecord:
             self.recent.extend(ends_s)
         return None
 
-    def _commit(self, change: _Change, term: int) -> None:
+    def _commit(self, change: _Change, term: int, now_s: float) -> None:
         lease_id = change.lease_id
         if change.ttl_s:
             # Either of two grants may have failed, because the ID existed or the quota was full.
             ttl_s = change.ttl_s / self.rate_max - ROUNDING_S
-            lease = self.live.setdefault(lease_id, _Lease(term, ttl_s, change.appended_s))
+            lease = self.live.setdefault(lease_id, _Lease(term, ttl_s, now_s))
+            self.ttls_s[lease_id] = max(change.ttl_s, self.ttls_s.get(lease_id, 0))
             lease.term, lease.ttl_s = term, min(lease.ttl_s, ttl_s)
             return
         if change.is_expiry:
             self._check_promise("a lease expired before its deadline", lease_id, change.appended_s)
         self.live.pop(lease_id, None)
+        self.ttls_s.pop(lease_id, None)
 
     def _check_promise(self, invariant: str, lease_id: int, end_s: float) -> None:
         lease = self.live.get(lease_id)
@@ -164,7 +165,7 @@ class LeaseChecks:
         self._election_timeout_s = election_timeout_s
         self._led_term = 0
         self._elected_s = 0.0
-        self._renewed_s: dict[int, float] = {}  # the arrivals of timely renewals in `_led_term`
+        self._renewed_s: dict[int, float] = {}  # when timely renewals began or ended in `_led_term`
         engine.runtime.filter_proposals(self._proposing)
         leases: Any = engine.leases
         self._renew, self._query = leases.renew_as_leader, leases.time_to_live_as_leader
@@ -210,13 +211,18 @@ class LeaseChecks:
     def _renewing(self, lease_id: int, finish: Finish, context: Any, caller: object = None) -> None:
         now_s, promised_s = self._process.schedule.now_s, self._record.promised_s
         check = self._response_check(lease_id)
-        if self._member.is_primary and self._process.now_s() < self._deadline_s(lease_id):
+        member, term = self._member, self._member.term
+        is_timely = member.is_primary and self._process.now_s() < self._deadline_s(lease_id)
+        if is_timely:
             self._renewed_s[lease_id] = now_s
 
         def promise() -> None:
             promised_s[lease_id] = max(now_s, promised_s.get(lease_id, 0.0))
 
         def ended(context: Any, outcome: int | Exception) -> None:
+            is_renewed = outcome > 0 if isinstance(outcome, int) else is_timely
+            if is_renewed and member.is_primary and member.term == term:
+                self._renewed_s[lease_id] = self._process.schedule.now_s
             if isinstance(outcome, int):
                 check(outcome > 0)
                 if outcome:
@@ -230,7 +236,8 @@ class LeaseChecks:
         """Check that nothing in the leader's state or log contradicts an acknowledged renewal."""
         record, report, detail = self._record, self._checks.report, f"lease {lease_id}"
         unapplied = self._unapplied()
-        if ttl_s > record.ttls_s.get(lease_id, ttl_s):
+        is_settled = record.last_changes.get(lease_id, 0) <= self._checks.arrival().committed
+        if is_settled and ttl_s > record.ttls_s.get(lease_id, ttl_s):
             report("a renewal promises more than the granted TTL", f"{detail}: {ttl_s}")
         if any(change.is_expiry for change in self._revocations(lease_id)):
             report("an expired lease was renewed", detail)
