@@ -16,7 +16,6 @@ from typing import Final
 from petcd.api.service_host import Applied, ContextT
 from petcd.base.scheduler import CallerGone
 from petcd.core.cluster import kinds
-from petcd.core.cluster.membership import AUTOMATIC, annotation
 from petcd.core.member import Member
 from petcd.core.member.errors import NoLeader, NotLeader, Stopped, V2NotWritable
 from petcd.core.raft.changes import encode_conf_change
@@ -54,7 +53,7 @@ class Proposals:
         self._queue = pending.queue
         self._transfer = transfer
         self._election_timeout_s = election_timeout_s
-        self._changes: list[tuple[ConfChange, Proposal]] = []
+        self._changes: list[tuple[ConfChange, Proposal, bool]] = []
         self._held_back: list[Proposal] = []  # v2 writes that must wait, see `core.cluster.kinds`
         # If Raft rejected the last batch, the leader's ID at that time (0 for no leader).
         self._blocked_by = _NOT_BLOCKED
@@ -85,15 +84,23 @@ class Proposals:
         self._trigger.request()
 
     def propose_change(
-        self, change: ConfChange, finish: Applied[ContextT], context: ContextT
+        self,
+        change: ConfChange,
+        finish: Applied[ContextT],
+        context: ContextT,
+        *,
+        may_forward: bool = True,
     ) -> None:
-        """Queue a membership change. `change.id` must be a request ID."""
+        """Queue a membership change. `change.id` must be a request ID.
+
+        Unless `may_forward`, the outcome is NotLeader if this member does not lead any more.
+        """
         if self._trigger.is_stopped:
             finish(context, Stopped())
             return
         proposal = self._new(change.id, b"", finish, context, None)
         self.pending.track(proposal)
-        self._changes.append((change, proposal))
+        self._changes.append((change, proposal, may_forward))
         self._trigger.request()
 
     def withdraw(self, ids: set[int]) -> None:
@@ -223,10 +230,8 @@ class Proposals:
 
     def _flush_changes(self) -> None:
         while self._changes:
-            change, proposal = self._changes[0]
-            is_automatic = annotation(change.context, AUTOMATIC) is not None
-            if proposal.stage != DONE and is_automatic and not self._member.is_leader:
-                # The evidence for an automatic removal is valid only for the leader that has it.
+            change, proposal, may_forward = self._changes[0]
+            if proposal.stage != DONE and not may_forward and not self._member.is_leader:
                 self.pending.end(proposal, NotLeader())
             elif proposal.stage != DONE:
                 stamp = self.ids.stamp()
