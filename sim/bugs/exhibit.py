@@ -9,6 +9,7 @@ from sim.bugs.switch import Patch
 
 DIVERGED = (
     "members hold different data",
+    "members have different leases",
     "bucket",
     "hashes differ",
     "answered wrongly",

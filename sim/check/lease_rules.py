@@ -4,6 +4,7 @@
                its arrival, and agrees with every grant and revocation that any member had applied
     expiries   only a leader appends an expiry, to its own log, once per lease, and with a quorum's
                confirmation that began after the lease's deadline
+    replicas   members have the same leases, with the same keys, at the same applied index
     deadlines  a lease lives for its TTL after its grant, after each acknowledged renewal, and after
                each renewal that reached the leader in time; a new leader adds an election timeout;
                no checkpoint lets the next leader end the lease sooner
@@ -32,6 +33,7 @@ from sim.check.member import MemberChecks
 from sim.loop import Process
 
 ROUNDING_S = 1e-6
+COMPARED_MAX = 100  # Comparing more leases after every step would dominate a run.
 Finish = Callable[[Any, Any], None]
 
 
@@ -75,6 +77,7 @@ class LeaseRecord:
         self.changes: dict[tuple[int, int], _Change] = {}  # by index and term
         self.checkpoints: dict[tuple[int, int], dict[int, float]] = {}  # when each lease would end
         self.recent: list[int] = []  # the leases in new entries, until a workload takes them
+        self.states: dict[int, dict[int, list[bytes]]] = {}  # each lease's keys, by applied index
         self.members = members
         self._invariants = invariants
         self._appended = 0
@@ -163,7 +166,7 @@ class LeaseChecks:
         self._checks = checks
         self._record = record
         self._election_timeout_s = election_timeout_s
-        self._led_term = 0
+        self._led_term = self._compared_index = 0
         self._elected_s = 0.0
         self._renewed_s: dict[int, float] = {}  # when timely renewals began or ended in `_led_term`
         engine.runtime.filter_proposals(self._proposing)
@@ -177,6 +180,16 @@ class LeaseChecks:
         if member.is_leader and member.term != self._led_term:
             self._led_term, self._elected_s, self._renewed_s = member.term, now_s, {}
         self._record.follow(self._process, self._check_expiry)
+        if member.applied_index != self._compared_index and not member.is_entry_unfinished:
+            self._compare_leases()
+
+    def _compare_leases(self) -> None:
+        index = self._compared_index = self._member.applied_index
+        lessor = self._member.lessor
+        if len(lessor) <= COMPARED_MAX:
+            leases = {each: lessor.keys_if_any(each) for each in lessor._leases}
+            if leases != self._record.states.setdefault(index, leases):
+                self._checks.report("members have different leases", f"{leases} at {index}")
 
     def _proposing(self, propose: Callable[..., None], *arguments: Any) -> None:
         self._record.requested.add(arguments[1])
@@ -255,11 +268,12 @@ class LeaseChecks:
         return [each for each in changes if each and each.lease_id == lease_id and not each.ttl_s]
 
     def _querying(self, lease_id: int, keys: bool, finish: Finish, context: Any) -> None:
-        check = self._response_check(lease_id)
+        check, arrival = self._response_check(lease_id), self._checks.arrival()
 
         def ended(context: Any, outcome: object) -> None:
             if isinstance(outcome, tuple | LeaseNotFound):
                 check(isinstance(outcome, tuple))
+                self._checks.check_read(arrival)
             finish(context, outcome)
 
         self._query(lease_id, keys, ended, context)

@@ -106,10 +106,11 @@ class MemberChecks:
         if _is_write(method, body):
             return partial(self.after_step, partial(self._check_write, body, self.arrival()))
         if _is_linearizable_read(method, body):
-            return partial(self._check_read, self.arrival())
+            return partial(self.check_read, self.arrival())
         return None
 
-    def _check_read(self, arrival: Arrival) -> None:
+    def check_read(self, arrival: Arrival) -> None:
+        """Check a linearizable read that the member is serving now."""
         if not self.is_confirmed(arrival.term, arrival.time_s):
             self.report("a read without a quorum", f"{arrival}")
         if self._member.applied_index < arrival.committed:

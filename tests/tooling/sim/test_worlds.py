@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from petcd.core.lease import Lessor
 from petcd.server.durability.wal_writer import WRITING
 from sim.campaign_report import Reporter, command_of, failure_lines
 from sim.cluster import running
@@ -227,3 +228,17 @@ SHORT_REGRESSIONS = [options for options in saved_regressions() if options.durat
 def test_saved_regressions_pass(options: Options) -> None:
     outcome = run_seed(options)
     assert outcome.failure == "", "\n".join(failure_lines(outcome))
+
+
+def test_a_renewal_that_returns_the_leaders_minimum_ttl_is_a_violation(monkeypatch) -> None:
+    renew = Lessor.renew
+    monkeypatch.setattr(
+        Lessor,
+        "renew",
+        lambda self, *args: (ttl := renew(self, *args)) and max(ttl, self.ttl_s_min),
+    )
+    options = SHORT._replace(
+        features="mixed-timeouts,shared-leases", kinds="leadership-transfer", interval_s=1.0
+    )
+    failures = (run_seed(options._replace(seed=seed)).failure for seed in range(1, 9))
+    assert "promises more than the granted TTL" in next(filter(None, failures), "")
