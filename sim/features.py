@@ -94,6 +94,8 @@ def features_of(options: Options) -> Features:
     else:
         names = {n for n, chance in CHANCES.items() if Random(f"has {n} {seed}").random() < chance}
         names -= ANONYMOUS if "users" in names else set()
+        # Without pre-vote, a lagging member with half the timeout keeps resetting its peer's timer.
+        names -= {"no-pre-vote"} if "mixed-timeouts" in names else set()
     if unknown := sorted(names - CHANCES.keys()):
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if "users" in names and names & ANONYMOUS:

@@ -20,6 +20,6 @@ def test_every_seeded_bug_is_detected(suite: str) -> None:
 def test_every_checked_in_patch_is_caught() -> None:
     patches = sorted(ROOT.glob("sim/mutations/*.patch"))
     assert patches
-    mutate = [sys.executable, "-m", "tools.mutation", "--simulator-only", "--jobs=1", *patches]
+    mutate = [sys.executable, "-m", "tools.mutation", "--simulator-only", "--jobs=2", *patches]
     ended = subprocess.run(["nice", "-n", "19", *mutate], cwd=ROOT, timeout=TIMEOUT_S)
     assert ended.returncode == 0
