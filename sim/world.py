@@ -178,6 +178,7 @@ class World(WorldState):
         for watching in self.watchings:
             watching.hurry()
         self._until(self.healed_s + LIVENESS_S, "no leader after healing", self._has_leader)
+        self.healed_s = schedule.now_s  # leases expire only under a leader, which restarts them
         if self.keeper is not None:
             self.keeper.hurry()
             self._until(schedule.now_s + LIVENESS_S, "there is no room again", self._has_room)
