@@ -153,7 +153,7 @@ AUTHENTICATION = [
     Step("txn --user v1:pw2", stdin='value("/s/1") = "y"\n\nput /s/2 z\nget /s/1\n\nget /s/3\n\n'),
     Step("txn --user v1:pw2", stdin='value("/t/1") = "y"\n\nget /s/1\n\nget /s/3\n\n'),
     Step("txn --user v1:pw2", stdin='value("/s/1") = "y"\n\nput /t/1 z\n\nget /s/3\n\n'),
-    Step("watch /s/1 --rev 2 --user v1:pw2", kind=FOLLOW, lines=3),
+    Step("watch /s/1 --rev 2 --user v1:pw2", kind=FOLLOW, lines=6),
     Step("del /s/ --prefix --user v1:pw2"),
     Step("del '' --prefix --user v1:pw2"),
     Step("user passwd v1 --interactive=false --user v1:pw2", stdin="pw3\n"),
