@@ -11,9 +11,9 @@ from petcd.core.auth.store import ROOT
 from petcd.core.cluster import MemberInfo
 from petcd.core.member.initial_auth import initial_cluster_id, is_root_locked, unlock_request
 from petcd.core.member.user_requests import AUTH_DISABLE
+from petcd.server.config.bcrypt_hashes import matches
 from petcd.server.config.settings import default_config
 from petcd.server.engine import Engine
-from petcd.server.login.passwords import matches
 from petcd.server.start.first_start import FirstStart
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Metadata

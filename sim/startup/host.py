@@ -19,9 +19,9 @@ from typing import Any
 from petcd.core.cluster import MemberInfo
 from petcd.core.raft.types import Message
 from petcd.server.config.settings import ServerConfig
+from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.peers.network import Network as PeerNetwork
 from petcd.server.peers.network import PeerCalls
-from petcd.server.peers.peer_port import PeerPort
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.server.server import Server
 from petcd.server.start.data_on_disk import DataOnDisk
@@ -238,7 +238,7 @@ class _CheckedNetwork:
 
 
 class _HostProcess:
-    """Implements `petcd.server.process.host_process.HostProcess`, and its `WalWorker`."""
+    """Implements `petcd.server.hosting.host_process.HostProcess`, and its `WalWorker`."""
 
     processors = 1.0
     outlive = True

@@ -18,7 +18,7 @@ from unittest.mock import patch
 from petcd.base.memory_budget import MemoryBudget
 from petcd.core.cluster import ids
 from petcd.server.engine import Engine
-from petcd.server.peers.peer_port import PeerPort
+from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.start.repair import Repair, Repaired
 from petcd.storage.datadir import DataDir
 from petcd.storage.old_data import begin_setting_aside
@@ -135,7 +135,7 @@ def _observers() -> dict[str, object]:
         process.forget_member()
 
     return {
-        "petcd.server.peers.peer_port.PeerPort.connect": connect,
+        "petcd.server.hosting.peer_port.PeerPort.connect": connect,
         "petcd.server.start.repair.Repair.run": repair,
         "petcd.server.start.data_on_disk.begin_setting_aside": set_aside,
     }

@@ -10,7 +10,7 @@ from typing import Any
 
 from petcd.core.cluster.membership import MemberInfo
 from petcd.core.raft.types import Message
-from petcd.server.peers.peer_port import version_handler
+from petcd.server.hosting.peer_port import version_handler
 from petcd.server.peers.rafthttp.identity import Identity
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.peers.rafthttp.port_handler import PortHandler, members_handler, peer_limits

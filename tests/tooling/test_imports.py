@@ -30,6 +30,13 @@ INSIDE_CORE = {
     "cluster": (),
     "member": ("raft", "mvcc", "lease", "auth", "cluster"),
 }
+# The parts of `server`. Each may import only the parts before it.
+INSIDE_SERVER = (
+    *("config", "observability", "process", "audit", "tracing", "peers", "start", "durability"),
+    *("snapshots", "cycle", "lease_renewal", "login", "runtime", "integrity", "membership"),
+    *("timers", "autopilot", "peer_requests", "engine", "backup", "metrics", "hosting"),
+    *("client_services", "server"),
+)
 PURE_PACKAGES = ("petcd.base.buckets", "petcd.wire", "petcd.core", "petcd.tools.go_template")
 
 EFFECT_MODULES = {
@@ -105,6 +112,10 @@ def layer_complaint(module: str, target: str) -> str | None:
         allowed = (package, *INSIDE_CORE[package])
         if not any(is_within(target, f"petcd.core.{name}") for name in allowed):
             return f"{module} imports {target}; {package} may import only {', '.join(allowed)}"
+    if layer == target_layer == "server":
+        allowed = INSIDE_SERVER[: INSIDE_SERVER.index(package) + 1]
+        if not any(is_within(target, f"petcd.server.{name}") for name in allowed):
+            return f"{module} imports {target}, which is a later part of server"
     return None
 
 
@@ -188,12 +199,12 @@ def walked_functions(page: str) -> list[tuple[str, str]]:
 
 def defined_names(path: Path) -> set[str]:
     """Functions of a module, and methods as `Class.method`."""
-    names = set()
+    names, functions = set(), (ast.FunctionDef, ast.AsyncFunctionDef)
     for node in ast.parse(path.read_text()).body if path.exists() else ():
-        if isinstance(node, ast.FunctionDef):
+        if isinstance(node, functions):
             names.add(node.name)
         elif isinstance(node, ast.ClassDef):
-            members = [part for part in node.body if isinstance(part, ast.FunctionDef)]
+            members = [part for part in node.body if isinstance(part, functions)]
             names |= {f"{node.name}.{part.name}" for part in members}
     return names
 
@@ -243,6 +254,7 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
         ("petcd.server.main", "import petcd.cli.etcd", "petcd.cli.etcd"),
         ("petcd.client.tls", "import petcd.server.engine", "petcd.server.engine"),
         ("petcd.api.v3.kv", "import petcd.server.engine", "petcd.server.engine"),
+        ("petcd.server.cycle.mailbox", "from ..engine import Engine", "petcd.server.engine"),
         ("petcd.server.main", "import requests", "requests"),
         ("petcd.server.main", "from sim import network", "sim.network"),
     ],

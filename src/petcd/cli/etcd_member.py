@@ -18,8 +18,8 @@ from petcd.cli.serving import serve
 from petcd.server.config.environment import environment
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
+from petcd.server.hosting.host_process import OwnProcess
 from petcd.server.observability.log import Logger, reason
-from petcd.server.process.host_process import OwnProcess
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
 from petcd.server.start.config_problems import report_problems
@@ -33,7 +33,7 @@ from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
 
 if TYPE_CHECKING:
-    from petcd.server.autopilot.statefulset import StatefulSet
+    from petcd.server.hosting.statefulset import StatefulSet
 
 # A starting member begins to show its loading progress after reading this many database rows.
 PROGRESS_ROWS = 100_000
@@ -189,7 +189,7 @@ class Member:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
         if self._server.config.statefulset_credentials_dir:
-            from petcd.server.autopilot.statefulset import StatefulSet  # optional part
+            from petcd.server.hosting.statefulset import StatefulSet  # optional part
 
             self._statefulset = StatefulSet(self._server.config, os.environ, self._log)
         await self._server.start(loading_progress(is_interactive(), self._log))
@@ -262,7 +262,7 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
             if config.discovery.fallback != "proxy":
                 raise
             log.warn("discovery cluster is full, falling back to proxy", error=str(error))
-    from petcd.server.process.proxy_mode import ProxyServer  # optional part
+    from petcd.server.hosting.proxy_mode import ProxyServer  # optional part
 
     serve(ProxyServer(config, log), log, lambda: show("proxy"))
 

@@ -21,9 +21,9 @@ from petcd.embedded.links import Links
 from petcd.embedded.member import Member
 from petcd.embedded.options import Options
 from petcd.embedded.site import Site
+from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.engine import Engine
-from petcd.server.login.passwords import hash_at
 from petcd.server.observability.log import reason
 from petcd.server.server import MemberRemoved
 from petcd.server.start.opening import DataUnusable

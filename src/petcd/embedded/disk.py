@@ -14,10 +14,10 @@ from typing import Any, TypeVar
 from petcd.core.cluster import MemberInfo
 from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
+from petcd.server.hosting.host_process import Data
 from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls
-from petcd.server.process.host_process import Data
 from petcd.server.process.loop_and_clocks import WalWorker
 from petcd.server.start.initial_cluster import bootstrap_members, bootstrap_members_of, identity_of
 from petcd.server.start.opening import Opened, Opening, WriteAheadLog

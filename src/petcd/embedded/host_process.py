@@ -15,9 +15,9 @@ from petcd.embedded.clock import WallClock
 from petcd.embedded.disk import DelayedData, InlineUnlessDelayed, SameThread
 from petcd.embedded.links import Link, Links
 from petcd.server.config.settings import ServerConfig
+from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.observability.log import Logger
 from petcd.server.peers.network import Network, PeerCalls
-from petcd.server.peers.peer_port import PeerPort
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
 from petcd.transport.options import TransportLimits
 

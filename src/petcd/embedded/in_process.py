@@ -8,8 +8,8 @@ from petcd.embedded.exits import REMOVED, STOPPED, Exit, Kind
 from petcd.embedded.host_process import log_of
 from petcd.embedded.member import LAST_MESSAGES_S
 from petcd.server.config.settings import ServerConfig
+from petcd.server.hosting.host_process import OwnProcess
 from petcd.server.observability.log import Logger, reason
-from petcd.server.process.host_process import OwnProcess
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop
 from petcd.server.server import Server
 from petcd.server.start.config_problems import report_problems

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from petcd.core.raft.types import Message
-from petcd.server.peers.peer_port import PeerPort
+from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.peers.rafthttp.events import PeerEvents
 from petcd.server.process.loop_and_clocks import Loop
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-DIE = "from petcd.server.process.host_process import die; die('cannot go on')"
+DIE = "from petcd.server.hosting.host_process import die; die('cannot go on')"
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="no /dev/full here")

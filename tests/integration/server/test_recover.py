@@ -22,7 +22,7 @@ from petcd.core.member.apply import ALARM, PUT
 from petcd.core.member.meta import load_applied
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
-from petcd.server.integrity.intact_rows import timeline_in
+from petcd.server.start.intact_rows import timeline_in
 from petcd.server.start.opening import wal_start
 from petcd.storage.backup.records import ORIGIN_KEY, Mark, Origin
 from petcd.storage.backup.timeline_names import member_stem

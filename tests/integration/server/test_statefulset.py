@@ -5,7 +5,7 @@ import json
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from petcd.server.autopilot import statefulset
+from petcd.server.hosting import statefulset
 from testkit.polling import async_wait_until
 
 

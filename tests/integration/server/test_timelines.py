@@ -103,7 +103,7 @@ def test_a_member_that_force_new_cluster_removed_learns_of_its_removal(cluster):
 @pytest.fixture
 def trio(tmp_path, monkeypatch):
     # On a busy machine, a report may take long.
-    monkeypatch.setattr("petcd.server.start.identity.peer_dial_timeout_s", lambda config: 15)
+    monkeypatch.setattr("petcd.server.config.settings.ServerConfig.peer_dial_timeout_s", 15)
     cluster = ServerCluster(str(tmp_path), "abc")
     cluster.start(*"abc", strict_reconfig_check=False)
     yield cluster

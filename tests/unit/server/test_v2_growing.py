@@ -7,7 +7,7 @@ import pytest
 from petcd.api.v2.endpoints import V2Endpoints
 from petcd.core.raft.kinds import MessageType
 from petcd.server.membership import publication
-from petcd.server.membership.v2_entries import is_v2
+from petcd.server.peers.v2_entries import is_v2
 from petcd.transport.http import HttpRequest
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request

@@ -1,7 +1,7 @@
 """The console's method that reports the findings of `petcd doctor`.
 
 `petcd console` examines the cluster through the client URLs (`remote_doctor`). A member examines
-the cluster through the peer ports instead (`petcd.server.observability.doctor`).
+the cluster through the peer ports instead (`petcd.server.hosting.doctor`).
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Keeps the last hour of a member's rates, latencies and sizes, for the console's charts.
 
 The samples are held in memory, so a restart clears them. They contain nothing that /metrics does
-not also show. The `server.observability.chart_samples` module takes the samples.
+not also show. The `server.metrics.chart_samples` module takes the samples.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@
 | `client_source`, `pages` | The source that uses the members' client URLs |
 
 A member's own console uses the peer port as its source instead
-(`petcd.server.observability.doctor`).
+(`petcd.server.hosting.doctor`).
 
 Invariant: a check that lacks a fact is reported as not checked, never as passed.
 """

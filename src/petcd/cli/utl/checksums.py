@@ -11,7 +11,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.cli.utl.verify import DIRECTORY_FLAGS, reported
-from petcd.server.integrity.salvage import salvage
+from petcd.server.start.salvage import salvage
 from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.conversion import remove_checksums

@@ -12,7 +12,7 @@ diverge from those of the petcd members. v2 writes are therefore rejected while 
 etcd member.
 
 A member of unknown kind may turn out to be etcd. A leader with feature level 1 or higher withholds
-v2 entries from such a member (see `petcd.server.membership.v2_entries`). v2 writes are therefore
+v2 entries from such a member (see `petcd.server.peers.v2_entries`). v2 writes are therefore
 allowed while members of unknown kind exist, as long as all other members have level 1 or higher and
 form a quorum. If a quorum is impossible without a member of unknown kind, a v2 entry withheld from
 that member could not be committed and would block all later entries. In that case v2 writes wait

@@ -4,7 +4,7 @@ Kubernetes deletes pods without regard to the quorum. The members of deleted pod
 turns, in the order of their deletion: each counts only on the pods that are not ahead of it. Two
 members thus never both stop because each saw the other running.
 
-This module does no I/O. `server.autopilot.statefulset` observes the pods.
+This module does no I/O. `server.hosting.statefulset` observes the pods.
 """
 
 import math

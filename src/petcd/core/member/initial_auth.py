@@ -5,7 +5,7 @@
     add the role root, and grant it    committed in term 1
     enable authentication              committed in term 1
     ...
-    set root's password                appended by a leader: see `server.login.initial_password`
+    set root's password                appended by a leader: see `server.autopilot.initial_password`
 
 A member serves clients only after it has applied an entry of its own, which follows the entries of
 term 1. No member is therefore ever open, whatever its flags are. All entries are etcd's requests.

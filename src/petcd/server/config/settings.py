@@ -215,6 +215,26 @@ class ServerConfig:
         return 5.0 + 2 * self.election_ms / 1000
 
     @property
+    def heartbeat_s(self) -> float:
+        """The heartbeat interval."""
+        return self.heartbeat_ms / 1000
+
+    @property
+    def election_timeout_s(self) -> float:
+        """The election timeout."""
+        return self.election_ms / 1000
+
+    @property
+    def peer_dial_timeout_s(self) -> float:
+        """The timeout for connecting to a peer: 1 s plus the election timeout, as in etcd."""
+        return 1.0 + self.election_timeout_s
+
+    @property
+    def message_bytes_max(self) -> int:
+        """The gRPC receive limit: the request size limit plus 512 KiB, as in etcd."""
+        return self.max_request_bytes + 512 * 1024
+
+    @property
     def features(self) -> dict[tuple[str, str], bool]:
         """The state of each etcd feature gate, keyed by (name, stage).
 

@@ -17,9 +17,9 @@ from petcd.core.member.member import AppliedRequest
 from petcd.core.mvcc.revision import Change
 from petcd.core.raft.types import Entry
 from petcd.server.cycle.pending_requests import PendingRequests
+from petcd.server.cycle.slow_requests import SlowRequests
 from petcd.server.cycle.watch_catch_up import WatchCatchUp
 from petcd.server.durability.committer import Committer
-from petcd.server.observability.slow_requests import SlowRequests
 from petcd.server.process.loop_and_clocks import Environment
 
 STEP_S: Final = 0.003

@@ -29,7 +29,7 @@ from petcd.core.member.errors import Stopped, TimedOut
 from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.read_serving import ByConnection, Read, ReadServing, add_by_connection
 from petcd.server.cycle.request_ids import RequestIds
-from petcd.server.observability.slow_requests import SlowRequests
+from petcd.server.cycle.slow_requests import SlowRequests
 from petcd.server.process.loop_and_clocks import Loop
 
 RETRY_S: Final = 0.5

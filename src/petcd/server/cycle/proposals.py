@@ -21,11 +21,11 @@ from petcd.core.member.errors import NoLeader, NotLeader, Stopped, V2NotWritable
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange
 from petcd.server.cycle.cycle_trigger import CycleTrigger
+from petcd.server.cycle.leadership_transfer import LeadershipTransfer
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Proposal
 from petcd.server.cycle.request_ids import RequestIds
-from petcd.server.membership.leadership_transfer import LeadershipTransfer
-from petcd.server.membership.v2_entries import is_v2_request
+from petcd.server.peers.v2_entries import is_v2_request
 from petcd.server.process.loop_and_clocks import Loop
 
 _NOT_BLOCKED: Final = -1

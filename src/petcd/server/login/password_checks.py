@@ -24,9 +24,9 @@ from petcd.core.auth.errors import LoginFailed, NotEnabled
 from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX, bcrypt_cost, unmatchable_hash
 from petcd.core.auth.store import ROOT
 from petcd.core.member.errors import TooManyRequests
+from petcd.server.config.bcrypt_hashes import matches
 from petcd.server.login.failures import Failures
 from petcd.server.login.fair_queue import FairQueue
-from petcd.server.login.passwords import matches
 from petcd.server.process.loop_and_clocks import Loop, Worker
 from petcd.wire.walking import text_bytes
 

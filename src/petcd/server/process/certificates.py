@@ -22,7 +22,6 @@ from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.process.self_signed import self_signed
-from petcd.server.start.take_over import needs_take_over
 from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsError, TlsSettings
 
 
@@ -99,7 +98,7 @@ def peer_tls_for(config: ServerConfig, log: LogLines) -> PeerTls:
         return PeerTls(ServerTls(own, report), ClientTls(own, report, verify=False))
 
 
-def check_own_certificates(config: ServerConfig, log: LogLines) -> None:
+def check_own_certificates(config: ServerConfig, log: LogLines, *, takes_over: bool) -> None:
     """Log a warning for each certificate that peers or clients will not be able to use.
 
     Raises ConfigError instead if `--take-over` is about to convert the data of an etcd member whose
@@ -117,7 +116,7 @@ def check_own_certificates(config: ServerConfig, log: LogLines) -> None:
         if checks_peer:
             problems += self_check.check_peers(config.peer_tls, config.peer_client_tls)
     for problem in dict.fromkeys(problems):
-        if problem.is_unsupported and config.take_over and needs_take_over(config.data_dir):
+        if problem.is_unsupported and takes_over:
             raise ConfigError(f"cannot take over, nothing was changed: {problem}")
         log.warn(
             "TLS connections will fail with this certificate",

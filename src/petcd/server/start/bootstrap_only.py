@@ -18,10 +18,10 @@ from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.initial_auth import LOCKED, auth_entries
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry
+from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.login.passwords import hash_at
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.start.bootstrap import check_unused, has_run

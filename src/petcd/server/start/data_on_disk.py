@@ -14,10 +14,8 @@ from dataclasses import replace
 
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.server.config.settings import ServerConfig
-from petcd.server.integrity.salvage import with_losses
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
-from petcd.server.peers.peer_port import peer_dial_timeout_s
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls, peer_tls_for
 from petcd.server.start.bootstrap import check_unused, create_member, has_run, read_members, restart
@@ -37,6 +35,7 @@ from petcd.server.start.lost_wal import may_rejoin
 from petcd.server.start.opening import Opened
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
 from petcd.server.start.repair_copy import RepairFailed
+from petcd.server.start.salvage import with_losses
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
@@ -46,7 +45,7 @@ from petcd.transport.http1.client import HttpClient
 
 
 class DataOnDisk:
-    """The `petcd.server.process.host_process.Data` implementation that uses a data directory."""
+    """The `petcd.server.hosting.host_process.Data` implementation that uses a data directory."""
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self._config = config
@@ -78,7 +77,7 @@ class DataOnDisk:
             self._config = await discovered(self._config, self._log)
         state.enter(Phase.LOADING)
         data_dir = self._open_directory(lock)
-        peers = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
+        peers = HttpClient(self._config.peer_dial_timeout_s, tls.dialing)
         hosts: Sequence[MemberInfo] = ()
         try:
             if has_run(data_dir) and (
@@ -155,7 +154,7 @@ class DataOnDisk:
     async def bootstrap_only(self) -> None:
         """Create the data directory of an initial member. Raises the errors of `open`."""
         config, log = self._config, self._log
-        client = HttpClient(peer_dial_timeout_s(config), peer_tls_for(config, log).dialing)
+        client = HttpClient(config.peer_dial_timeout_s, peer_tls_for(config, log).dialing)
         try:
             await bootstrap_only(config, client, log)
         finally:

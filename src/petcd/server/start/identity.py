@@ -41,7 +41,6 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client
-from petcd.server.peers.peer_port import peer_dial_timeout_s
 from petcd.server.start.join_link import join_link
 from petcd.server.start.joining import Link, explain, list_members
 from petcd.server.start.opening import DataUnusable
@@ -93,7 +92,7 @@ class IdentityCheck:
         fields = {"member": format_id(member.id), "name": name, "peer": own_urls}
         fields["timeline"] = member.applier.timeline.claim()
         query = urlencode(fields, doseq=True, errors="replace")
-        timeout_s = peer_dial_timeout_s(config)
+        timeout_s = config.peer_dial_timeout_s
 
         async def at_join_urls() -> Responses:
             with suppress(ConfigError):  # A member with data starts without its --join certificate.

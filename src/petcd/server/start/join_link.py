@@ -19,12 +19,12 @@ from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import ClientError, Unavailable
 from petcd.client.tls import ClientTls, TlsError
 from petcd.core.cluster import MemberInfo
-from petcd.server.autopilot.links import LINKS_PATH
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.password_sources import read_password_file
 from petcd.server.config.settings import JoinConfig, ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
+from petcd.server.peers.links import LINKS_PATH
 from petcd.server.peers.rafthttp.errors import PeerError
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions

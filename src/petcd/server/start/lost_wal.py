@@ -15,8 +15,8 @@ from petcd.core.cluster import format_id
 from petcd.core.cluster.startup import Report, Standing
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.integrity.intact_rows import read_hints
 from petcd.server.peers.member_reports import fetch_reports, join_client
+from petcd.server.start.intact_rows import read_hints
 from petcd.server.start.join_link import join_link
 from petcd.server.start.joining import list_members
 from petcd.storage.datadir import DataDir

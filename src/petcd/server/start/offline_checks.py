@@ -17,10 +17,10 @@ from petcd.core.lease import Lessor
 from petcd.core.member.meta import load_applied
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.store import Store
-from petcd.server.integrity.salvage import with_losses
 from petcd.server.start.etcd_directory import places, request_in
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable, wal_start
+from petcd.server.start.salvage import with_losses
 from petcd.storage.backend import verify_buckets
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import stopped_member

@@ -27,8 +27,8 @@ from petcd.core.raft.rawnode import RawNode
 from petcd.core.raft.start import Peer
 from petcd.core.raft.storage import MemoryStorage
 from petcd.core.raft.types import ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata
+from petcd.server.config.bcrypt_hashes import hash_password
 from petcd.server.config.settings import ServerConfig
-from petcd.server.login.passwords import hash_password
 from petcd.server.start.force_new_cluster import (
     ForcedChanges,
     force_single_member,

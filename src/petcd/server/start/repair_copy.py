@@ -17,8 +17,8 @@ from petcd.core.member.meta import load_applied, load_conf_state, save_wal_start
 from petcd.core.member.timeline import Timeline, are_conflicting
 from petcd.core.member.v2.markers import mark_noted
 from petcd.core.raft.types import Entry, HardState
-from petcd.server.integrity.intact_rows import differing_revision, timeline_in
-from petcd.server.integrity.state_download import Copy, fingerprint
+from petcd.server.peers.state_download import Copy, fingerprint
+from petcd.server.start.intact_rows import differing_revision, timeline_in
 from petcd.server.start.member_directory import Position
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.data_format import write_format

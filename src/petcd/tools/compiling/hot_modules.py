@@ -68,7 +68,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "request_ids", "watch_catch_up",
     ),
     "server/durability": ("wal_thread", "wal_writer"),
-    "server/observability": ("long_steps",),
+    "server/process": ("long_steps",),
     "server/peers/rafthttp": (
         "messages", "streams", "stream_reader", "stream_writer", "peer", "network", "context",
         "append_stats",

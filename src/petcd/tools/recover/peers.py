@@ -15,11 +15,11 @@ from enum import Enum, auto
 from petcd.base.terminal_text import escaped
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member.timeline import Timeline
-from petcd.server.integrity.state_download import REPAIRING
 from petcd.server.peers.log_position import LOG_POSITION_PATH
 from petcd.server.peers.rafthttp.errors import TimelineMismatch
 from petcd.server.peers.rafthttp.identity import timeline_headers
 from petcd.server.peers.rafthttp.remote_requests import parse_members
+from petcd.server.peers.state_download import REPAIRING
 from petcd.tools.recover.survivor import LogPosition
 from petcd.transport.http1.client import HttpClient, address_of
 from petcd.transport.http1.connection import TlsFailed

@@ -31,7 +31,7 @@ from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key
 from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig
-from petcd.server.integrity.intact_rows import differing_revision, read_hints
+from petcd.server.start.intact_rows import differing_revision, read_hints
 from petcd.server.start.opening import Opening, wal_start
 from petcd.server.start.repair_copy import IntactWal
 from petcd.storage.backend import BUCKETS, Backend

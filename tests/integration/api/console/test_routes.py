@@ -11,7 +11,7 @@ import pytest
 import petcd
 from petcd.api.console import samples
 from petcd.api.console.files import FOLDER, files
-from petcd.server.observability import chart_samples
+from petcd.server.metrics import chart_samples
 from testkit.polling import wait_until
 
 BROWSER = {"accept": "text/html,*/*;q=0.8", "user-agent": "Mozilla/5.0 (X11; Linux x86_64)"}

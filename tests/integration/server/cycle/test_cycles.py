@@ -10,7 +10,7 @@ import pytest
 from petcd.core.member.apply import LEASE_GRANT
 from petcd.core.member.errors import TimedOut
 from petcd.server.cycle.raft_cycles import GATHERED_PROPOSALS
-from petcd.server.observability.slow_requests import SlowRequests
+from petcd.server.cycle.slow_requests import SlowRequests
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest, PutResponse
 from petcd.wire.lease import LeaseGrantRequest

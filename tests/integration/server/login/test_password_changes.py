@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from petcd.core.auth.password_hashes import unmatchable_hash
+from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.server.config.settings import default_config, load_config
-from petcd.server.login.passwords import hash_at
 
 ENCODED = base64.b64encode(hash_at("second", 4)).decode()
 TOO_LONG = "bcrypt: password length exceeds 72 bytes"

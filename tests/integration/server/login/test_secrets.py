@@ -5,7 +5,7 @@ import pytest
 from petcd.client import methods
 from petcd.client.errors import InvalidArgument, Unauthenticated
 from petcd.server.config.auth_token import AuthConfig
-from petcd.server.observability import slow_requests
+from petcd.server.cycle import slow_requests
 from petcd.wire.auth import (
     AuthEnableRequest,
     AuthenticateRequest,

@@ -14,8 +14,8 @@ from open_files import lists_open_files, open_files
 
 from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
+from petcd.server.durability import downloads
 from petcd.server.durability.maintenance import DOWNLOADS_MAX
-from petcd.server.snapshots import downloads
 from petcd.storage import disk_space
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.snapshots.file import ETCD_BUCKETS, read_status

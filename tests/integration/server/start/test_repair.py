@@ -20,13 +20,13 @@ from petcd.core.mvcc.revision import row_key
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState
 from petcd.server.config.settings import default_config
-from petcd.server.integrity import state_download
-from petcd.server.integrity.intact_rows import read_hints
-from petcd.server.integrity.state_download import Copy, StateDownloads, fingerprint
+from petcd.server.peers import state_download
 from petcd.server.peers.rafthttp.identity import Identity
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.peers.state_download import Copy, StateDownloads, fingerprint
 from petcd.server.start import repair_copy
 from petcd.server.start.bootstrap import restart
+from petcd.server.start.intact_rows import read_hints
 from petcd.server.start.repair import NamedByAlarm, Repair, check_alarm, known_urls
 from petcd.server.start.repair_copy import RepairFailed, put_in_place, read_intact_wal, stage
 from petcd.server.start.repair_donors import find_donors

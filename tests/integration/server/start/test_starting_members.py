@@ -101,8 +101,8 @@ class Machine:
 
 @pytest.fixture
 def machines(tmp_path, monkeypatch):
-    for module in (data_on_disk, identity):  # On a busy machine, a report may take long.
-        monkeypatch.setattr(module, "peer_dial_timeout_s", lambda config: TIMEOUT_S)
+    # On a busy machine, a report may take long.
+    monkeypatch.setattr("petcd.server.config.settings.ServerConfig.peer_dial_timeout_s", TIMEOUT_S)
     loop, made = new_event_loop(), []
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()

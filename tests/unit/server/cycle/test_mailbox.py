@@ -6,8 +6,8 @@ from petcd.core.raft.kinds import MessageType
 from petcd.core.raft.ready import Ready
 from petcd.core.raft.types import Entry, Message
 from petcd.server.cycle.mailbox import INBOX_MAX, Mailbox, latest_acknowledgements
-from petcd.server.membership.v2_entries import Withholding
 from petcd.server.observability.log import Logger
+from petcd.server.peers.v2_entries import Withholding
 from petcd.wire.fast.hot import internal_request
 
 APP, APP_RESP = MessageType.APP, MessageType.APP_RESP

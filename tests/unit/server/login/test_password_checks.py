@@ -7,8 +7,8 @@ import pytest
 
 from petcd.core.auth import AuthStore
 from petcd.core.auth.errors import LoginFailed
+from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.server.login.password_checks import PasswordChecks, client_host
-from petcd.server.login.passwords import hash_at
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import (
     AuthUserAddRequest,

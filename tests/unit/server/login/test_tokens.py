@@ -10,7 +10,7 @@ from petcd.api.v3.login import LoginService
 from petcd.core.auth import Identity
 from petcd.core.auth.errors import InvalidToken
 from petcd.proxy.grpc.forwarding import PROXIED
-from petcd.server.login.passwords import hash_at
+from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.wire.auth import (
     AuthenticateRequest,

@@ -20,7 +20,7 @@ from petcd.core.member.errors import (
     Unhealthy,
 )
 from petcd.core.raft.kinds import MessageType
-from petcd.server.membership.v2_entries import last_v2_entry
+from petcd.server.peers.v2_entries import last_v2_entry
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
 

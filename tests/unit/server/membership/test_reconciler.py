@@ -8,7 +8,7 @@ import pytest
 from petcd.base.member_names import with_names
 from petcd.core.cluster import TooManyLearners, kinds
 from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
-from petcd.server.autopilot.links import LINKS_PATH
+from petcd.server.peers.links import LINKS_PATH
 from petcd.wire.joining import JoinRequest
 
 

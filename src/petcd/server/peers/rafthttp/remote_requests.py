@@ -12,7 +12,7 @@ cluster ID in these requests, and include their own cluster ID only in some resp
 | request | do those members send the cluster ID? | a response without the ID is |
 | --- | --- | --- |
 | hash | yes | discarded |
-| lease, promotion | only etcd, and only for a promotion | handled in `server.peers.peer_port` |
+| lease, promotion | only etcd, and only for a promotion | handled in `server.hosting.peer_port` |
 | version, time | no | accepted, because it cannot corrupt data |
 """
 

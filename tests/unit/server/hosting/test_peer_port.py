@@ -11,9 +11,9 @@ from peer_fakes import FakeClient, response
 from petcd.core.cluster import MemberInfo, MemberNotFound
 from petcd.core.lease import LeaseNotFound
 from petcd.server.config.settings import default_config
+from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
 from petcd.server.membership.member_changes import parse_promotion
-from petcd.server.peers.peer_port import PeerPort
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.process.certificates import peer_tls_for
 from petcd.wire.internal import Metadata

@@ -14,7 +14,7 @@ from typing import Final
 from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.base.steps import take_rows
 from petcd.core.member.meta import META
-from petcd.server.integrity.intact_rows import applied_index_in
+from petcd.server.start.intact_rows import applied_index_in
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import BUCKETS, KEY
 from petcd.storage.datadir import stopped_member

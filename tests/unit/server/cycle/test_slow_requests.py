@@ -9,7 +9,7 @@ from petcd.core.member.errors import TimedOut
 from petcd.core.raft.kinds import EntryType
 from petcd.core.raft.types import Entry
 from petcd.server.audit.calls import AuditedCall
-from petcd.server.observability.slow_requests import SlowRequests, duration
+from petcd.server.cycle.slow_requests import SlowRequests, duration
 from petcd.server.tracing.calls import TracedCall
 from petcd.transport.http import HttpRequest
 from petcd.transport.http2.call import Call

@@ -15,10 +15,10 @@ from petcd.proxy.proxy import Proxy, ProxySettings
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
+from petcd.server.hosting.client_limits import transport_limits
 from petcd.server.observability.log import Logger
 from petcd.server.process.certificates import proxy_tls_for
 from petcd.server.process.listen_sockets import Sockets, address_of
-from petcd.server.server import transport_limits
 from petcd.server.start.discovery.methods import discovered_by_proxy
 from petcd.server.start.initial_cluster import parse_initial_cluster
 

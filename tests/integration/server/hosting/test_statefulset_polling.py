@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from petcd.core.cluster import MemberInfo
-from petcd.server.autopilot import statefulset
+from petcd.server.hosting import statefulset
 from testkit.polling import async_wait_until
 
 

@@ -19,10 +19,10 @@ from typing import Protocol
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import ServerConfig
 from petcd.server.durability.wal_thread import WalThread
+from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.observability.log import Logger, reason
 from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.network import Network, PeerCalls
-from petcd.server.peers.peer_port import PeerPort
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls
 from petcd.server.process.cgroups import processors

@@ -22,10 +22,10 @@ from petcd.base.scheduler import BACKGROUND
 from petcd.base.task_start import created_later
 from petcd.core.cluster import MemberInfo
 from petcd.core.mvcc.errors import Compacted, FutureRevision
-from petcd.server.observability.member_facts import OwnFacts
+from petcd.server.hosting.member_facts import OwnFacts
+from petcd.server.hosting.peer_port import PeerPort
+from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.peers.network import PeerCalls
-from petcd.server.peers.peer_port import PeerPort
-from petcd.server.peers.peer_requests import STATUS_PATH
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.repair_donors import HASH_TIMEOUT_S
 from petcd.transport.http1.response import ExchangeFailed

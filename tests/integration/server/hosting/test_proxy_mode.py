@@ -9,8 +9,8 @@ from petcd.cli.etcd_member import is_proxy
 from petcd.proxy.membership import ClusterFile
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
+from petcd.server.hosting.proxy_mode import ProxyServer, settings_of
 from petcd.server.observability.log import Logger
-from petcd.server.process.proxy_mode import ProxyServer, settings_of
 
 
 def config_of(directory, *flags):

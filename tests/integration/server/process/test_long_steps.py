@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from petcd.base.scheduler import Scheduler, Steps
-from petcd.server.observability.long_steps import LINE_INTERVAL_S, SERIES_MAX, LongSteps, TimedLoop
+from petcd.server.process.long_steps import LINE_INTERVAL_S, SERIES_MAX, LongSteps, TimedLoop
 
 
 class Member:

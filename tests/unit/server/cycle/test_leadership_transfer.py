@@ -6,8 +6,8 @@ import pytest
 
 from petcd.core.raft.kinds import NONE, MessageType
 from petcd.core.raft.types import Entry, Message
-from petcd.server.membership import leadership_transfer
-from petcd.server.membership.leadership_transfer import LeadershipTransfer
+from petcd.server.cycle import leadership_transfer
+from petcd.server.cycle.leadership_transfer import LeadershipTransfer
 
 
 @pytest.fixture

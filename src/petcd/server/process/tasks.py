@@ -1,0 +1,137 @@
+"""Runs a member's multi-step operations as coroutines, on asyncio's loop or on the simulator's.
+
+A coroutine awaits a `Promise`, which a callback resolves:
+
+    read = Promise[None]()
+    reads.read(Promise.resolve, read)
+    await read
+
+Unlike an asyncio task, the coroutine starts inside `Tasks.start` and resumes inside
+`Promise.resolve`. No other event runs in between, so what the callback reported is still true after
+the `await`. Anything that was checked before the `await` may have changed: never await between a
+safety check and the step that it permits.
+
+`Tasks.close` runs the `finally` and `with` blocks of suspended coroutines. A member calls it after
+its backend worker has stopped, and before it closes its files.
+"""
+
+from collections.abc import Callable, Coroutine, Generator
+from functools import partial
+from typing import Any, Generic, TypeVar
+
+from petcd.api.service_host import ContextT, Done
+from petcd.base.tracebacks import without_frames
+from petcd.core.cluster import ChangeRejected
+from petcd.core.member.errors import RequestError
+from petcd.server.process.loop_and_clocks import Loop
+
+ResultT = TypeVar("ResultT")
+Operation = Coroutine[Any, Any, ResultT]
+
+
+class Promise(Generic[ResultT]):
+    """The future outcome of a callback API. One coroutine awaits it, once."""
+
+    def __init__(self) -> None:
+        self.is_resolved = False
+        self._outcome: ResultT | Exception | None = None
+        self._wake: Callable[[], None] | None = None
+
+    def resolve(self, outcome: ResultT | Exception | None = None) -> None:
+        """Make the `await` return `outcome`, or raise it. Only the first call has an effect."""
+        if not self.is_resolved:
+            self.is_resolved, self._outcome = True, outcome
+            wake, self._wake = self._wake, None
+            if wake is not None:
+                wake()
+
+    def __await__(self) -> Generator["Promise[ResultT]", ResultT, ResultT]:
+        return (yield self)
+
+
+class Tasks:
+    """The running coroutines of one member. All methods run on the loop thread."""
+
+    def __init__(self, loop: Loop, die: Callable[[BaseException], None]) -> None:
+        self._loop = loop
+        self._die = die
+        self._suspended: dict[Operation[Any], Promise[Any]] = {}
+        self._is_closed = False
+
+    def start(self, operation: Operation[object]) -> None:
+        """Run a background operation. Any exception that it raises is fatal."""
+        self._advance(operation, None, None)
+
+    def serve(
+        self, operation: Operation[ResultT], finish: Done[ContextT, ResultT], context: ContextT
+    ) -> None:
+        """Run a requested operation, and call `finish(context, outcome)` when it ends.
+
+        The outcome is the result, a RequestError, a ChangeRejected, or the error that the last
+        `await` raised. Any other exception is a programming error, and fatal.
+        """
+        self._advance(operation, partial(finish, context), None)
+
+    def sleep(self, delay_s: float) -> Promise[None]:
+        """Return a promise that is resolved after `delay_s` seconds."""
+        elapsed = Promise[None]()
+        self._loop.call_later(delay_s, elapsed.resolve)
+        return elapsed
+
+    async def wait(self, promise: Promise[Any], timeout_s: float) -> bool:
+        """Return whether `promise` is resolved within `timeout_s`. Await it for the outcome."""
+        if not promise.is_resolved:
+            either = Promise[None]()
+            timer = self._loop.call_later(timeout_s, either.resolve)
+            promise._wake = either.resolve
+            await either
+            promise._wake = None
+            timer.cancel()
+        return promise.is_resolved
+
+    def close(self) -> None:
+        """Abandon all operations without an outcome, and run no new ones."""
+        self._is_closed = True
+        suspended, self._suspended = self._suspended, {}
+        for promise in suspended.values():
+            promise._wake = None
+        for operation in suspended:
+            operation.close()
+
+    def _advance(
+        self,
+        operation: Operation[Any],
+        end: Callable[[Any], None] | None,
+        awaited: Promise[Any] | None,
+    ) -> None:
+        """Resume `operation` until it awaits an unresolved promise, or `end` gets its outcome."""
+        self._suspended.pop(operation, None)
+        value = None
+        while not self._is_closed:
+            if awaited is not None:
+                if not awaited.is_resolved:
+                    assert awaited._wake is None, "two coroutines await one promise"
+                    awaited._wake = partial(self._advance, operation, end, awaited)
+                    self._suspended[operation] = awaited
+                    return
+                value, awaited._outcome = awaited._outcome, None
+            try:
+                if isinstance(value, Exception):
+                    awaited = operation.throw(value)
+                else:
+                    awaited = operation.send(value)
+                continue
+            except StopIteration as stop:
+                outcome = stop.value
+            except Exception as error:
+                is_outcome = error is value or isinstance(error, (RequestError, ChangeRejected))
+                if end is None or not is_outcome:
+                    self._die(error)
+                    return
+                outcome = without_frames(error)
+            finally:
+                value = None  # an error's traceback refers to this frame
+            if end is not None:
+                end(outcome)
+            return
+        operation.close()
