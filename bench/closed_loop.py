@@ -149,14 +149,14 @@ def go_puts(blocks: list[bytes]) -> Iterator[Request]:
 
 def mixed() -> Iterator[Request]:
     """60 % reads of a key, 25 % puts, 10 % guarded writes, 5 % first 20 keys of a prefix."""
-    chance = random.Random(MIXED_SEED)
+    rng = random.Random(MIXED_SEED)
     value = b"m" * PUT_VALUE_BYTES
     range_block, put_block, txn_block = (static_block(path) for path in (RANGE, PUT, TXN))
     requests: list[Request] = []
     for _ in range(MIXED_BODIES):
-        key = b"/mixed/%017d" % chance.randrange(MIXED_KEYS)
+        key = b"/mixed/%017d" % rng.randrange(MIXED_KEYS)
         assert len(key) == KEY_BYTES
-        dice = chance.random()
+        dice = rng.random()
         if dice < 0.60:
             requests.append((range_block, RangeRequest(key=key).encode()))
         elif dice < 0.85:

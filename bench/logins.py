@@ -27,8 +27,8 @@ from testkit.requests import PUT, one_put
 from testkit.servers import Server
 
 CLIENTS = 1_000
-TURNS = 5
-TURN = b"\n"  # starts or pauses the logins
+ROUNDS = 5
+TOGGLE = b"\n"  # starts or pauses the logins
 WARM_UP_S = 1
 USERS = 10
 PUT_PAUSE_S = 0.002
@@ -39,38 +39,38 @@ AUTHENTICATE = f"{AUTH}Authenticate"
 
 async def puts_beside_logins(server: Server, seconds: float) -> dict[str, float]:
     """Return the put latencies in seconds, and the completed logins per second."""
-    token = await turn_on(server)
+    token = await enable_auth(server)
     connection = await server.connect()
     busy, answered = [], []
-    crowd = await asyncio.create_subprocess_exec(
+    burst = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "bench.logins", str(server.port)),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )
-    assert crowd.stdin is not None and crowd.stdout is not None
+    assert burst.stdin is not None and burst.stdout is not None
     try:
-        await crowd.stdout.readline()
+        await burst.stdout.readline()
         idle = await puts(connection, token, seconds)
-        for _ in range(TURNS):
-            crowd.stdin.write(TURN)
-            await crowd.stdout.readline()
-            busy += await puts(connection, token, seconds / TURNS)
-            crowd.stdin.write(TURN)
-            answered.append(float(await crowd.stdout.readline()))
+        for _ in range(ROUNDS):
+            burst.stdin.write(TOGGLE)
+            await burst.stdout.readline()
+            busy += await puts(connection, token, seconds / ROUNDS)
+            burst.stdin.write(TOGGLE)
+            answered.append(float(await burst.stdout.readline()))
     finally:
-        crowd.terminate()
-        await crowd.communicate()
+        burst.terminate()
+        await burst.communicate()
     connection.close()
     idle_s, busy_s = (percentile(sorted(took_s), 99) for took_s in (idle, busy))
     return {
         "login-idle-p99": idle_s,
         "login-busy-p99": busy_s,
         "login-busy-times": busy_s / idle_s,
-        "logins": sum(answered) / TURNS,
+        "logins": sum(answered) / ROUNDS,
     }
 
 
-async def turn_on(server: Server) -> bytes:
+async def enable_auth(server: Server) -> bytes:
     """Create the users, enable authentication, and return root's token."""
     connection = await server.connect()
     for name in ("root", *user_names()):
@@ -113,7 +113,7 @@ async def put(connection: Connection, block: bytes) -> None:
         raise LoadFailed(f"a put failed with grpc-status {status}")
 
 
-class Crowd:
+class LoginBurst:
     """Each client logs in once a second, unless it still waits for the last response."""
 
     def __init__(self, clients: list[Connection]) -> None:
@@ -123,18 +123,18 @@ class Crowd:
         self._bodies = itertools.cycle([login(name) for name in user_names()])
         self._block = static_block(AUTHENTICATE)
 
-    async def run(self, turn: Callable[[], Awaitable[bytes]]) -> None:
+    async def run(self, run_round: Callable[[], Awaitable[bytes]]) -> None:
         """Print a line when ready.
 
         In each round, print one after the warm-up, and then the logins per second.
         """
         print("ready", flush=True)
-        while await turn():
+        while await run_round():
             logging_in = asyncio.create_task(self._log_in())
             await asyncio.sleep(WARM_UP_S)
             self._answered, begin = 0, time.perf_counter()
             print("warm", flush=True)
-            await turn()
+            await run_round()
             print(self._answered / (time.perf_counter() - begin), flush=True)
             logging_in.cancel()
 
@@ -160,14 +160,14 @@ class Crowd:
         client.flush()
 
 
-async def take_turns(port: int) -> None:
+async def run_rounds(port: int) -> None:
     """Each line of standard input begins or ends a round."""
     lines = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(lines), sys.stdin
     )
-    await Crowd([await connect(port) for _ in range(CLIENTS)]).run(lines.readline)
+    await LoginBurst([await connect(port) for _ in range(CLIENTS)]).run(lines.readline)
 
 
 if __name__ == "__main__":
-    uvloop.run(take_turns(int(sys.argv[1])))
+    uvloop.run(run_rounds(int(sys.argv[1])))

@@ -226,7 +226,7 @@ MEASURES = (
 BY_NAME = {measure.name: measure for measure in MEASURES}
 
 
-def judged(measure: Measure, petcd: float | None, etcd: float | None) -> float | None:
+def compared_value(measure: Measure, petcd: float | None, etcd: float | None) -> float | None:
     """The number that `must` and `aim` apply to."""
     if measure.bound is Bound.OWN:
         return petcd
@@ -236,7 +236,7 @@ def judged(measure: Measure, petcd: float | None, etcd: float | None) -> float |
 def verdict(measure: Measure, petcd: float | None, etcd: float | None) -> Verdict:
     if measure.must is None:
         return Verdict.NONE
-    number = judged(measure, petcd, etcd)
+    number = compared_value(measure, petcd, etcd)
     if number is None:
         return Verdict.UNKNOWN
     if reaches(measure, number, measure.aim):

@@ -24,7 +24,7 @@ HERE = Path(__file__).parent
 OTHERS = ROOT / ".cache" / "bench-clients"
 REQUIREMENTS = ("etcd3==0.12.0", "aetcd==1.0.0", "grpcio", "grpcio-tools", "tenacity", "six")
 IMPORTS = 5
-TURNS = 21
+ROUNDS = 21
 PAIRS = (("client", "petcd", "etcd3"), ("client-async", "petcd-async", "aetcd"))
 IMPORT = "from time import perf_counter as t; a = t(); import petcd; print(t() - a)"
 
@@ -50,19 +50,19 @@ async def python_clients(kind: str, calls: int, say: Say) -> dict[str, float]:
                     for name in names
                 ]
                 for call in ("put", "get"):
-                    turns = await in_turn(clients, call)
+                    turns = await round_robin(clients, call)
                     values[f"{measure}-{call}"] = median([rates[0] for rates in turns])
                     if not missing:
                         values[f"{measure}-{call}-times"] = median([a / b for a, b in turns])
     return values
 
 
-async def in_turn(clients: list[Process], call: str) -> list[list[float]]:
+async def round_robin(clients: list[Process], call: str) -> list[list[float]]:
     """Each client's calls per second in each round, except the warm-up round."""
-    return [[await turn(each, call) for each in clients] for _ in range(1 + TURNS)][1:]
+    return [[await run_round(each, call) for each in clients] for _ in range(1 + ROUNDS)][1:]
 
 
-async def turn(process: Process, call: str) -> float:
+async def run_round(process: Process, call: str) -> float:
     assert process.stdin is not None and process.stdout is not None
     process.stdin.write(f"{call}\n".encode())
     line = await process.stdout.readline()

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from bench.disturbance import TOLERABLE
 from bench.h2load import median
-from bench.measures import BY_NAME, MEASURES, Better, Bound, Measure, Unit, judged, verdict
+from bench.measures import BY_NAME, MEASURES, Better, Bound, Measure, Unit, compared_value, verdict
 from testkit.etcd_releases import pinned_version, serves_v2
 from testkit.results import write_between_marks
 
@@ -218,7 +218,7 @@ def figures(measure: Measure, runs: Runs) -> dict[str, object]:
         "runs": runs[measure.name],
         "petcd": petcd,
         "etcd": etcd,
-        "judged": judged(measure, petcd, etcd),
+        "judged": compared_value(measure, petcd, etcd),
         "must": measure.must,
         "aim": measure.aim,
         "verdict": verdict(measure, petcd, etcd).name.lower(),

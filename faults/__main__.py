@@ -6,12 +6,12 @@ import sys
 
 import uvloop
 
-from faults.cycles import Outcome, drawn, harmed
+from faults.cycles import Outcome, draw_faults, run_with_faults
 from faults.duplicates import AT_MOST_ONCE
 from faults.go_client import GoClient, build, counts
 from faults.kinds import BY_NAME, FAULTS
 from faults.soak import soak
-from faults.verdict import kept
+from faults.verdict import save_history
 from testkit.etcd_releases import SERIES
 from testkit.go_programs import GoUnavailable
 from testkit.results import CannotRecord, ResultSection
@@ -77,7 +77,7 @@ def report(outcome: Outcome) -> list[str]:
     verdict = outcome.verdict
     slowest = max((cycle.recovery_s for cycle in outcome.cycles), default=0.0)
     sent, acknowledged = counts(outcome.history)
-    duplicates = sum(violation.law == AT_MOST_ONCE for violation in verdict.violations)
+    duplicates = sum(violation.invariant == AT_MOST_ONCE for violation in verdict.violations)
     go = (
         f"Go client: {sent} writes, {acknowledged} acknowledged; "
         f"{duplicates} values were written more than once"
@@ -87,7 +87,7 @@ def report(outcome: Outcome) -> list[str]:
         f"({verdict.unknown} of unknown outcome), {verdict.events} watch events, "
         f"slowest recovery {slowest:.1f} s",
         *([go] if sent else []),
-        *(f"INVALID RUN: {reason}" for reason in outcome.void),
+        *(f"INVALID RUN: {reason}" for reason in outcome.invalid_reasons),
         *(f"VIOLATION: {violation}" for violation in verdict.violations[:20]),
     ]
 
@@ -114,20 +114,20 @@ async def campaign(chosen: argparse.Namespace, go: GoClient | None, summary: lis
             say(line)
             summary.append(line)
         if soaked.outcome.is_bad:
-            say(f"history: {kept(soaked.outcome.history, chosen.seed)}")
+            say(f"history: {save_history(soaked.outcome.history, chosen.seed)}")
         return int(soaked.outcome.is_bad)
     among = [BY_NAME[name] for name in chosen.only] if chosen.only else FAULTS
-    faults = drawn(chosen.cycles, chosen.seed, among)
+    faults = draw_faults(chosen.cycles, chosen.seed, among)
     bad = 0
     for first in range(0, len(faults), CYCLES_PER_CLUSTER):
         some, seed = faults[first : first + CYCLES_PER_CLUSTER], chosen.seed + first
-        outcome = await harmed(kinds, some, seed, say, go)
+        outcome = await run_with_faults(kinds, some, seed, say, go)
         for line in report(outcome):
             say(line)
             summary.append(line)
         if outcome.is_bad:
             bad += 1
-            say(f"history: {kept(outcome.history, seed)}")
+            say(f"history: {save_history(outcome.history, seed)}")
     return 1 if bad else 0
 
 

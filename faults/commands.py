@@ -26,7 +26,7 @@ class CommandFailed(Exception):
     """A command that cannot be carried out, as one line."""
 
 
-async def obey(cluster: ProxiedCluster, words: list[str]) -> str:
+async def execute(cluster: ProxiedCluster, words: list[str]) -> str:
     """Run one command and return its output."""
     name, targets = words[0], words[1:]
     if name == "help":
@@ -45,7 +45,7 @@ async def obey(cluster: ProxiedCluster, words: list[str]) -> str:
         return slow(cluster, await find(cluster, targets[0]), delay_ms)
     if name == "partition":
         return await partition(cluster, targets)
-    done = [await harm(cluster, name, member) for member in await find(cluster, targets[0])]
+    done = [await inject(cluster, name, member) for member in await find(cluster, targets[0])]
     return "\n".join(done)
 
 
@@ -62,7 +62,7 @@ async def find(cluster: ProxiedCluster, word: str) -> list[Server]:
     return found
 
 
-async def harm(cluster: ProxiedCluster, name: str, member: Server) -> str:
+async def inject(cluster: ProxiedCluster, name: str, member: Server) -> str:
     is_up = member.process is not None
     if (name == "start") == is_up:
         raise CommandFailed(f"{member.name} is already {'up' if is_up else 'down'}")

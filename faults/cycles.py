@@ -2,7 +2,7 @@
 
     one cycle: load | inject | load during the fault | heal | load until all serve | compare hashes
 
-A cycle with too little traffic proves nothing and makes the run invalid ("void"). The workload must
+A cycle with too little traffic proves nothing and makes the run invalid. The workload must
 complete `FLOOR_PER_SECOND` operations per second before and after each fault, and some operations
 during a fault that leaves a quorum connected. A fault that causes more elections than its
 `elections_max` is a violation.
@@ -18,7 +18,7 @@ from typing import NamedTuple
 from faults.go_client import GoClient, counts, go_workload
 from faults.kinds import FAULTS, Fault
 from faults.recording import Recorder
-from faults.verdict import Verdict, judge
+from faults.verdict import Verdict, verdict_of
 from faults.workload import PER_SECOND, Workload
 from sim.check.history import History, Violation
 from testkit.clusters import UNREACHABLE
@@ -64,12 +64,12 @@ class Outcome(NamedTuple):
 
     cycles: list[Cycle]
     verdict: Verdict
-    void: list[str]
+    invalid_reasons: list[str]
     history: History
 
     @property
     def is_bad(self) -> bool:
-        return bool(self.void or self.verdict.violations)
+        return bool(self.invalid_reasons or self.verdict.violations)
 
 
 class Run:
@@ -80,7 +80,7 @@ class Run:
         self.recorder = Recorder()
         self.load = Workload(cluster.members, self.recorder, seed, per_second)
         self.cycles: list[Cycle] = []
-        self.void: list[str] = []
+        self.invalid_reasons: list[str] = []
         self.violations: list[Violation] = []
 
     async def traffic(self, seconds: float) -> float:
@@ -106,7 +106,7 @@ class Run:
             await self.load.send_large_entry()
         recorder.note(fault.name)
         answered, begin = recorder.answered, time.monotonic()
-        to = await fault.harm(cluster)
+        to = await fault.inject(cluster)
         await cluster.sleep(*fault.seconds)
         self.load.check_clients()
         seconds = time.monotonic() - begin
@@ -122,15 +122,19 @@ class Run:
         )
         if fault.elections_max is not None and elections > fault.elections_max:
             self.violations.append(Violation("too many elections", str(done)))
-        self.judge_traffic(done, fault, during)
+        self.check_traffic(done, fault, during)
         self.cycles.append(done)
         return done
 
-    def judge_traffic(self, cycle: Cycle, fault: Fault, during: int) -> None:
+    def check_traffic(self, cycle: Cycle, fault: Fault, during: int) -> None:
         if min(cycle.before, cycle.after) < FLOOR_PER_SECOND:
-            self.void.append(f"fewer than {FLOOR_PER_SECOND} operations per second: {cycle}")
+            self.invalid_reasons.append(
+                f"fewer than {FLOOR_PER_SECOND} operations per second: {cycle}"
+            )
         if fault.majority and cycle.seconds > FAIL_OVER_S and during < FLOOR_DURING:
-            self.void.append(f"fewer than {FLOOR_DURING} operations during the fault: {cycle}")
+            self.invalid_reasons.append(
+                f"fewer than {FLOOR_DURING} operations during the fault: {cycle}"
+            )
 
     async def same_hashes(self) -> None:
         """Every member has the same data at a revision that all have reached."""
@@ -158,14 +162,14 @@ class Run:
         await self.same_hashes()
         sent, acknowledged = counts(self.recorder.history)
         if sent and not acknowledged:
-            self.void.append(f"none of the Go client's {sent} writes was acknowledged")
-        verdict = judge(self.recorder.history, alive, revision)
+            self.invalid_reasons.append(f"none of the Go client's {sent} writes was acknowledged")
+        verdict = verdict_of(self.recorder.history, alive, revision)
         verdict.violations.extend(self.violations)
-        return Outcome(self.cycles, verdict, self.void, self.recorder.history)
+        return Outcome(self.cycles, verdict, self.invalid_reasons, self.recorder.history)
 
 
 @contextlib.asynccontextmanager
-async def loaded(
+async def under_load(
     members: list[Server], seed: int, per_second: int = PER_SECOND, go: GoClient | None = None
 ) -> AsyncIterator[Run]:
     """Start a cluster of these members and its load, and yield the run."""
@@ -182,25 +186,25 @@ async def loaded(
         await cluster.aclose()
 
 
-def short_memories(kinds: Sequence[str]) -> list[Server]:
+def members_with_short_logs(kinds: Sequence[str]) -> list[Server]:
     """Members of these kinds with short logs, so that a lagging member needs a snapshot."""
     return [Member(kind, *FLAGS, name=f"m{number}") for number, kind in enumerate(kinds, 1)]
 
 
-async def harmed(
+async def run_with_faults(
     kinds: Sequence[str], faults: Sequence[Fault], seed: int, say: Say, go: GoClient | None = None
 ) -> Outcome:
     """Inject all the faults into one cluster, and return the outcome."""
-    async with loaded(short_memories(kinds), seed, go=go) as run:
+    async with under_load(members_with_short_logs(kinds), seed, go=go) as run:
         for number, fault in enumerate(faults, 1):
             say(f"{number}/{len(faults)} {await run.cycle(fault)}")
         return await run.finish()
 
 
-def drawn(count: int, seed: int, faults: Sequence[Fault] = FAULTS) -> list[Fault]:
+def draw_faults(count: int, seed: int, faults: Sequence[Fault] = FAULTS) -> list[Fault]:
     """Draw faults in rounds, each of which has every fault once in a seeded order."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     found: list[Fault] = []
     while len(found) < count:
-        found += chance.sample(faults, len(faults))
+        found += rng.sample(faults, len(faults))
     return found[:count]

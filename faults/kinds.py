@@ -30,7 +30,7 @@ DIED_WHILE_APPLYING = "died-while-applying"  # the file that `shim` creates
 
 class Fault(NamedTuple):
     name: str
-    harm: Callable[[ProxiedCluster], Awaitable[str]]
+    inject: Callable[[ProxiedCluster], Awaitable[str]]
     seconds: tuple[float, float]  # the minimum and maximum duration
     majority: bool = True  # whether a connected majority is left
     large_entry: bool = False  # whether it starts while the members apply a large entry
@@ -41,13 +41,13 @@ async def leader_or_any(cluster: ProxiedCluster) -> Server:
     return await cluster.current_leader() or cluster.random.choice(cluster.members)
 
 
-def anyone(cluster: ProxiedCluster) -> Server:
+def any_member(cluster: ProxiedCluster) -> Server:
     return cluster.random.choice(cluster.members)
 
 
-async def someone(cluster: ProxiedCluster) -> Server:
+async def pick_member(cluster: ProxiedCluster) -> Server:
     """Pick a member: the leader about half of the time."""
-    return await leader_or_any(cluster) if cluster.random.random() < 0.5 else anyone(cluster)
+    return await leader_or_any(cluster) if cluster.random.random() < 0.5 else any_member(cluster)
 
 
 def others(cluster: ProxiedCluster, member: Server) -> list[Server]:
@@ -102,9 +102,9 @@ async def kill_while_applying(cluster: ProxiedCluster) -> str:
     return ", ".join(["all", *(f"{name} after step {steps[name]} of an entry" for name in died())])
 
 
-async def vanish(cluster: ProxiedCluster) -> str:
+async def lose_power(cluster: ProxiedCluster) -> str:
     """Simulate a power loss: the member's connections stay half open, and it restarts later."""
-    member = await someone(cluster)
+    member = await pick_member(cluster)
     cluster.network.lose(member.name)
     cluster.kill(member)
     return member.name
@@ -112,7 +112,7 @@ async def vanish(cluster: ProxiedCluster) -> str:
 
 async def kill_while_starting(cluster: ProxiedCluster) -> str:
     """Kill a member during its startup, so that it must start again."""
-    member = await someone(cluster)
+    member = await pick_member(cluster)
     cluster.kill(member)
     for _ in range(2):
         cluster.spawn(member)
@@ -134,11 +134,11 @@ async def pause_follower(cluster: ProxiedCluster) -> str:
     return follower.name
 
 
-async def stutter(cluster: ProxiedCluster) -> str:
+async def pause_briefly(cluster: ProxiedCluster) -> str:
     """Pause members briefly, one after another."""
     names = []
     for _ in range(8):
-        member = await someone(cluster)
+        member = await pick_member(cluster)
         cluster.pause(member)
         await cluster.sleep(0.05, 0.3)
         cluster.resume(member)
@@ -148,14 +148,14 @@ async def stutter(cluster: ProxiedCluster) -> str:
 
 async def restart(cluster: ProxiedCluster) -> str:
     """Stop a member gracefully. A leader transfers leadership first."""
-    member = await someone(cluster)
+    member = await pick_member(cluster)
     await cluster.restart(member)
     return member.name
 
 
 async def replace(cluster: ProxiedCluster) -> str:
     """Replace a member with a new one that has an empty disk and another ID."""
-    member = await someone(cluster)
+    member = await pick_member(cluster)
     await cluster.replace(member)
     return member.name
 
@@ -165,7 +165,7 @@ async def wipe(cluster: ProxiedCluster) -> str:
 
     In a cluster with etcd members, the member is replaced by hand instead.
     """
-    member = await someone(cluster)
+    member = await pick_member(cluster)
     if all(each.kind == "petcd" for each in cluster.members):
         await cluster.wipe(member)
     else:
@@ -350,17 +350,17 @@ async def reset_connections(cluster: ProxiedCluster) -> str:
     return "all"
 
 
-async def deaf(cluster: ProxiedCluster) -> str:
+async def block_incoming(cluster: ProxiedCluster) -> str:
     """Block a member's incoming peer traffic only."""
-    member = await someone(cluster)
+    member = await pick_member(cluster)
     for other in others(cluster, member):
         cluster.network.link(other.name, member.name).held = True
     return member.name
 
 
-async def mute(cluster: ProxiedCluster) -> str:
+async def block_outgoing(cluster: ProxiedCluster) -> str:
     """Block a member's outgoing peer traffic only."""
-    member = await someone(cluster)
+    member = await pick_member(cluster)
     for other in others(cluster, member):
         cluster.network.link(member.name, other.name).held = True
     return member.name
@@ -368,7 +368,7 @@ async def mute(cluster: ProxiedCluster) -> str:
 
 async def bridge(cluster: ProxiedCluster) -> str:
     """Only one member reaches all others; these do not reach each other."""
-    middle = await someone(cluster)
+    middle = await pick_member(cluster)
     rest = others(cluster, middle)
     for one in rest:
         for other in rest:
@@ -389,7 +389,7 @@ async def breaking(cluster: ProxiedCluster) -> str:
     return "all"
 
 
-async def in_pieces(cluster: ProxiedCluster) -> str:
+async def fragment_writes(cluster: ProxiedCluster) -> str:
     for link in all_links(cluster):
         link.piece_bytes_max = PIECE_BYTES_MAX
     return "all"
@@ -405,11 +405,11 @@ FAULTS = (
     Fault("kill a follower", kill_follower, (0.5, 2.0)),
     Fault("kill all", kill_all, (0.1, 0.5), majority=False),
     Fault("kill while applying", kill_while_applying, (0.1, 0.5), False, large_entry=True),
-    Fault("vanish", vanish, (0.1, 2.0)),
+    Fault("vanish", lose_power, (0.1, 2.0)),
     Fault("kill while starting", kill_while_starting, (0.1, 0.5)),
     Fault("pause the leader", pause_leader, (0.5, 3.5)),
     Fault("pause a follower", pause_follower, (0.5, 2.0)),
-    Fault("stutter", stutter, (0.1, 0.3)),
+    Fault("stutter", pause_briefly, (0.1, 0.3)),
     Fault("restart", restart, (0.5, 1.5)),
     Fault("replace", replace, (0.5, 1.5)),
     Fault("wipe", wipe, (0.5, 1.5)),
@@ -428,11 +428,11 @@ FAULTS = (
     Fault("one-way link", one_way_link, (2.2, 3.0), elections_max=1),
     Fault("flap one link", flap_one_link, (0.1, 0.3), elections_max=1),
     Fault("reset connections", reset_connections, (0.1, 0.3), elections_max=1),
-    Fault("deaf", deaf, (1.0, 5.5)),
-    Fault("mute", mute, (1.0, 3.5)),
+    Fault("deaf", block_incoming, (1.0, 5.5)),
+    Fault("mute", block_outgoing, (1.0, 3.5)),
     Fault("bridge", bridge, (1.0, 3.5)),
     Fault("slow", slow, (1.0, 2.0)),
     Fault("breaking", breaking, (1.0, 2.0)),
-    Fault("in pieces", in_pieces, (1.0, 2.0)),
+    Fault("in pieces", fragment_writes, (1.0, 2.0)),
 )
 BY_NAME = {fault.name: fault for fault in FAULTS}

@@ -26,8 +26,8 @@ from pathlib import Path
 
 import uvloop
 
-from faults.commands import HELP, CommandFailed, obey
-from faults.log_lines import Tail, painted
+from faults.commands import HELP, CommandFailed, execute
+from faults.log_lines import Tail, coloured
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
 from testkit.servers import Server, ServerFailed, real_etcd
@@ -165,7 +165,7 @@ class Local:
     def introduce(self) -> None:
         endpoints = [f"127.0.0.1:{member.port}" for member in self.cluster.members]
         for member, endpoint in zip(self.cluster.members, endpoints, strict=True):
-            say(f"{painted(member.name)} serves at http://{endpoint}")
+            say(f"{coloured(member.name)} serves at http://{endpoint}")
         say(f"export ETCDCTL_ENDPOINTS={','.join(endpoints)}")
         for member in [member for member in self.cluster.members if member.kind == "petcd"][:1]:
             say(f"web console: http://127.0.0.1:{member.port}/console")
@@ -178,13 +178,13 @@ class Local:
                     say(line)
             for member in self.cluster.running():
                 if member.process is not None and member.process.poll() is not None:
-                    say(f"{painted(member.name)} exited with code {member.process.returncode}")
+                    say(f"{coloured(member.name)} exited with code {member.process.returncode}")
                     member.process = None
             await asyncio.sleep(TAIL_PERIOD_S)
 
     # --- commands ---
 
-    async def obey(self, line: str) -> str:
+    async def execute(self, line: str) -> str:
         words = line.split()
         if not words:
             return ""
@@ -192,7 +192,7 @@ class Local:
             self.over.set()
             return "stopping"
         try:
-            return await obey(self.cluster, words)
+            return await execute(self.cluster, words)
         except (CommandFailed, ServerFailed) as error:
             return f"error: {error}"
 
@@ -214,7 +214,7 @@ class Local:
                 return
             *lines, rest = (rest + data).split(b"\n")
             for line in lines:
-                say(await self.obey(line.decode()))
+                say(await self.execute(line.decode()))
 
     async def listen(self) -> None:
         with contextlib.suppress(FileNotFoundError):
@@ -224,7 +224,7 @@ class Local:
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             line = (await reader.readline()).decode()
-            answer = await self.obey(line)
+            answer = await self.execute(line)
             writer.write(answer.encode() + b"\n")
             await writer.drain()
             writer.close()

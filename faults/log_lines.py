@@ -10,7 +10,7 @@ VALUE_CHARACTERS_MAX = 60
 LINE_CHARACTERS_MAX = 300
 
 
-def painted(name: str) -> str:
+def coloured(name: str) -> str:
     """The member's name in its colour, on a terminal."""
     if not sys.stdout.isatty():
         return name
@@ -37,7 +37,9 @@ class Tail:
             return []
         self.position += len(data)
         *whole, self.rest = (self.rest + data).split(b"\n")
-        return [f"{painted(self.name)} {readable(line.decode(errors='replace'))}" for line in whole]
+        return [
+            f"{coloured(self.name)} {readable(line.decode(errors='replace'))}" for line in whole
+        ]
 
 
 def readable(line: str) -> str:

@@ -121,7 +121,7 @@ class Session:
             response, revision = h.Refused(REFUSALS[error.message]), 0
         else:
             answer = decode(reply)
-            response, revision = understood(answer), answer.header.revision
+            response, revision = to_record(answer), answer.header.revision
         recorder.history.end(operation, recorder.now(), response, revision)
         recorder.answered += 1
         return response
@@ -194,7 +194,7 @@ def branch_request(request: Any) -> wire.RequestOp:
 # --- responses ------------------------------------------------------------------------------------
 
 
-def understood(answer: Any) -> Any:
+def to_record(answer: Any) -> Any:
     """Convert a wire response to a history record."""
     if isinstance(answer, wire.PutResponse):
         return h.PutResponse(pair(answer.prev_kv) if answer.prev_kv else None)
@@ -203,7 +203,7 @@ def understood(answer: Any) -> Any:
     if isinstance(answer, wire.DeleteRangeResponse):
         return h.DeleteResponse(answer.deleted, tuple(map(pair, answer.prev_kvs)))
     if isinstance(answer, wire.TxnResponse):
-        parts = tuple(understood(branch_answer(one)) for one in answer.responses)
+        parts = tuple(to_record(branch_answer(one)) for one in answer.responses)
         return h.TxnResponse(answer.succeeded, parts)
     if isinstance(answer, LeaseGrantResponse):
         return h.LeaseResponse(answer.ID, answer.TTL)

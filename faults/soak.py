@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from faults.cycles import Outcome, Run, drawn, loaded, short_memories
+from faults.cycles import Outcome, Run, draw_faults, members_with_short_logs, under_load
 from faults.go_client import GoClient
 from faults.kinds import Fault
 from testkit.servers import ROOT
@@ -92,7 +92,7 @@ class Watch:
 async def soak(
     kinds: Sequence[str], minutes: float, seed: int, say: Say, go: GoClient | None = None
 ) -> Report:
-    async with loaded(short_memories(kinds), seed, PER_SECOND, go) as run:
+    async with under_load(members_with_short_logs(kinds), seed, PER_SECOND, go) as run:
         watch = Watch(run)
         probe = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "faults.stalls"),
@@ -104,7 +104,7 @@ async def soak(
         sampling = asyncio.ensure_future(watch.sample())
         lines = asyncio.ensure_future(all_lines(probe))
         try:
-            faults = drawn(round(minutes * 60 / PERIOD_S), seed)
+            faults = draw_faults(round(minutes * 60 / PERIOD_S), seed)
             for number, fault in enumerate(faults, 1):
                 with watch.fault(fault):
                     say(f"{number}/{len(faults)} {await run.cycle(fault)}")

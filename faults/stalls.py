@@ -18,7 +18,7 @@ from testkit.connection import Connection, Done, connect, static_block
 from testkit.requests import RANGE, one_range
 
 PERIOD_S = 0.01
-TOLD_S = 0.02
+REPORTED_S = 0.02
 
 
 class Probe:
@@ -48,7 +48,7 @@ class Probe:
     def receiver(self, sent: float) -> Done:
         def done(status: int, _: bytes) -> None:
             took_s = time.monotonic() - sent - self.clock.lost_since(sent)
-            if not status and took_s > TOLD_S:
+            if not status and took_s > REPORTED_S:
                 print(json.dumps([self.port, sent, round(took_s, 4)]), flush=True)
 
         return done

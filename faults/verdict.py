@@ -7,12 +7,12 @@ from typing import NamedTuple
 from faults.duplicates import duplicate_writes
 from faults.go_client import CLIENTS as GO_CLIENTS
 from faults.outcomes import resolved
+from sim.check.checkers import check_history
 from sim.check.history import History, Violation
-from sim.check.judge import judge as judged
 from testkit.servers import ROOT
 
 CLOCK_DRIFT = 0.01  # all processes share one clock; timers have a tick
-PATIENCE = 30  # a run of real processes is not reproducible, so search for up to a minute
+SEARCH_FACTOR = 30  # a run of real processes is not reproducible, so search for up to a minute
 
 
 class Verdict(NamedTuple):
@@ -22,7 +22,7 @@ class Verdict(NamedTuple):
     violations: list[Violation]
 
 
-def judge(history: History, alive: Collection[int] = (), final_revision: int = 0) -> Verdict:
+def verdict_of(history: History, alive: Collection[int] = (), final_revision: int = 0) -> Verdict:
     """Check a history. The `alive` watchers must have every event up to `final_revision`."""
     events = sum(len(m.events) for watcher in history.watchers for m in watcher.messages)
     unknown = sum(operation.response is None for operation in history.operations)
@@ -30,8 +30,12 @@ def judge(history: History, alive: Collection[int] = (), final_revision: int = 0
         # The run has failed already, and searching for a linearization would take minutes.
         return Verdict(len(history.operations), unknown, events, duplicates)
     complete = resolved(history, GO_CLIENTS)
-    found = judged(
-        complete, CLOCK_DRIFT, alive=alive, final_revision=final_revision, patience=PATIENCE
+    found = check_history(
+        complete,
+        CLOCK_DRIFT,
+        alive=alive,
+        final_revision=final_revision,
+        search_factor=SEARCH_FACTOR,
     )
     violations = list(found.violations)
     if found.undecided:
@@ -39,7 +43,7 @@ def judge(history: History, alive: Collection[int] = (), final_revision: int = 0
     return Verdict(len(history.operations), unknown, events, violations)
 
 
-def kept(history: History, seed: int) -> Path:
+def save_history(history: History, seed: int) -> Path:
     """Save the history to a file, for the checkers of `sim.check`."""
     path = ROOT / ".cache" / "faults" / f"seed-{seed}.jsonl"
     path.parent.mkdir(parents=True, exist_ok=True)

@@ -154,7 +154,7 @@ class Client:
     def __init__(self, workload: Workload, number: int) -> None:
         self.workload = workload
         self.number = number
-        self.chance = random.Random(f"{workload.seed} {number}")
+        self.rng = random.Random(f"{workload.seed} {number}")
         self.session: Session | None = None
 
     async def run(self, plan: Any) -> None:
@@ -162,7 +162,7 @@ class Client:
             await self.workload.going.wait()
             try:
                 await plan(self)
-                await self.workload.pause(self.workload.pause_s * self.chance.uniform(0.5, 1.5))
+                await self.workload.pause(self.workload.pause_s * self.rng.uniform(0.5, 1.5))
             except FAILURES:
                 self.leave()
                 await self.workload.pause(RETRY_S)
@@ -170,7 +170,7 @@ class Client:
 
     async def ask(self, request: Any) -> Any:
         if self.session is None:
-            number, connection = await somewhere(self.workload, self.chance)
+            number, connection = await connect_to_any_member(self.workload, self.rng)
             self.session = Session(self.workload.recorder, self.number, number, connection)
         return await self.session.ask(request, ANSWER_TIMEOUT_S)
 
@@ -187,9 +187,9 @@ class Client:
             self.session = None
 
 
-async def somewhere(workload: Workload, chance: random.Random) -> tuple[int, Connection]:
+async def connect_to_any_member(workload: Workload, rng: random.Random) -> tuple[int, Connection]:
     """A connection to some member, and that member's number. Raises OSError."""
-    number = chance.randrange(len(workload.members))
+    number = rng.randrange(len(workload.members))
     return number + 1, await workload.members[number].connect()
 
 
@@ -197,8 +197,8 @@ async def somewhere(workload: Workload, chance: random.Random) -> tuple[int, Con
 
 
 async def keys(client: Client) -> None:
-    chance = client.chance
-    key, dice = chance.choice(KEYS), chance.random()
+    rng = client.rng
+    key, dice = rng.choice(KEYS), rng.random()
     if dice < 0.45:
         await client.ask(h.Put(key, client.workload.value(), prev_kv=dice < 0.05))
     elif dice < 0.65:
@@ -210,14 +210,14 @@ async def keys(client: Client) -> None:
     elif dice < 0.92:
         await client.ask(h.Delete(key, prev_kv=dice < 0.88))
     else:
-        other = chance.choice(KEYS)
+        other = rng.choice(KEYS)
         puts = tuple(h.Put(one, client.workload.value()) for one in sorted({key, other}))
         await client.ask(h.Txn((), puts))
 
 
 async def guards(client: Client) -> None:
     """Optimistic locking, on few keys so that clients conflict."""
-    key = client.chance.choice(KEYS[:4])
+    key = client.rng.choice(KEYS[:4])
     found = await client.ask(h.Range(key))
     revision = found.kvs[0].mod_revision if found.kvs else 0
     guard = h.Compare(key, "mod", "equal", revision)
@@ -229,9 +229,9 @@ async def leases(client: Client) -> None:
     workload = client.workload
     workload.leases += 1
     lease = 1_000_000 * client.number + workload.leases
-    expires = client.chance.random() < EXPIRING
+    expires = client.rng.random() < EXPIRING
     await client.ask(h.Grant(lease, SHORT_TTL_S if expires else LEASE_TTL_S))
-    for key in client.chance.sample(KEYS, 2):
+    for key in client.rng.sample(KEYS, 2):
         await client.ask(h.Put(key, workload.value(), lease=lease))
     await workload.pause(workload.pause_s)
     if not expires:
@@ -255,14 +255,14 @@ class Watching:
     def __init__(self, workload: Workload, client: int) -> None:
         self.workload = workload
         self.client = client
-        self.chance = random.Random(f"{workload.seed} {client}")
+        self.rng = random.Random(f"{workload.seed} {client}")
         self.next_revision = 1
         self.before = 0  # the current watcher's ID, which the next one resumes
 
     async def run(self) -> None:
         while not self.workload.stopping.is_set():
             try:
-                number, connection = await somewhere(self.workload, self.chance)
+                number, connection = await connect_to_any_member(self.workload, self.rng)
             except FAILURES:
                 await asyncio.sleep(RETRY_S)
                 continue
@@ -284,7 +284,7 @@ class Watching:
         def on_message(message: bytes) -> None:
             heard.set()
             response = WatchResponse.decode(message)
-            watcher.messages.append(self.understood(response))
+            watcher.messages.append(self.to_record(response))
             if response.canceled:
                 ended.set()
 
@@ -313,7 +313,7 @@ class Watching:
                 stream.send(WatchRequest(progress_request=WatchProgressRequest()).encode())
         await asyncio.sleep(0)
 
-    def understood(self, response: WatchResponse) -> h.Message:
+    def to_record(self, response: WatchResponse) -> h.Message:
         assert response.header is not None
         if response.created:
             kind = "created"

@@ -31,15 +31,15 @@ from petcd.wire.cluster import (
 from petcd.wire.maintenance import DefragmentRequest, MoveLeaderRequest
 from sim.cluster import Slot, leader_of, running
 from sim.joiner import Joiner
-from sim.state import WorldState
+from sim.state import SimulationState
 
 _CLUSTER = b"/etcdserverpb.Cluster/"
 _MAINTENANCE = b"/etcdserverpb.Maintenance/"
 # The administrator's client number, which determines its user.
 NUMBER = 0
-LOOK_S = 0.5
+POLL_S = 0.5
 # The timeout of the administrator's requests.
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 MEMBERS_MIN = 3
 MEMBERS_MAX = 5
 # Upper bounds on the delay between two concurrent removal requests.
@@ -54,27 +54,27 @@ def voters_of(membership: Membership) -> set[int]:
 class Admin:
     """Requests membership changes, and starts or stops members accordingly."""
 
-    def __init__(self, world: WorldState, random: Random) -> None:
-        self._world = world
+    def __init__(self, sim: SimulationState, random: Random) -> None:
+        self._sim = sim
         self._random = random
-        self._number = len(world.slots)
+        self._number = len(sim.slots)
         self._gone: set[int] = set()  # ids of removed members, which never come back
         self._joiners: list[Joiner] = []
         self._dead: set[int] = set()  # IDs of the members that the leader has to remove
-        self._look()
+        self._poll()
 
     # -- operations ---------------------------------------------------------------------------
 
     def add_learner(self) -> bool:
         """Add a learner, which is promoted once it has caught up."""
-        if self._changing() or len(self._world.slots) >= MEMBERS_MAX:
+        if self._changing() or len(self._sim.slots) >= MEMBERS_MAX:
             return False
         self._add(is_learner=True)
         return True
 
     def add_voter(self) -> bool:
         """Add a member that is a voter immediately."""
-        if self._changing() or len(self._world.slots) >= MEMBERS_MAX:
+        if self._changing() or len(self._sim.slots) >= MEMBERS_MAX:
             return False
         self._add(is_learner=False)
         return True
@@ -90,12 +90,12 @@ class Admin:
         first = member.peer_urls[0]
         urls = [first, f"{first.removesuffix('0')}{self._random.randint(1, 9)}"]
         body = MemberUpdateRequest(ID=member.id, peerURLs=urls).encode()
-        self._ask_anybody(b"MemberUpdate", body)
+        self._call_any_member(b"MemberUpdate", body)
         return True
 
     def remove(self) -> bool:
         """Remove a random member, possibly the leader."""
-        slots = self._world.slots
+        slots = self._sim.slots
         if self._changing() or len(slots) == 1:
             return False
         self._ask_to_remove(self._random.choice(slots))
@@ -106,9 +106,9 @@ class Admin:
 
         If both removals succeeded, the leader would permanently lose its quorum.
         """
-        world, random = self._world, self._random
-        leader = leader_of(world.slots)
-        followers = [slot for slot in world.slots if slot is not leader]
+        sim, random = self._sim, self._random
+        leader = leader_of(sim.slots)
+        followers = [slot for slot in sim.slots if slot is not leader]
         if len(followers) != MEMBERS_MIN or not self.can_spare_a_disk():
             return False
         if not self._all_count_as_healthy():
@@ -118,17 +118,17 @@ class Admin:
         lost.end(power_lost=True)
         self._ask_to_remove(first, at=first)
         delay_s = random.choice(BETWEEN_TWO_S) * random.random()
-        world.clients_process.call_later(delay_s, self._ask_to_remove, second, second)
+        sim.clients_process.call_later(delay_s, self._ask_to_remove, second, second)
         return True
 
     def can_spare_a_disk(self) -> bool:
         """Whether a quorum remains if any one member loses its disk."""
-        slots = self._world.slots
+        slots = self._sim.slots
         return len(slots) >= MEMBERS_MIN and not self._changing() and self._all_vote_alike()
 
     def lose_a_disk(self) -> bool:
         """Destroy a member's disk. The member is later removed and replaced."""
-        slots = self._world.slots
+        slots = self._sim.slots
         if not self.can_spare_a_disk():
             return False
         slot = self._random.choice(slots)
@@ -138,11 +138,11 @@ class Admin:
 
     def join(self) -> bool:
         """Start a new host with `--join`, possibly while other hosts are joining."""
-        slots = self._world.slots
+        slots = self._sim.slots
         hosts = len(slots) + sum(joiner.slot is None for joiner in self._joiners)
-        if hosts >= MEMBERS_MAX or any(slot.is_lost or slot.disk.is_harmed for slot in slots):
+        if hosts >= MEMBERS_MAX or any(slot.is_lost or slot.disk.is_corrupt for slot in slots):
             return False
-        self._joiners.append(Joiner(self._world, self, self._random, f"m{self.next_number()}"))
+        self._joiners.append(Joiner(self._sim, self, self._random, f"m{self.next_number()}"))
         return True
 
     def wipe(self) -> bool:
@@ -152,8 +152,8 @@ class Admin:
             [] if membership is None else [m.id for m in membership.members() if m.is_learner]
         )
         slots = [j.slot for j in self._joiners if j.slot is not None and j.slot.id in learners]
-        if not slots or any(not self._is_learner_for_good(slot) for slot in slots):
-            slots = self._world.slots if self.can_spare_a_disk() else []
+        if not slots or any(not self._is_permanent_learner(slot) for slot in slots):
+            slots = self._sim.slots if self.can_spare_a_disk() else []
         if not slots:
             return False
         slot = self._random.choice(slots)
@@ -161,10 +161,10 @@ class Admin:
         if slot.run is not None:
             slot.end(power_lost=True)
         self._joiners = [joiner for joiner in self._joiners if joiner.slot is not slot]
-        self._joiners.append(Joiner(self._world, self, self._random, slot.info.name))
+        self._joiners.append(Joiner(self._sim, self, self._random, slot.info.name))
         return True
 
-    def _is_learner_for_good(self, slot: Slot) -> bool:
+    def _is_permanent_learner(self, slot: Slot) -> bool:
         """Whether no promotion of this learner can be in flight, because it has never served."""
         return slot.runs == 1 and slot.run is not None and not slot.run.ready
 
@@ -175,23 +175,23 @@ class Admin:
         """
         if not self.lose_a_disk():
             return False
-        if len(self._world.slots) <= MEMBERS_MIN:
-            self._joiners.append(Joiner(self._world, self, self._random, f"m{self.next_number()}"))
-        self._dead |= {slot.id for slot in self._world.slots if slot.is_lost}
+        if len(self._sim.slots) <= MEMBERS_MIN:
+            self._joiners.append(Joiner(self._sim, self, self._random, f"m{self.next_number()}"))
+        self._dead |= {slot.id for slot in self._sim.slots if slot.is_lost}
         return True
 
-    def move_the_lead(self, to: Slot | None = None) -> bool:
+    def transfer_leadership(self, to: Slot | None = None) -> bool:
         """Transfer leadership, by default to a random member."""
-        leader = leader_of(self._world.slots)
+        leader = leader_of(self._sim.slots)
         if leader is None:
             return False
-        to = to or self._random.choice(self._world.slots)
+        to = to or self._random.choice(self._sim.slots)
         self.ask(leader, _MAINTENANCE + b"MoveLeader", MoveLeaderRequest(targetID=to.id).encode())
         return True
 
     def defragment(self) -> bool:
         """Defragment a random member's backend while the member serves requests."""
-        slots = running(self._world.slots)
+        slots = running(self._sim.slots)
         if not slots:
             return False
         slot = self._random.choice(slots)
@@ -206,7 +206,7 @@ class Admin:
         return (
             membership is None
             or bool(self._joiners)
-            or any(slot.is_lost or slot.disk.is_harmed for slot in self._world.slots)
+            or any(slot.is_lost or slot.disk.is_corrupt for slot in self._sim.slots)
             or any(member.is_learner for member in membership.members())
         )
 
@@ -216,7 +216,7 @@ class Admin:
         A promotion that some members have not applied is not enough: if only the member with the
         faulty disk has applied it, the others wait for that member's vote.
         """
-        slots = self._world.slots
+        slots = self._sim.slots
         ids = {slot.id for slot in slots}
         return all(
             slot.engine is not None and voters_of(slot.engine.member.membership) == ids
@@ -225,11 +225,11 @@ class Admin:
 
     def _all_count_as_healthy(self) -> bool:
         """Whether all members have been connected for as long as the quorum check requires."""
-        world = self._world
-        since_s = world.schedule.now_s - 1.2 * HEALTH_INTERVAL_S  # clocks may be fast
+        sim = self._sim
+        since_s = sim.schedule.now_s - 1.2 * HEALTH_INTERVAL_S  # clocks may be fast
         connected_s = [
-            world.wires.connected_since_s(one.id, other.id)
-            for one, other in combinations(world.slots, 2)
+            sim.wires.connected_since_s(one.id, other.id)
+            for one, other in combinations(sim.slots, 2)
         ]
         return all(each_s is not None and each_s < since_s for each_s in connected_s)
 
@@ -241,17 +241,17 @@ class Admin:
     def _add(self, is_learner: bool) -> None:
         urls = [f"http://m{self.next_number()}:2380"]
         body = MemberAddRequest(peerURLs=urls, isLearner=is_learner).encode()
-        self._ask_anybody(b"MemberAdd", body)
+        self._call_any_member(b"MemberAdd", body)
 
     def _ask_to_remove(self, slot: Slot, at: Slot | None = None) -> None:
         body = MemberRemoveRequest(ID=slot.id).encode()
         if at is None:
-            self._ask_anybody(b"MemberRemove", body)
+            self._call_any_member(b"MemberRemove", body)
         else:
             self.ask(at, _CLUSTER + b"MemberRemove", body)
 
-    def _ask_anybody(self, name: bytes, body: bytes) -> None:
-        slots = running(self._world.slots)
+    def _call_any_member(self, name: bytes, body: bytes) -> None:
+        slots = running(self._sim.slots)
         if slots:
             self.ask(self._random.choice(slots), _CLUSTER + name, body)
 
@@ -264,38 +264,38 @@ class Admin:
         failed: Callable[[int, str], object] = lambda code, text: None,
     ) -> None:
         """Send a request as root. Neither callback is called if no response arrives."""
-        world = self._world
-        connection = world.connect_to(slot, self._random)
+        sim = self._sim
+        connection = sim.connect_to(slot, self._random)
         if connection is None:
             return
-        users = world.users
+        users = sim.users
         if users is not None:
             connection.token = users.token_of(NUMBER)
 
         def refused(code: int, text: str) -> None:
-            world.refused(text)
+            sim.refused(text)
             if users is not None:
                 users.refused(NUMBER, text, connection.token)
             failed(code, text)
 
         connection.call(path, body, responded, refused)
-        world.clients_process.call_later(PATIENCE_S, connection.close)
+        sim.clients_process.call_later(TIMEOUT_S, connection.close)
 
     # -- following the member list ------------------------------------------------------------
 
     def membership(self) -> Membership | None:
         """Return the member list of the member with the highest applied index."""
-        members = [s.engine.member for s in self._world.slots if s.engine is not None]
+        members = [s.engine.member for s in self._sim.slots if s.engine is not None]
         known = [member for member in members if member.membership.members()]
         newest = max(known, key=lambda member: member.applied_index, default=None)
         return None if newest is None else newest.membership
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         membership = self.membership()
         if membership is not None:
-            self._carry_out(membership)
+            self._apply_membership(membership)
             self._follow_joiners(membership)
-        self._world.clients_process.call_later(LOOK_S, self._look)
+        self._sim.clients_process.call_later(POLL_S, self._poll)
 
     def _follow_joiners(self, membership: Membership) -> None:
         voters = voters_of(membership)
@@ -304,23 +304,23 @@ class Admin:
             if slot is not None and (slot.id in voters or slot.is_retired):
                 self._joiners.remove(joiner)
             else:
-                joiner.look(membership.members())
+                joiner.poll(membership.members())
 
     def _is_joining(self, member: MemberInfo) -> bool:
         return any(joiner.url in member.peer_urls for joiner in self._joiners)
 
-    def _carry_out(self, membership: Membership) -> None:
-        world = self._world
+    def _apply_membership(self, membership: Membership) -> None:
+        sim = self._sim
         may_shrink = len(voters_of(membership)) + len(self._joiners) > MEMBERS_MIN
-        for slot in list(world.slots):
+        for slot in list(sim.slots):
             if membership.is_removed(slot.id):
                 self._gone.add(slot.id)
-                world.retire(slot)
+                sim.retire(slot)
             elif self._is_joining(slot.info) or (slot.id in self._dead and may_shrink):
                 continue
             elif slot.is_lost and self._random.random() < 0.2:
                 self._ask_to_remove(slot)
-        places = {slot.id for slot in world.slots}
+        places = {slot.id for slot in sim.slots}
         members = membership.members()
         for member in members:
             if member.id in self._gone:
@@ -330,9 +330,9 @@ class Admin:
             if member.id not in places:
                 self._place(member, tuple(members))
             elif member.is_learner and self._random.random() < 0.2:
-                self._ask_anybody(b"MemberPromote", MemberPromoteRequest(ID=member.id).encode())
+                self._call_any_member(b"MemberPromote", MemberPromoteRequest(ID=member.id).encode())
         hosts = len(members) + len(self._joiners)
-        if hosts < min(world.features.members, MEMBERS_MIN) and self._random.random() < 0.2:
+        if hosts < min(sim.features.members, MEMBERS_MIN) and self._random.random() < 0.2:
             self._add(is_learner=self._random.random() < 0.5)
 
     def _place(self, member: MemberInfo, hosts: tuple[MemberInfo, ...]) -> None:
@@ -342,10 +342,10 @@ class Admin:
 
     def start_member(self, number: int, info: MemberInfo, hosts: tuple[MemberInfo, ...]) -> Slot:
         """Start a member on an empty disk. `hosts` is the member list that it was given."""
-        world = self._world
-        slot = world.make_slot(number, info, world.cluster_id, ())
+        sim = self._sim
+        slot = sim.make_slot(number, info, sim.cluster_id, ())
         slot.hosts = hosts
-        world.add(slot)
+        sim.add(slot)
         slot.start()
         return slot
 
@@ -353,5 +353,5 @@ class Admin:
     def is_idle(self) -> bool:
         """Whether the listed voters are exactly the members with slots, and no host is joining."""
         membership = self.membership()
-        ids = {slot.id for slot in self._world.slots}
+        ids = {slot.id for slot in self._sim.slots}
         return membership is not None and not self._joiners and voters_of(membership) == ids

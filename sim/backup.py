@@ -27,10 +27,10 @@ from petcd.server.engine import Engine
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.storage.journal import STATE_BUCKETS
 from sim.check.history import History
-from sim.check.invariants import Broken
+from sim.check.invariants import InvariantViolation
 
-LAW = "the backup differs from the cluster"
-TIME_LAW = "the backup has a wrong time"
+INVARIANT = "the backup differs from the cluster"
+TIME_INVARIANT = "the backup has a wrong time"
 TOLERANCE_MS = 1_000
 # The chance per tick that the sink fails, and that it wants a snapshot.
 FAILURE_CHANCE = 0.003
@@ -60,7 +60,7 @@ class BackupRecord:
 
 
 class CheckingSink:
-    """The `Sink` of one run of one member. Its methods raise `Broken`."""
+    """The `Sink` of one run of one member. Its methods raise `InvariantViolation`."""
 
     def __init__(self, record: BackupRecord, random: Random) -> None:
         self._record = record
@@ -111,7 +111,9 @@ class CheckingSink:
         elif record.are_clocks_right():
             index = record.first_index + bisect_left(record.applied_ms, item) - 1
             if self._mark.index < index:
-                raise Broken(TIME_LAW, f"confirmed at {item} with {self._mark}, not {index}")
+                raise InvariantViolation(
+                    TIME_INVARIANT, f"confirmed at {item} with {self._mark}, not {index}"
+                )
 
     def _check_base(self, base: Base) -> None:
         if base.view.is_closed:  # The member was paused for a long time.
@@ -139,10 +141,12 @@ class CheckingSink:
             state[KEY_BUCKET].update(zip(flat[::2], flat[1::2], strict=True))
             revisions.update(parse_row_key(row_key)[0] for row_key in flat[::2])
         if revisions != set(range(previous.revision + 1, batch.moment.revision + 1)):
-            raise Broken(LAW, f"rows of {sorted(revisions)} from {previous} to {batch.moment}")
+            raise InvariantViolation(
+                INVARIANT, f"rows of {sorted(revisions)} from {previous} to {batch.moment}"
+            )
         for change in batch.changes():
             if not previous.revision <= change.revision <= batch.moment.revision:
-                raise Broken(LAW, f"{change} from {previous} to {batch.moment}")
+                raise InvariantViolation(INVARIANT, f"{change} from {previous} to {batch.moment}")
             if change.value is None:
                 state[change.bucket].pop(change.key, None)
             else:
@@ -158,26 +162,30 @@ class CheckingSink:
         if batch.is_empty or position >= len(applied_ms) or not self._record.are_clocks_right():
             return
         if mark.earliest_ms > applied_ms[position] + TOLERANCE_MS:
-            raise Broken(TIME_LAW, f"{mark} was applied at {applied_ms[position]}")
+            raise InvariantViolation(
+                TIME_INVARIANT, f"{mark} was applied at {applied_ms[position]}"
+            )
 
     def _share(self, index: int, revision: int) -> None:
         assert self._state is not None
         digest = hash(tuple(frozenset(self._state[name].items()) for name in STATE_BUCKETS))
         if self._record.states.setdefault(index, (revision, digest)) != (revision, digest):
-            raise Broken(LAW, f"two backups have different states at index {index}")
+            raise InvariantViolation(
+                INVARIANT, f"two backups have different states at index {index}"
+            )
 
 
 def _compare(replayed: State, stored: State, base: Base) -> None:
-    """Raise Broken unless the states are equal, apart from rows that a compaction has removed."""
+    """Fail unless the states are equal, apart from rows that a compaction has removed."""
     for name in (*STATE_BUCKETS, *_HISTORY_BUCKETS):
         for key, _ in replayed[name].items() ^ stored[name].items():
             is_old = name in _HISTORY_BUCKETS and int.from_bytes(key[:8]) <= base.compact_revision
             if key in stored[name] or not is_old:
-                raise Broken(LAW, f"row {key!r} of {name!r} at {base.moment}")
+                raise InvariantViolation(INVARIANT, f"row {key!r} of {name!r} at {base.moment}")
     if replayed[META_BUCKET].get(SCHEDULED_COMPACT) != stored[META_BUCKET].get(SCHEDULED_COMPACT):
-        raise Broken(LAW, f"the compact revision at {base.moment}")
+        raise InvariantViolation(INVARIANT, f"the compact revision at {base.moment}")
     if replayed[CLUSTER].get(CLUSTER_VERSION_KEY) != stored[CLUSTER].get(CLUSTER_VERSION_KEY):
-        raise Broken(LAW, f"the cluster version at {base.moment}")
+        raise InvariantViolation(INVARIANT, f"the cluster version at {base.moment}")
 
 
 def start_backup(

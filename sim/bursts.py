@@ -27,7 +27,7 @@ from petcd.server.start.first_start import FirstStart
 from petcd.wire import kv, lease
 from petcd.wire.codec import Message
 from petcd.wire.internal import Metadata
-from sim.check.invariants import Broken, Invariants
+from sim.check.invariants import Invariants, InvariantViolation
 from sim.cluster import Run, Slot, leader_of
 from sim.convergence.state import CORRECT, State
 from sim.options import Options
@@ -48,7 +48,7 @@ class Bursts(State):
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.invariants = Invariants(None, 3)
-        self.wires.look = self.invariants.sent
+        self.wires.observe = self.invariants.sent
         members = tuple(MemberInfo(n, (f"http://m{n}:{CORRECT}",), f"m{n}") for n in (1, 2, 3))
         self._lease_ids = range(1, LEASES[seed % len(LEASES)] + 1)
         self._open: dict[int, Run] = {}  # the requests without a response
@@ -60,7 +60,7 @@ class Bursts(State):
             self.create(config, FirstStart(identity, members, ())).start()
 
     def run(self) -> None:
-        """Raises Broken."""
+        """Raises InvariantViolation."""
         self._wait("the cluster does not form", self._is_settled)
         slot = self.random.choice(self.slots)
         for lease_id in self._lease_ids:
@@ -108,7 +108,7 @@ class Bursts(State):
 
         def responded(outcome: object) -> None:
             if self._open.pop(number, None) is None:
-                raise Broken("a request has two responses", f"{request}: {outcome!r}")
+                raise InvariantViolation("a request has two responses", f"{request}: {outcome!r}")
             if isinstance(outcome, bytes):
                 self.counts["successful requests"] += 1
                 on_ok(outcome)
@@ -132,7 +132,9 @@ class Bursts(State):
 
         def check(body: bytes) -> None:
             if (revision := _revision(kv.RangeResponse.decode(body))) < acknowledged:
-                raise Broken("a stale read", f"revision {revision} after {acknowledged}")
+                raise InvariantViolation(
+                    "a stale read", f"revision {revision} after {acknowledged}"
+                )
 
         for _ in range(READS):
             self._send(slot, methods.RANGE, kv.RangeRequest(key=b"0"), check)
@@ -166,7 +168,7 @@ class Bursts(State):
         deadline_s = self.schedule.now_s + RECOVERY_S
         while not is_done():
             if self.schedule.now_s > deadline_s:
-                raise Broken(violation, f"after {RECOVERY_S:g} s without a fault")
+                raise InvariantViolation(violation, f"after {RECOVERY_S:g} s without a fault")
             self._advance()
 
     def _advance(self) -> None:
@@ -175,14 +177,18 @@ class Bursts(State):
         newest = max(self._members(), key=lambda member: member.applied_index, default=None)
         for lease_id, until_s in self._promised_s.items():
             if newest is not None and now_s < until_s and not newest.lessor.exists(lease_id):
-                raise Broken("a lease expired before its deadline", f"{lease_id} at {now_s:.2f} s")
+                raise InvariantViolation(
+                    "a lease expired before its deadline", f"{lease_id} at {now_s:.2f} s"
+                )
 
     def _check_puts(self) -> None:
         for member in self._members():
             for key, revision in self._put_revisions.items():
                 stored = kv.KeyValue.decode(member.store.get(key) or b"")
                 if stored.version > 1 or revision not in (0, stored.mod_revision):
-                    raise Broken("a put was lost or repeated", f"{key!r} at {revision}: {stored}")
+                    raise InvariantViolation(
+                        "a put was lost or repeated", f"{key!r} at {revision}: {stored}"
+                    )
 
 
 def _revision(response: kv.PutResponse | kv.RangeResponse) -> int:

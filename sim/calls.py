@@ -255,7 +255,7 @@ def _index_of(headers: Sequence[Header]) -> int:
     return next((int(value) for name, value in headers if name == b"x-etcd-index"), 0)
 
 
-def _nobody(*of: object) -> None:
+def _ignore(*of: object) -> None:
     """Ignore an event of a streamed response."""
 
 
@@ -305,7 +305,7 @@ class Connection:
     def http(self, method: str, target: str, body: bytes, whole: Message) -> None:
         """Send an HTTP request whose response is not streamed."""
         request = HttpRequest(method, target, FORM, body, "")
-        client = HttpClient(whole, _nobody, _nobody, _nobody)
+        client = HttpClient(whole, _ignore, _ignore, _ignore)
         self._to_server(self._http, request, Responder(self, client))
 
     def http_stream(self, target: str, client: HttpClient) -> None:

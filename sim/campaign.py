@@ -62,7 +62,7 @@ def execute(run: Run, history_path: str = "", slowdown: float = 1.0) -> Outcome:
     size = max(1.0, options.duration_s / 60) * max(1.0, options.operations_per_s / 50)
     started_s = time.process_time()
     try:
-        with _cpu_limit(CPU_LIMIT_S * size * options.patience * slowdown):
+        with _cpu_limit(CPU_LIMIT_S * size * options.search_factor * slowdown):
             outcome = module.run_seed(options, history_path)
     except (Exception, SystemExit, CpuLimitExceeded) as error:
         trace = traceback.format_exc().splitlines()[-TRACE_LINES:]

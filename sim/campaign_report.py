@@ -10,7 +10,7 @@ from sim.options import Options
 from sim.outcome import DEFAULT_SUITE, Outcome
 
 # The suggested increase of the checker's search limit for an undecided history.
-MORE_PATIENCE = 20
+RETRY_SEARCH_FACTOR = 20
 BRIEF_FAILURE_CHARS = 300
 
 
@@ -89,7 +89,9 @@ class Reporter:
         elif self._runs == 1 and outcome.description:
             print(f"{outcome.options.text()}\n{outcome.description}\ndigest {outcome.digest:x}")
         if outcome.undecided:
-            longer = outcome.options._replace(patience=MORE_PATIENCE * outcome.options.patience)
+            longer = outcome.options._replace(
+                search_factor=RETRY_SEARCH_FACTOR * outcome.options.search_factor
+            )
             print(f"UNDECIDED; give the checker more time: {command_of(longer)}", flush=True)
         done = sum(summary.runs for summary in self._summaries.values())
         left_s = (time.monotonic() - self._started_s) * (self._runs - done) / done

@@ -27,7 +27,7 @@ from petcd.client.methods import Metadata
 from petcd.client.requests.view import View
 from sim.calls import Connection, ServerCall
 from sim.loop import Process
-from sim.state import WorldState
+from sim.state import SimulationState
 
 DIAL_S = 0.01
 
@@ -139,14 +139,14 @@ class Event:
 class SimIo(Io):
     """See `petcd.client.aio.io.Io`."""
 
-    def __init__(self, world: WorldState, process: Process, random: Random) -> None:
+    def __init__(self, sim: SimulationState, process: Process, random: Random) -> None:
         self.process = process
         self.current: Task | None = None
         self.tasks: set[Task] = set()
         """The unfinished tasks."""
-        self._world = world
+        self._sim = sim
         self._random = random
-        self._slots = {f"{slot.info.name}:2379": slot for slot in world.slots}
+        self._slots = {f"{slot.info.name}:2379": slot for slot in sim.slots}
 
     def home(self) -> object:
         """Return the client's own process, which never changes."""
@@ -190,7 +190,7 @@ class SimIo(Io):
         """Connect to the first member that is serving. Raises DialError."""
         for endpoint in endpoints:
             await self.sleep(DIAL_S)
-            connection = self._world.connect_to(self._slots[endpoint.address], self._random)
+            connection = self._sim.connect_to(self._slots[endpoint.address], self._random)
             if connection is not None:
                 return Link(self, connection, endpoint)
         raise DialError("nobody listens")
@@ -323,10 +323,10 @@ class SimStream:
 class SimClient(AsyncClient[str]):
     """A client of the simulated cluster. `io.process` may be paused."""
 
-    def __init__(self, world: WorldState, name: str) -> None:
-        random = Random(f"{name} {world.options.seed}")
-        self.io = SimIo(world, Process(world.schedule, 0), random)
-        members = [parse_endpoint(f"{slot.info.name}:2379") for slot in world.slots]
+    def __init__(self, sim: SimulationState, name: str) -> None:
+        random = Random(f"{name} {sim.options.seed}")
+        self.io = SimIo(sim, Process(sim.schedule, 0), random)
+        members = [parse_endpoint(f"{slot.info.name}:2379") for slot in sim.slots]
         random.shuffle(members)
         channel = Channel(endpoints=members, io=self.io, credentials=None, dial_timeout_s=inf)
         self._begin(channel, View(TEXT, b""), 2.0)

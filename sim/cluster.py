@@ -56,8 +56,8 @@ from sim.check.invariants import Invariants
 from sim.check.lease_rules import LeaseChecks, LeaseRecord
 from sim.check.member import MemberChecks
 from sim.check.user_record import UsersRecord
-from sim.comparing import compare_with_others, counts, hash_of
 from sim.disk import Disk
+from sim.initial_hash_check import compare_with_others, counts, hash_of
 from sim.loop import Executor, Process, ProcessKilled, Schedule
 from sim.network import Port, Wires
 from sim.wal_thread import WalThread
@@ -197,7 +197,7 @@ class Run:
             ask_hash=self.port.ask_hash if slot.checks_integrity else None,
             passwords=SeededHashing(process, slot.random),
         )
-        self._observe(engine, self.port)
+        self._install_checks(engine, self.port)
         self._lower_limits(engine)
         engine.cycles.hooks.append(self._spend_step)
         process.shares = [engine.scheduler.new_share() for _ in range(SHARES)]
@@ -233,7 +233,7 @@ class Run:
         if slot.has_small_appends:
             member.node.raft.max_msg_size = 0
 
-    def _observe(self, engine: Engine, port: Port) -> None:
+    def _install_checks(self, engine: Engine, port: Port) -> None:
         slot, process = self.slot, self.process
         checks = MemberChecks(engine, process, slot.invariants, self._wires.confirmations)
         self.checks = port.checks = checks
@@ -241,12 +241,12 @@ class Run:
             timeout_s = self.config.election_ms / 1000
             self._lease_checks = LeaseChecks(engine, process, checks, slot.leases, timeout_s)
 
-    def look(self) -> None:
-        """Check the step that the process has just taken. Raises Broken."""
+    def observe(self) -> None:
+        """Check the step that the process has just taken. Raises InvariantViolation."""
         assert self.checks is not None
         if self._lease_checks is not None:
-            self._lease_checks.look()
-        self.checks.look()
+            self._lease_checks.observe()
+        self.checks.observe()
 
     def _spend_step(self) -> None:
         """Let time pass between two apply steps, so that messages and faults arrive meanwhile."""
@@ -270,7 +270,7 @@ class Run:
         self.router = intercepted(self.router, [gate.intercept])
         engine.cycles.hooks += [watches.refresh, gate.refresh]
         users, number = member.applier.users, self.slot.number
-        record.look(number, self.process.now_s(), users)
+        record.observe(number, self.process.now_s(), users)
         users.changed = lambda: record.changed(
             number, self.process.now_s(), users, member.store.revision
         )
@@ -286,14 +286,16 @@ class Run:
                 segment_bytes=slot.segment_bytes, background=False,
             )  # fmt: skip
             wal = self._recorded(created)
-            if slot.founders:
-                return opening.found(wal, backend, identity, slot.founders)
+            if slot.initial_members:
+                return opening.found(wal, backend, identity, slot.initial_members)
             return opening.join(wal, backend, identity)
         start, reopened, replay = open_wal(disk, backend, slot.segment_bytes)
         wal = self._recorded(reopened)
         wal.record.resumed(start, replay)
         try:
-            return opening.reopen(wal, replay, start, backend, lambda identity: slot.founders)
+            return opening.reopen(
+                wal, replay, start, backend, lambda identity: slot.initial_members
+            )
         except UNREADABLE as error:
             raise BackendCorrupt("backend", f"{type(error).__name__}: {error}") from error
 
@@ -306,11 +308,11 @@ class Run:
                 was_compared = compare_with_others(store, port)
             except (DataUnusable, StorageError) as error:  # fatal in production too
                 self._die(error)
-            rotten, disk.rotten = disk.rotten, None
-            if rotten is not None and not (was_compared and counts(rotten, store)):
-                disk.mend_row(rotten)
+            flipped, disk.flipped = disk.flipped, None
+            if flipped is not None and not (was_compared and counts(flipped, store)):
+                disk.restore_row(flipped)
                 self.kill_in_the_middle()
-        disk.mend()
+        disk.undo_corruption()
 
     def _recorded(self, wal: Wal) -> RecordingWal:
         """Wrap the WAL to track which of its records are durable."""
@@ -390,10 +392,10 @@ class Run:
         raise ProcessKilled
 
     def _die(self, error: BaseException) -> NoReturn:
-        self.slot.died_of(error)
+        self.slot.record_fatal_error(error)
         self.kill_in_the_middle()
 
-    def bury(self, power_lost: bool) -> None:
+    def clean_up(self, power_lost: bool) -> None:
         """Apply the effects of the process's exit to its workers, disk and connections."""
         disk = self.slot.disk
         self.process.end()
@@ -423,7 +425,7 @@ class Slot:
         random: Random,
         info: MemberInfo,
         cluster: int,
-        founders: tuple[MemberInfo, ...],
+        initial_members: tuple[MemberInfo, ...],
         config: ServerConfig,
         segment_bytes: int,
         invariants: Invariants,
@@ -435,7 +437,7 @@ class Slot:
         self.random = random
         self.info = info
         self.identity = Metadata(NodeID=info.id, ClusterID=cluster)
-        self.founders = founders
+        self.initial_members = initial_members
         self.hosts: tuple[MemberInfo, ...] = ()
         self.is_lost = False  # its disk is lost or corrupt, so the member will be replaced
         self.is_retired = False
@@ -482,43 +484,43 @@ class Slot:
         """Kill the process between two events."""
         run, self.run = self.run, None
         assert run is not None
-        run.bury(power_lost)
+        run.clean_up(power_lost)
 
     def ended(self, process: Process) -> None:
         """Clean up after a process that exited in the middle of an event."""
         run = self.run
         if run is not None and run.process is process:
             self.run = None
-            run.bury(self.power_lost)
+            run.clean_up(self.power_lost)
 
-    def died_of(self, error: BaseException) -> None:
+    def record_fatal_error(self, error: BaseException) -> None:
         """Record a fatal error, which is acceptable only after an injected disk fault.
 
         A member with a corrupt WAL is not restarted, because it may have lost a vote.
         """
-        if self.disk.is_harmed and isinstance(error, WalError | BackendCorrupt | DataUnusable):
+        if self.disk.is_corrupt and isinstance(error, WalError | BackendCorrupt | DataUnusable):
             self.is_lost = True
         elif not self.disk.failed:
             self.deaths.append(f"{type(error).__name__}: {error}")
         self.disk.failed = ""
 
-    def look(self) -> None:
-        """Check the invariants after a step. Raises `sim.check.invariants.Broken`."""
+    def observe(self) -> None:
+        """Check the invariants after a step. Raises InvariantViolation."""
         run = self.run
         if run is not None and run.engine is not None:
             member = run.engine.member
-            self.invariants.look(self.info.id, member.node.raft)
+            self.invariants.observe(self.info.id, member.node.raft)
             self.invariants.compare(self.info.id, member.node.raft, member.membership)
-            run.look()
+            run.observe()
 
-    def look_at_users(self, record: UsersRecord) -> None:
-        """Check the auth state, which a snapshot may have replaced. Raises `Broken`."""
+    def check_users(self, record: UsersRecord) -> None:
+        """Check the auth state, which a snapshot may have replaced. Raises `InvariantViolation`."""
         run = self.run
         if run is not None and run.engine is not None:
-            record.look(self.number, run.process.now_s(), run.engine.member.applier.users)
+            record.observe(self.number, run.process.now_s(), run.engine.member.applier.users)
 
-    def look_at_alarms(self, record: AlarmRecord) -> None:
-        """Check the alarms and the space in use. Raises `sim.check.invariants.Broken`."""
+    def check_alarms(self, record: AlarmRecord) -> None:
+        """Check the alarms and the space in use. Raises InvariantViolation."""
         engine = self.engine
         if engine is None:
             return
@@ -527,7 +529,7 @@ class Slot:
         if record.has_moved(self.info.id, applied):
             raised = tuple(alarm.memberID for alarm in member.alarms.get())
             in_use_bytes = engine.opened.backend.size_in_use()
-            record.look(self.info.id, applied, member.store.revision, raised, in_use_bytes)
+            record.observe(self.info.id, applied, member.store.revision, raised, in_use_bytes)
 
     @property
     def engine(self) -> Engine | None:

@@ -9,11 +9,11 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from sim.bugs import EXHIBITS, Exhibit
-from sim.bugs.switch import Patch, applied
+from sim.bugs import SEEDED_BUGS, SeededBug
+from sim.bugs.patching import Patch, applied
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome, Patcher
-from sim.world import World
+from sim.simulation import Simulation
 
 # A failure shows the end of the traceback and the last faults.
 TRACE_LINES = 12
@@ -25,33 +25,33 @@ BUG_OPTIONS: dict[str, Any] = {"duration_s": 20.0, "members": 3, "features": "no
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Simulate one cluster, and write its history if a path is given."""
     gc.collect()  # frees the previous run
-    world = World(options)
+    sim = Simulation(options)
     failure, details = "", []
     gc.disable()  # a run creates few cycles, and looking for them takes a tenth of its time
     try:
-        world.run()
+        sim.run()
     except Exception as error:
         failure = f"{type(error).__name__}: {error}"
         trace = traceback.format_exc().splitlines()
-        notes = [f"{note.time_s:.3f} {note.text}" for note in world.history.notes[-NOTES:]]
-        details = [*world.states(), f"last events: {', '.join(notes)}", *trace[-TRACE_LINES:]]
+        notes = [f"{note.time_s:.3f} {note.text}" for note in sim.history.notes[-NOTES:]]
+        details = [*sim.states(), f"last events: {', '.join(notes)}", *trace[-TRACE_LINES:]]
     finally:
         gc.enable()
     if history_path:
-        Path(history_path).write_text("\n".join(world.history.lines()) + "\n", encoding="utf-8")
-    judgement, nemesis = world.judgement, world.nemesis
+        Path(history_path).write_text("\n".join(sim.history.lines()) + "\n", encoding="utf-8")
+    check_result, nemesis = sim.check_result, sim.nemesis
     return Outcome(
         options,
         failure,
         details,
-        f"{world.features.text()}; {'no faults' if nemesis is None else nemesis.text()}",
-        simulated_s=world.schedule.now_s,
-        answered=world.answered,
-        asked=len(world.history.operations),
-        revisions=0 if judgement is None else judgement.revisions,
-        undecided=judgement is not None and judgement.undecided,
+        f"{sim.features.text()}; {'no faults' if nemesis is None else nemesis.text()}",
+        simulated_s=sim.schedule.now_s,
+        answered=sim.answered,
+        asked=len(sim.history.operations),
+        revisions=0 if check_result is None else check_result.revisions,
+        undecided=check_result is not None and check_result.undecided,
         faults={} if nemesis is None else nemesis.counts,
-        digest=world.digest(),
+        digest=sim.digest(),
     )
 
 
@@ -67,10 +67,10 @@ def _patcher(patches: Callable[[], list[Patch]]) -> Patcher:
     return lambda: applied(patches())
 
 
-def _search(bug: Exhibit) -> BugSearch:
+def _search(bug: SeededBug) -> BugSearch:
     return BugSearch(
         _patcher(bug.defect),
-        bug.laws,
+        bug.violated,
         Options(**{**BUG_OPTIONS, **bug.options, "seed": bug.first_seed}),
         bug.seeds,
         _patcher(bug.stage),
@@ -78,4 +78,4 @@ def _search(bug: Exhibit) -> BugSearch:
     )
 
 
-BUGS = {name: _search(bug) for name, bug in EXHIBITS.items()}
+BUGS = {name: _search(bug) for name, bug in SEEDED_BUGS.items()}

@@ -9,7 +9,7 @@ reach the disk in order, so a crash keeps a prefix of those since the last direc
                      |
                    crash ---> any subset survives
 
-Synced data is preserved unless `hurt` corrupts it, in a way that `sim.damage` chooses.
+Synced data is preserved unless `corrupt` corrupts it, in a way that `sim.corruption` chooses.
 
 Backend commits go to a `MemoryStore`. Like LMDB's synced transactions, each commit is atomic and
 durable.
@@ -37,7 +37,7 @@ SECTOR_BYTES = 512
 Pending = list[tuple[int, bytes, int, bytes | None]]
 
 
-class Harm(NamedTuple):
+class Corruption(NamedTuple):
     """The bytes at a file offset before and after corruption. Both have the same length."""
 
     path: str
@@ -46,7 +46,7 @@ class Harm(NamedTuple):
     after: bytes
 
 
-class RottenRow(NamedTuple):
+class FlippedRow(NamedTuple):
     """A row of the backend's key bucket before and after corruption."""
 
     row: bytes
@@ -181,8 +181,8 @@ class Disk:
         self.kill: Callable[[], NoReturn] | None = None
         self.failed = ""  # the injected fault that justifies a fatal error
         # The corruption of synced data that a member may still encounter.
-        self.harms: list[Harm] = []
-        self.rotten: RottenRow | None = None
+        self.corruptions: list[Corruption] = []
+        self.flipped: FlippedRow | None = None
         self.had_corrupt_row = False
         self.bytes_written = 0
         self.syncs = 0
@@ -213,44 +213,44 @@ class Disk:
             if inode is not None:
                 inode.unsynced.clear()
 
-    def hurt(self, harms: list[Harm]) -> None:
+    def corrupt(self, corruptions: list[Corruption]) -> None:
         """Corrupt synced data. No process may be using the disk."""
-        for harm in harms:
-            self._replace(harm, harm.before, harm.after)
-        self.harms += harms
+        for corruption in corruptions:
+            self._replace(corruption, corruption.before, corruption.after)
+        self.corruptions += corruptions
 
-    def rot(self, rotten: RottenRow | None) -> None:
-        """Corrupt a backend row, unless `rotten` is None."""
-        if rotten is not None:
-            self._set_row(rotten.row, rotten.after)
-            self.rotten = rotten
+    def corrupt_row(self, flipped: FlippedRow | None) -> None:
+        """Corrupt a backend row, unless `flipped` is None."""
+        if flipped is not None:
+            self._set_row(flipped.row, flipped.after)
+            self.flipped = flipped
 
     @property
-    def is_harmed(self) -> bool:
+    def is_corrupt(self) -> bool:
         """Whether a starting member may find corrupt data."""
-        return bool(self.harms) or self.rotten is not None or self.had_corrupt_row
+        return bool(self.corruptions) or self.flipped is not None or self.had_corrupt_row
 
-    def mend(self) -> None:
+    def undo_corruption(self) -> None:
         """Undo file corruption that had no effect, unless it has been overwritten."""
-        for harm in self.harms:
-            if harm.path in self._names:
-                self._replace(harm, harm.after, harm.before)
-        self.harms.clear()
+        for corruption in self.corruptions:
+            if corruption.path in self._names:
+                self._replace(corruption, corruption.after, corruption.before)
+        self.corruptions.clear()
 
-    def mend_row(self, rotten: RottenRow) -> None:
+    def restore_row(self, flipped: FlippedRow) -> None:
         """Undo the corruption of a backend row, unless it has been overwritten."""
         rows = self.store.buckets[KEY]
-        if rows.get(rotten.row) == rotten.after:
-            self._set_row(rotten.row, rotten.before)
+        if rows.get(flipped.row) == flipped.after:
+            self._set_row(flipped.row, flipped.before)
 
     def _set_row(self, row: bytes, sealed: bytes) -> None:
         self.store.buckets[KEY][row] = sealed
         self.store.manifests[KEY][row] = sealed[-CHECKSUM_BYTES:]
 
-    def _replace(self, harm: Harm, old: bytes, new: bytes) -> None:
-        inode = self._inode(harm.path)
+    def _replace(self, corruption: Corruption, old: bytes, new: bytes) -> None:
+        inode = self._inode(corruption.path)
         inode.drop_cache()
-        place = slice(harm.offset, harm.offset + len(old))
+        place = slice(corruption.offset, corruption.offset + len(old))
         if inode.content[place] == old:
             inode.content[place] = new
 

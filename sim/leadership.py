@@ -13,7 +13,7 @@ from random import Random
 from petcd.server.autopilot.hold_down import DOUBLINGS_MAX
 from sim.cluster import Slot, leader_of
 from sim.features import HOLD_DOWN_S
-from sim.state import WorldState
+from sim.state import SimulationState
 
 SLOW_SYNCS_S = (0.15, 0.2, 0.4)
 PAUSE_S = 20.0
@@ -26,22 +26,22 @@ STAY_S = 8.0
 class DegradingDisks:
     """Slows down disks during a run, and checks at the end that leadership settles."""
 
-    def __init__(self, world: WorldState, random: Random) -> None:
-        self._world = world
+    def __init__(self, sim: SimulationState, random: Random) -> None:
+        self._sim = sim
         self._random = random
         self._is_stopped = False
         self._pause()
 
     def _pause(self) -> None:
-        self._world.clients_process.call_later(self._random.uniform(0, PAUSE_S), self._degrade)
+        self._sim.clients_process.call_later(self._random.uniform(0, PAUSE_S), self._degrade)
 
     def _degrade(self) -> None:
         if self._is_stopped:
             return
-        world = self._world
-        slot = leader_of(world.slots) or self._random.choice(world.slots)
+        sim = self._sim
+        slot = leader_of(sim.slots) or self._random.choice(sim.slots)
         _set_sync(slot, self._random.choice(SLOW_SYNCS_S))
-        world.clients_process.call_later(self._random.uniform(*SLOW_FOR_S), self._restore, slot)
+        sim.clients_process.call_later(self._random.uniform(*SLOW_FOR_S), self._restore, slot)
 
     def _restore(self, slot: Slot) -> None:
         if not self._is_stopped:
@@ -54,9 +54,9 @@ class DegradingDisks:
 
     def settle(self) -> str:
         """Run the healed cluster until leadership has settled. Return the failure, or ""."""
-        voters = [slot for slot in self._world.slots if _is_voter(slot)]
+        voters = [slot for slot in self._sim.slots if _is_voter(slot)]
         failure = self._settle_on(voters)
-        if any(_is_voter(slot) and slot not in voters for slot in self._world.slots):
+        if any(_is_voter(slot) and slot not in voters for slot in self._sim.slots):
             return self.settle()  # A replacement became a voter, and may be the better leader.
         slow = leader_of(voters)
         if failure or slow is None or len(voters) == 1:
@@ -67,7 +67,7 @@ class DegradingDisks:
         return failure or self._settle_on(voters)
 
     def _settle_on(self, healthy: list[Slot]) -> str:
-        schedule = self._world.schedule
+        schedule = self._sim.schedule
         highest = max(slot.config.leader_priority for slot in healthy)
         until_s = schedule.now_s + SETTLE_S
         while (leader := leader_of(healthy)) is None or leader.config.leader_priority < highest:

@@ -14,7 +14,7 @@ from sim.calls import Connection, ServerCall
 from sim.check import history as h
 from sim.cluster import Slot
 from sim.requests import encoded
-from sim.state import WorldState
+from sim.state import SimulationState
 
 # The TTL of each lease ID. Clients revoke only `REVOKED`, so that the other leases can expire.
 REVOKED = 1 << 32
@@ -27,13 +27,13 @@ RECONNECT_CHANCE = 0.05
 class LeaseHolder:
     """One client with one keep-alive stream."""
 
-    def __init__(self, world: WorldState, random: Random) -> None:
-        self._world = world
+    def __init__(self, sim: SimulationState, random: Random) -> None:
+        self._sim = sim
         self._random = random
         self._connection: Connection | None = None
         self._stream: ServerCall | None = None
         self._is_stopped = False
-        world.triggers.append(self._race)
+        sim.triggers.append(self._race)
         self._act()
 
     def stop(self) -> None:
@@ -44,11 +44,11 @@ class LeaseHolder:
         random, connection = self._random, self._connection
         if self._is_stopped:
             return
-        self._world.clients_process.call_later(random.uniform(0, PAUSE_S_MAX), self._act)
+        self._sim.clients_process.call_later(random.uniform(0, PAUSE_S_MAX), self._act)
         if connection is None or connection.broken or random.random() < RECONNECT_CHANCE:
             if connection is not None:
                 connection.close()
-            self._connection, self._stream = self._world.connect(random), None
+            self._connection, self._stream = self._sim.connect(random), None
             return
         lease_id, share = random.choice(list(TTLS_S)), random.random()
         if share < 0.08:
@@ -62,10 +62,10 @@ class LeaseHolder:
 
     def _race(self, leader: Slot) -> bool:
         """Query or renew a lease whose grant, revocation or checkpoint has just been appended."""
-        world, random = self._world, self._random
-        while world.leases.recent:
-            request = random.choice((h.KeepAlive, h.TimeToLive))(world.leases.recent.pop())
-            if request.id in TTLS_S and (connection := world.connect_to(leader, random)):
+        sim, random = self._sim, self._random
+        while sim.leases.recent:
+            request = random.choice((h.KeepAlive, h.TimeToLive))(sim.leases.recent.pop())
+            if request.id in TTLS_S and (connection := sim.connect_to(leader, random)):
                 connection.call(*encoded(request), _ignore, _ignore)
         return self._is_stopped
 

@@ -192,9 +192,9 @@ class Process:
         """Return the global time that this process has reached, which is ahead while it blocks."""
         return max(self.schedule.now_s, self.held_until_s)
 
-    def local_s(self, world_s: float) -> float:
+    def local_s(self, global_s: float) -> float:
         """Convert a global time to this process's clock."""
-        return self._started_s + (world_s - self._epoch_s) * self._rate
+        return self._started_s + (global_s - self._epoch_s) * self._rate
 
     def stall(self, duration_s: float) -> None:
         """Block the event loop for `duration_s`, unless called from a worker thread."""
@@ -208,7 +208,7 @@ class Process:
     def resume(self) -> None:
         """End a pause."""
         self.held_until_s = min(self.held_until_s, self.schedule.now_s)
-        self.call_at_global(self.schedule.now_s, self._go_on)
+        self.call_at_global(self.schedule.now_s, self._release_held)
 
     def hold(self, handle: Handle) -> None:
         """Defer an event until this process resumes."""
@@ -217,9 +217,9 @@ class Process:
         elif not self.ended:
             self._held.append(handle)
         if self._wake is None and not self.ended:
-            self._wake = self.call_at_global(self.held_until_s, self._go_on)
+            self._wake = self.call_at_global(self.held_until_s, self._release_held)
 
-    def _go_on(self) -> None:
+    def _release_held(self) -> None:
         self._wake = None
         held, self._held = self._held, deque()
         for handle in held:

@@ -22,7 +22,7 @@ class Options(NamedTuple):
     kinds: str = ""
     interval_s: float = 0.0
     features: str = ""
-    patience: int = 1
+    search_factor: int = 1
 
     def text(self) -> str:
         """Format the seed and all non-default options as command-line flags."""
@@ -65,5 +65,5 @@ HELP = {
     "kinds": "fault types, such as power-cut,split; if empty, the seed chooses",
     "interval_s": "average seconds between faults; 0 lets the seed choose",
     "features": "optional features, such as quota,v2, or none; if empty, the seed chooses",
-    "patience": "multiplier for the checker's search limit",
+    "search_factor": "multiplier for the checker's search limit",
 }

@@ -35,7 +35,7 @@ class SmallSteps:
         self.when_paused: dict[int, Callable[[], None]] = {}
         self._random = random
 
-    def look(self, slot: Slot) -> None:
+    def observe(self, slot: Slot) -> None:
         """Call this after each event of the member in `slot`."""
         run = slot.run
         if run is None or run.engine is None:

@@ -1,6 +1,6 @@
 """What the clients, operators and faults of a simulation run share: members, network and records.
 
-This module imports none of those actors. `sim.world` creates them and drives the run.
+This module imports none of those actors. `sim.simulation` creates them and drives the run.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from sim.loop import Process, Schedule
 from sim.network import Wires
 from sim.options import Options
 from sim.rare_values import Origin, draw_origin, restore
+from sim.revision_observer import RevisionObserver
 from sim.small_steps import SmallSteps
 from sim.users import Users
-from sim.witness import Witness
 
 TOKEN = "sim"
 # Clients send at any time (0), or at multiples of a shared period so that requests coincide.
@@ -54,7 +54,7 @@ class ClientState:
         self.known_revision = 0
 
 
-class WorldState:
+class SimulationState:
     """The simulated cluster and the records of one run."""
 
     def __init__(self, options: Options) -> None:
@@ -82,7 +82,7 @@ class WorldState:
         self.random = Random(f"world {options.seed}")
         self.wires = Wires(Random(f"network {options.seed}"))
         self.wires.exited_ports_refuse = self.features.has("refused-ports")
-        self.wires.look = self.invariants.sent
+        self.wires.observe = self.invariants.sent
         self.wires.encode, self.wires.decode = encode_message, decode_message
         self.clients_process = Process(self.schedule, 0)
         self.beat_s = self.random.choice(BEATS_S)
@@ -94,8 +94,8 @@ class WorldState:
         self.healed_s = 0.0
         self._by_number = {slot.number: slot for slot in self.slots}
         self._connections = 0
-        self._looked_at = self.clients_process
-        self.witness = Witness(self.origin.revision)
+        self._observed = self.clients_process
+        self.revision_observer = RevisionObserver(self.origin.revision)
         self.small_steps = SmallSteps(Random(f"steps {options.seed}"))
         self.schedule.ran = self._ran
 
@@ -118,7 +118,7 @@ class WorldState:
         return slots
 
     def make_slot(
-        self, number: int, info: MemberInfo, cluster: int, founders: tuple[MemberInfo, ...]
+        self, number: int, info: MemberInfo, cluster: int, initial_members: tuple[MemberInfo, ...]
     ) -> Slot:
         """Create the slot of a member that has never run."""
         options = self.options
@@ -146,7 +146,7 @@ class WorldState:
         if self.features.has("mixed-timeouts"):
             config = replace(config, election_ms=random.choice(ELECTION_TIMEOUTS_MS))
         slot = Slot(
-            number, self.schedule, self.wires, random, info, cluster, founders, config,
+            number, self.schedule, self.wires, random, info, cluster, initial_members, config,
             options.segment_bytes, self.invariants,
         )  # fmt: skip
         slot.users = None if self.users is None else self.users.record
@@ -170,24 +170,24 @@ class WorldState:
             process.is_unchanged = False
         elif process.number:
             slot = self._by_number[process.number]
-            self._looked_at = process
-            slot.look()
+            self._observed = process
+            slot.observe()
             if slot.engine is not None:
-                self.witness.look(slot.engine.member.store, self.schedule.now_s)
+                self.revision_observer.observe(slot.engine.member.store, self.schedule.now_s)
             # An entry may still have cleanup steps left after it has completed its revision.
             is_applying = slot.engine is not None and slot.engine.member.is_entry_unfinished
             if self.alarm_record is not None and not is_applying:
-                slot.look_at_alarms(self.alarm_record)
+                slot.check_alarms(self.alarm_record)
             if self.users is not None:
-                slot.look_at_users(self.users.record)
+                slot.check_users(self.users.record)
             if self.features.has("small-steps"):
-                self.small_steps.look(slot)
+                self.small_steps.observe(slot)
             for trigger in tuple(self.triggers):
                 if trigger(slot):
                     self.triggers.remove(trigger)
 
     def _step(self) -> Step:
-        return Step(self.schedule.now_s, self._looked_at.now_s())
+        return Step(self.schedule.now_s, self._observed.now_s())
 
     def connect(self, random: Random) -> Connection | None:
         """Connect to a random member. Return None if that member is not serving."""
@@ -204,8 +204,8 @@ class WorldState:
             run.http, random,
         )  # fmt: skip
         connection.observe = run.checks.requested
-        patience_s = random.choice((0.001, 0.5, 5.0))
-        run.on_end.append(lambda: connection.break_off(patience_s))
+        timeout_s = random.choice((0.001, 0.5, 5.0))
+        run.on_end.append(lambda: connection.break_off(timeout_s))
         return connection
 
     def refused(self, text: str) -> None:

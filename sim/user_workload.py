@@ -14,14 +14,14 @@ from typing import Any
 from sim.check import history as h
 from sim.check.user_model import ROOT
 from sim.check.user_records import READ, READWRITE, WRITE, UserChange
-from sim.state import WorldState
+from sim.state import SimulationState
 from sim.user_requests import POINTLESS
 from sim.users import Users
 from sim.workload import KEYS, MIX, Client, Maker, v2_put, with_lease
 
 NAMES = ("ann", "bob", "cyd")
 ROLES = ("some", "most", "all")
-FOUNDING_PAUSE_S = 0.05
+SETUP_PAUSE_S = 0.05
 PAUSE_S = 1.0
 # The key ranges of permissions and watches. No two start at the same key.
 RANGES = (
@@ -34,18 +34,18 @@ RANGES = (
 )
 
 
-class Warden(Client):
+class AuthAdmin(Client):
     """The administrator: creates users and roles while clients run, enables authentication, and
     then grants and revokes permissions until the run ends."""
 
-    def __init__(self, world: WorldState, number: int, random: Random, users: Users) -> None:
+    def __init__(self, sim: SimulationState, number: int, random: Random, users: Users) -> None:
         self._users = users
         self._passwords = 0
         self._steps: deque[UserChange] = deque()
-        super().__init__(world, number, FOUNDING_PAUSE_S, random)
-        self._found()
+        super().__init__(sim, number, SETUP_PAUSE_S, random)
+        self._create_users()
 
-    def _found(self) -> None:
+    def _create_users(self) -> None:
         for name in (ROOT, *NAMES):
             self._steps.append(UserChange("add user", name, password=self._new_password(name)))
         self._steps.append(UserChange("grant role", ROOT, ROOT))
@@ -119,7 +119,7 @@ class UserClient(Client):
         """Share granted leases, so that different users attach keys to one lease."""
         super()._learn(request, response, revision)
         if type(request) is h.Grant:
-            for client in self._world.client_states:
+            for client in self._sim.client_states:
                 client.leases = self.leases
 
 

@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from collections import deque
 
-from sim.check.user_model import NOBODY, ROOT
+from sim.check.user_model import NO_NAME, ROOT
 from sim.check.user_record import UsersRecord
 from sim.check.user_records import LogIn
 
 # The users of clients and of watchers, by number. They are chosen so that most requests succeed.
-CAST = (ROOT, "ann", "bob", "cyd", "ann", ROOT, "bob", "cyd", ROOT, NOBODY)
-WATCHING_CAST = ("ann", "bob", ROOT)
+CLIENT_USERS = (ROOT, "ann", "bob", "cyd", "ann", ROOT, "bob", "cyd", ROOT, NO_NAME)
+WATCHER_USERS = ("ann", "bob", ROOT)
 WITHOUT_NAME = "etcdserver: user name is empty"
 INVALID_TOKEN = "etcdserver: invalid auth token"
 NOT_ENABLED = "etcdserver: authentication is not enabled"
@@ -62,7 +62,7 @@ class Users:
     def refused(self, number: int, text: str, token: bytes) -> None:
         """Update a client's credentials after its request with `token` failed."""
         user = self.record.user_of[number]
-        if user == NOBODY:
+        if user == NO_NAME:
             return
         if text in (WITHOUT_NAME, INVALID_TOKEN):
             if self._tokens.get(user, b"") == token:

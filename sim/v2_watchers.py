@@ -7,7 +7,7 @@ from random import Random
 
 from sim.calls import Connection, HttpClient
 from sim.check.v2_records import CLEARED, V2Watch
-from sim.state import WorldState
+from sim.state import SimulationState
 from sim.v2_requests import event, sent
 from sim.workload import RECONNECT_S, V2_KEYS
 
@@ -18,12 +18,12 @@ CATCH_UP_S = 2.0
 STAYS_S = (5.0, 40.0)
 
 
-class V2Watching:
+class V2WatchClient:
     """Watches one key or all keys across reconnections. Each request is recorded as one watch."""
 
-    def __init__(self, world: WorldState, number: int) -> None:
-        self._world = world
-        self._random = Random(f"v2 watching {number} {world.options.seed}")
+    def __init__(self, sim: SimulationState, number: int) -> None:
+        self._sim = sim
+        self._random = Random(f"v2 watching {number} {sim.options.seed}")
         self._key = self._random.choice((EVERYTHING, *V2_KEYS))
         self._stream = self._random.random() < 0.5
         self._next_index = 0
@@ -35,28 +35,28 @@ class V2Watching:
     @property
     def resting_id(self) -> int:
         """The ID of the current watch if it has been open for CATCH_UP_S, otherwise 0."""
-        rested = self._world.schedule.now_s - self._began_s > CATCH_UP_S
+        rested = self._sim.schedule.now_s - self._began_s > CATCH_UP_S
         if self._connection is None or self._connection.broken or not rested:
             return 0
-        return self._world.history.v2_watches[self._place].id
+        return self._sim.history.v2_watches[self._place].id
 
     def _connect(self) -> None:
-        world = self._world
-        connection = self._connection = world.connect(self._random)
+        sim = self._sim
+        connection = self._connection = sim.connect(self._random)
         if connection is None:
-            world.clients_process.call_later(RECONNECT_S, self._connect)
+            sim.clients_process.call_later(RECONNECT_S, self._connect)
             return
         connection.on_broken = lambda: self._lost(connection)
         stays_s = self._random.uniform(*STAYS_S)
-        world.clients_process.call_later(stays_s, self._lost, connection)
+        sim.clients_process.call_later(stays_s, self._lost, connection)
         self._ask(connection)
 
     def _ask(self, connection: Connection) -> None:
-        world = self._world
-        watches = world.history.v2_watches
+        sim = self._sim
+        watches = sim.history.v2_watches
         if self._random.random() < 0.05:
             self._next_index = self._random.choice((0, max(1, self._next_index - 20)))
-        self._place, self._began_s = len(watches), world.schedule.now_s
+        self._place, self._began_s = len(watches), sim.schedule.now_s
         watch = V2Watch(len(watches) + 1, self._key, self._next_index, self._stream)
         watches.append(watch)
         place = self._place
@@ -69,14 +69,14 @@ class V2Watching:
         connection.http_stream(sent(watch).target, client)
 
     def _began(self, place: int, index: int) -> None:
-        watches = self._world.history.v2_watches
+        watches = self._sim.history.v2_watches
         watches[place] = watches[place]._replace(began_at=index)
         if not self._next_index:
             self._next_index = index + 1
 
     def _heard(self, place: int, body: bytes) -> None:
-        history = self._world.history
-        happened, expirations = event(json.loads(body), self._world.origin.epoch_s)
+        history = self._sim.history
+        happened, expirations = event(json.loads(body), self._sim.origin.epoch_s)
         watch = history.v2_watches[place]
         history.v2_watches[place] = watch._replace(events=(*watch.events, happened))
         history.expirations += expirations
@@ -84,14 +84,14 @@ class V2Watching:
 
     def _refused(self, connection: Connection, place: int, body: bytes) -> None:
         if json.loads(body.split(b" ", 2)[2]).get("errorCode") == CLEARED:
-            watches = self._world.history.v2_watches
+            watches = self._sim.history.v2_watches
             watches[place] = watches[place]._replace(is_cleared=True)
             self._next_index = 0
         self._lost(connection)
 
     def _ended(self, connection: Connection, place: int) -> None:
         """Poll again after an event. Otherwise reconnect: the member stopped or closed a stream."""
-        if not self._stream and self._world.history.v2_watches[place].events:
+        if not self._stream and self._sim.history.v2_watches[place].events:
             self._ask(connection)
         else:
             self._lost(connection)
@@ -100,4 +100,4 @@ class V2Watching:
         if connection is self._connection:
             connection.close()
             self._connection = None
-            self._world.clients_process.call_later(RECONNECT_S, self._connect)
+            self._sim.clients_process.call_later(RECONNECT_S, self._connect)

@@ -15,7 +15,7 @@ from sim.calls import Connection
 from sim.check import history as h
 from sim.check.v2_records import V2Delete, V2Get, V2Response, V2Set
 from sim.requests import failure_text
-from sim.state import WorldState
+from sim.state import SimulationState
 from sim.v2_requests import answer, sent
 from sim.workload import MIX, V2_KEYS, Client, Maker, v2_put
 
@@ -29,9 +29,9 @@ _REQUESTS = (V2Set, V2Delete, V2Get)
 class V2Client(Client):
     """A client of both APIs. `known` has the last seen (modified index, value) of each v2 key."""
 
-    def __init__(self, world: WorldState, number: int, pause_s: float, random: Random) -> None:
+    def __init__(self, sim: SimulationState, number: int, pause_s: float, random: Random) -> None:
         self.known: dict[bytes, tuple[int, bytes]] = {}
-        super().__init__(world, number, pause_s, random)
+        super().__init__(sim, number, pause_s, random)
 
     def _next_request(self) -> Any:
         make: Maker = self.random.choices(MAKERS, cum_weights=WEIGHTS)[0]
@@ -42,16 +42,18 @@ class V2Client(Client):
             super()._send(connection, operation, request)
             return
         method, target, body = sent(request)
-        connection.http(method, target, body, lambda told: self._told(operation, request, told))
+        connection.http(
+            method, target, body, lambda responded: self._responded(operation, request, responded)
+        )
 
-    def _told(self, operation: h.Operation, request: Any, body: bytes) -> None:
+    def _responded(self, operation: h.Operation, request: Any, body: bytes) -> None:
         if operation is not self._operation:
             return
-        response, revision, expirations = answer(body, self._world.origin.epoch_s)
+        response, revision, expirations = answer(body, self._sim.origin.epoch_s)
         if response is None:
             self._failed(operation, failure_text(body))
             return
-        self._world.history.expirations += expirations
+        self._sim.history.expirations += expirations
         if type(response) is V2Response:
             node = response.node
             self.known[node.key] = (node.modified, node.value)

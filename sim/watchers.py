@@ -1,7 +1,7 @@
 """Simulated watchers, which record every message that they receive.
 
     Watching       a watch that resumes on another member when its connection closes
-    SlowWatching   a `Watching` that occasionally stops reading for a while
+    SlowWatching   a `WatchClient` that occasionally stops reading for a while
 
 A slow watcher also uses rare options: past and future start revisions, fragmented responses and
 progress requests. HELD_BYTES_MAX limits how much a member may buffer for it.
@@ -18,7 +18,7 @@ from sim.calls import Connection, ServerCall
 from sim.check import history as h
 from sim.check.invariants import broken
 from sim.requests import WATCH_PROGRESS, watch_create, watch_message
-from sim.state import WorldState
+from sim.state import SimulationState
 from sim.workload import ALL_KEYS, EVERY_KEY, RECONNECT_S
 
 # A watcher that has been connected for this long must have received all events.
@@ -36,14 +36,14 @@ ASKS_PROGRESS_S = (0.1, 5.0)
 Step = Callable[[Connection, ServerCall], None]
 
 
-class Watching:
+class WatchClient:
     """A watch across restarts and reconnections. Each connection is recorded as one watcher."""
 
-    def __init__(self, world: WorldState, number: int, random: Random) -> None:
-        self._world = world
+    def __init__(self, sim: SimulationState, number: int, random: Random) -> None:
+        self._sim = sim
         self._number = number
         self._random = random
-        self._wish = self._any_wish()
+        self._watch_request = self._draw_watch()
         self._watcher: h.Watcher | None = None
         self._connection: Connection | None = None
         self._call: ServerCall | None = None
@@ -51,19 +51,19 @@ class Watching:
         self._began_s = 0.0
         self._begin()
 
-    def _any_wish(self) -> h.Watch:
-        if self._world.users is not None:
+    def _draw_watch(self) -> h.Watch:
+        if self._sim.users is not None:
             return user_workload.any_watch(self._random)
         return any_watch(self._random)
 
-    def hurry(self) -> None:
+    def begin_liveness_phase(self) -> None:
         """Read without pauses from now on."""
 
     @property
     def watcher_id(self) -> int:
         """The ID of the current watcher if it has been reading for CATCH_UP_S, otherwise 0."""
         connection = self._connection
-        rested = self._world.schedule.now_s - self._began_s > CATCH_UP_S
+        rested = self._sim.schedule.now_s - self._began_s > CATCH_UP_S
         if connection is None or connection.broken or self._watcher is None or not rested:
             return 0
         return self._watcher.id
@@ -77,44 +77,44 @@ class Watching:
     def _begin(self) -> None:
         if self._stopped:
             return
-        world = self._world
-        connection = self._connection = world.connect(self._random)
+        sim = self._sim
+        connection = self._connection = sim.connect(self._random)
         if connection is None:
-            world.clients_process.call_later(RECONNECT_S, self._begin)
+            sim.clients_process.call_later(RECONNECT_S, self._begin)
             return
         connection.on_broken = self._ended
-        self._began_s = world.schedule.now_s
+        self._began_s = sim.schedule.now_s
         before = self._watcher
         if before is not None:
-            self._wish = self._wish._replace(start_revision=next_revision(before))
-        self._watcher = world.history.watch(
+            self._watch_request = self._watch_request._replace(start_revision=next_revision(before))
+        self._watcher = sim.history.watch(
             self._number,
             connection.number,
             connection.member,
-            self._wish,
-            before.id if before is not None and self._wish.start_revision else 0,
+            self._watch_request,
+            before.id if before is not None and self._watch_request.start_revision else 0,
         )
         watcher = self._watcher
-        if world.users is not None:
-            connection.token = world.users.token_of(self._number)
+        if sim.users is not None:
+            connection.token = sim.users.token_of(self._number)
         call = self._call = connection.call(
             b"/etcdserverpb.Watch/Watch",
-            watch_create(self._wish),
+            watch_create(self._watch_request),
             lambda body: self._heard(watcher, call.sent_s.popleft(), body),
             lambda code, text: self._ended(),
         )
         self._created(connection, self._call)
         # A watcher occasionally switches members voluntarily.
-        world.clients_process.call_later(20 + 40 * self._random.random(), self._move, connection)
+        sim.clients_process.call_later(20 + 40 * self._random.random(), self._move, connection)
 
     def _created(self, connection: Connection, call: ServerCall) -> None:
         """A hook that runs after the watch request is sent."""
 
     def _heard(self, watcher: h.Watcher, sent_s: float, body: bytes) -> None:
-        message = watch_message(body, self._world.schedule.now_s)._replace(sent_s=sent_s)
+        message = watch_message(body, self._sim.schedule.now_s)._replace(sent_s=sent_s)
         watcher.messages.append(message)
-        if message.kind == "cancelled" and self._world.users is not None:
-            self._wish, self._watcher = self._any_wish(), None  # permission denied
+        if message.kind == "cancelled" and self._sim.users is not None:
+            self._watch_request, self._watcher = self._draw_watch(), None  # permission denied
         if message.kind in ("compacted", "cancelled"):
             self._ended()
 
@@ -126,23 +126,23 @@ class Watching:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
-            self._world.clients_process.call_later(RECONNECT_S, self._begin)
+            self._sim.clients_process.call_later(RECONNECT_S, self._begin)
 
 
-class SlowWatching(Watching):
+class SlowWatchClient(WatchClient):
     """A watcher that pauses reading. Its additional choices use a separate RNG."""
 
-    def __init__(self, world: WorldState, number: int, random: Random) -> None:
-        self._slowness = Random(f"slow {number} {world.options.seed}")
+    def __init__(self, sim: SimulationState, number: int, random: Random) -> None:
+        self._slowness = Random(f"slow {number} {sim.options.seed}")
         self._is_slow = True
         self._is_held = False
-        super().__init__(world, number, random)
+        super().__init__(sim, number, random)
 
-    def _any_wish(self) -> h.Watch:
-        wish, random = super()._any_wish(), self._slowness
-        return wish._replace(fragment=random.random() < 0.5)
+    def _draw_watch(self) -> h.Watch:
+        watch_request, random = super()._draw_watch(), self._slowness
+        return watch_request._replace(fragment=random.random() < 0.5)
 
-    def hurry(self) -> None:
+    def begin_liveness_phase(self) -> None:
         self._is_slow = False
         if self._connection is not None and self._call is not None:
             self._read_on(self._connection, self._call)
@@ -151,9 +151,12 @@ class SlowWatching(Watching):
         """Resume the watch, or sometimes start a new watch at a past or future revision."""
         random = self._slowness
         if self._is_slow and random.random() < 0.3:
-            known = max([1, *(client.known_revision for client in self._world.client_states)])
+            known = max([1, *(client.known_revision for client in self._sim.client_states)])
             revision = max(1, known + random.choice((-200, -50, -5, 5, 50)))
-            self._wish, self._watcher = self._wish._replace(start_revision=revision), None
+            self._watch_request, self._watcher = (
+                self._watch_request._replace(start_revision=revision),
+                None,
+            )
         super()._begin()
 
     def _created(self, connection: Connection, call: ServerCall) -> None:
@@ -163,7 +166,7 @@ class SlowWatching(Watching):
         self._later(ASKS_PROGRESS_S, self._ask_progress, connection, call)
 
     def _later(self, within_s: tuple[float, float], work: Step, *of: Any) -> None:
-        self._world.clients_process.call_later(self._slowness.uniform(*within_s), work, *of)
+        self._sim.clients_process.call_later(self._slowness.uniform(*within_s), work, *of)
 
     def _stop_reading(self, connection: Connection, call: ServerCall) -> None:
         if call is self._call and not connection.broken and self._is_slow:
@@ -178,7 +181,7 @@ class SlowWatching(Watching):
             broken("too much waits for a slow client", detail)
         if call is self._call and not connection.broken and self._is_held:
             self._is_held = False
-            self._began_s = self._world.schedule.now_s
+            self._began_s = self._sim.schedule.now_s
             connection.release(call)
             self._later(READS_S, self._stop_reading, connection, call)
 

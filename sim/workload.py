@@ -18,7 +18,7 @@ from sim.check import history as h
 from sim.check.user_records import LoggedIn
 from sim.loop import Handle
 from sim.requests import V2_PREFIX, V2Put, answer, encoded, failure_text, refusal
-from sim.state import ClientState, WorldState
+from sim.state import ClientState, SimulationState
 
 KEYS = tuple(b"k%02d" % number for number in range(12))
 V2_KEYS = tuple(b"/v%d" % number for number in range(4))
@@ -26,7 +26,7 @@ EVERY_KEY = KEYS + V2_KEYS
 # The range of all keys: "/" sorts before the letters.
 ALL_KEYS = (b"/", b"l")
 # The request timeout, randomized between 1x and 1.5x.
-PATIENCE_S = 3.0
+TIMEOUT_S = 3.0
 RECONNECT_S = 0.2
 LEASE_TTL_S = (1, 3, 5, 10)
 LEASES_KEPT = 8
@@ -40,17 +40,17 @@ Maker = Callable[["Client"], Any]
 class Client(ClientState):
     """One logical thread of requests."""
 
-    def __init__(self, world: WorldState, number: int, pause_s: float, random: Random) -> None:
+    def __init__(self, sim: SimulationState, number: int, pause_s: float, random: Random) -> None:
         super().__init__()
         self.random = random
         self.number = number
         self.answered = 0
-        self._world = world
+        self._sim = sim
         self._pause_s = pause_s
         self._writes = 0
         self._connection: Connection | None = None
         self._operation: h.Operation | None = None
-        self._impatience: Handle | None = None
+        self._timeout: Handle | None = None
         self._stopped = False
         self._later(random.random() * pause_s * 2)
 
@@ -74,30 +74,30 @@ class Client(ClientState):
 
     def usable_leases(self) -> list[int]:
         """Return the client's own leases, or the latest lease of each client if they are shared."""
-        if self._world.features.has("shared-leases"):
-            return [lease for each in self._world.client_states for lease in each.leases[-1:]]
+        if self._sim.features.has("shared-leases"):
+            return [lease for each in self._sim.client_states for lease in each.leases[-1:]]
         return self.leases
 
     def last_write(self, key: bytes) -> int:
         """Return the revision of the last put of `key` acknowledged to any client, or 0."""
-        return self._world.written.get(key, 0)
+        return self._sim.written.get(key, 0)
 
     # -- requests -----------------------------------------------------------------------------
 
     def _later(self, delay_s: float) -> None:
-        world = self._world
-        due_s = world.schedule.now_s + delay_s
-        beat_s = world.beat_s
+        sim = self._sim
+        due_s = sim.schedule.now_s + delay_s
+        beat_s = sim.beat_s
         if beat_s:
             due_s = (int(due_s / beat_s) + 1) * beat_s
-        world.clients_process.call_at_global(due_s, self._ask)
+        sim.clients_process.call_at_global(due_s, self._ask)
 
     def _ask(self) -> None:
         if self._stopped:
             return
-        world = self._world
+        sim = self._sim
         connection = self._connection
-        reconnect_chance = world.environment.reconnect_chance
+        reconnect_chance = sim.environment.reconnect_chance
         if connection is None or connection.broken or self.random.random() < reconnect_chance:
             if connection is not None:
                 connection.close()
@@ -106,31 +106,31 @@ class Client(ClientState):
                 self._later(RECONNECT_S)
                 return
             connection.on_broken = self._lost
-        users, login = world.users, None
+        users, login = sim.users, None
         if users is not None:
             connection.token = users.token_of(self.number)
             login = users.login_of(self.number)
         request = login or self._next_request()
-        operation = self._operation = world.history.begin(
+        operation = self._operation = sim.history.begin(
             self.number,
             connection.number,
             connection.member,
-            world.schedule.now_s,
+            sim.schedule.now_s,
             request.record if isinstance(request, V2Put) else request,
         )
-        patience_s = PATIENCE_S * (1 + 0.5 * self.random.random())
-        self._impatience = world.clients_process.call_later(patience_s, self._lost)
+        timeout_s = TIMEOUT_S * (1 + 0.5 * self.random.random())
+        self._timeout = sim.clients_process.call_later(timeout_s, self._lost)
         self._send(connection, operation, request)
-        world.environment.impair(self.number, connection)
+        sim.environment.impair(self.number, connection)
 
     def _connect(self) -> Connection | None:
-        world = self._world
-        if not world.features.has("pipelining"):
-            return world.connect(self.random)
+        sim = self._sim
+        if not sim.features.has("pipelining"):
+            return sim.connect(self.random)
         group = self.number % SHARED_CONNECTIONS
-        connection = world.shared_connections.get(group)
+        connection = sim.shared_connections.get(group)
         if connection is None or connection.broken:
-            connection = world.shared_connections[group] = world.connect(self.random)
+            connection = sim.shared_connections[group] = sim.connect(self.random)
         return connection
 
     def _send(self, connection: Connection, operation: h.Operation, request: Any) -> None:
@@ -145,7 +145,7 @@ class Client(ClientState):
             connection.call(path, body, answered, lambda _, text: self._failed(operation, text))
 
     def _next_request(self) -> Any:
-        if self._world.features.has("small-steps") and self.random.random() < WIDE_CHANCE:
+        if self._sim.features.has("small-steps") and self.random.random() < WIDE_CHANCE:
             return _wide(self)
         make: Maker = self.random.choices(MAKERS, cum_weights=WEIGHTS)[0]
         return make(self)
@@ -162,8 +162,8 @@ class Client(ClientState):
             self._conclude(operation, request, response, revision)
 
     def _conclude(self, operation: h.Operation, request: Any, response: Any, revision: int) -> None:
-        world = self._world
-        world.history.end(operation, world.schedule.now_s, response, revision)
+        sim = self._sim
+        sim.history.end(operation, sim.schedule.now_s, response, revision)
         self._learn(request, response, revision)
         self._next()
 
@@ -172,24 +172,24 @@ class Client(ClientState):
         self.known_revision = max(self.known_revision, revision)
         self.answered += 1
         if isinstance(request, V2Put | h.Put):
-            self._world.written[request.key] = revision
+            self._sim.written[request.key] = revision
         elif isinstance(request, h.Grant):
             self.leases = [*self.leases[1 - LEASES_KEPT :], response.id]
-        elif isinstance(response, LoggedIn) and self._world.users is not None:
-            self._world.users.logged_in(request.user, response.token)
+        elif isinstance(response, LoggedIn) and self._sim.users is not None:
+            self._sim.users.logged_in(request.user, response.token)
 
     def _failed(self, operation: h.Operation, text: str) -> None:
         if operation is not self._operation:
             return
-        world = self._world
-        world.refused(text)
-        if world.users is not None and self._connection is not None:
-            world.users.refused(self.number, text, self._connection.token)
+        sim = self._sim
+        sim.refused(text)
+        if sim.users is not None and self._connection is not None:
+            sim.users.refused(self.number, text, self._connection.token)
         refused = refusal(text)
         if refused is not None:
             # Rejections count as responses: with authentication they are frequent, and checked too.
-            self.answered += world.users is not None and refused.reason != h.NO_SPACE
-            world.history.end(operation, world.schedule.now_s, refused)
+            self.answered += sim.users is not None and refused.reason != h.NO_SPACE
+            sim.history.end(operation, sim.schedule.now_s, refused)
         elif self._connection is not None:
             self._connection.close()
         self._next()
@@ -203,9 +203,9 @@ class Client(ClientState):
 
     def _next(self) -> None:
         self._operation = None
-        if self._impatience is not None:
-            self._impatience.cancel()
-            self._impatience = None
+        if self._timeout is not None:
+            self._timeout.cancel()
+            self._timeout = None
         self._later(self._pause_s * 2 * self.random.random())
 
 

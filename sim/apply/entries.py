@@ -42,30 +42,38 @@ class Entries:
         self._random, self._state = random, state
         self._request_id = 0
         weights: dict[Callable[[], Entry], float] = {
-            self._put: 4, self._delete: 1, self._txn: 2, self._compaction: 0.4,
-            self._lease: 3, self._v2: 10, self._alarm: 0.3, self._users: 2,
-            self._conf_change: 1, self._publication: 1, self._other: 0.5,
+            self._put: 4,
+            self._delete: 1,
+            self._txn: 2,
+            self._compaction: 0.4,
+            self._lease: 3,
+            self._v2: 10,
+            self._alarm: 0.3,
+            self._users: 2,
+            self._conf_change: 1,
+            self._publication: 1,
+            self._other: 0.5,
         }
         self._kinds = list(weights)
         self._weights = [weight * random.choice((0.1, 1, 1, 3)) for weight in weights.values()]
-        self._prepared = self._enabling_auth() if self._chance(0.4) else []
+        self._prepared = self._enabling_auth() if self._happens(0.4) else []
 
     def draw(self) -> Entry:
         """Return the next entry."""
         self._request_id += 1
         if self._prepared:
             return self._wrap(*self._prepared.pop(0))
-        if (alarms := self._state.alarms.get(AlarmType.NONE)) and self._chance(0.15):
+        if (alarms := self._state.alarms.get(AlarmType.NONE)) and self._happens(0.15):
             return self._alarm_request(AlarmAction.DEACTIVATE, alarms[0].alarm)
         return self._random.choices(self._kinds, self._weights)[0]()
 
-    def _chance(self, probability: float) -> bool:
+    def _happens(self, probability: float) -> bool:
         return self._random.random() < probability
 
     def _wrap(self, field: int, request: Message) -> bytes:
-        body = request.encode() + (PADDING if self._chance(0.01) else b"")
+        body = request.encode() + (PADDING if self._happens(0.01) else b"")
         user = self._random.choice(("root", "root", "root", "ann", "ann", ""))
-        revision = max(0, self._state.users.revision - self._chance(0.05))
+        revision = max(0, self._state.users.revision - self._happens(0.05))
         return internal_request(self._request_id, field, body, user, revision)
 
     def _revision(self) -> int:
@@ -77,15 +85,15 @@ class Entries:
         return self._random.choice((*self._state.lessor.leases(), *others))
 
     def _put_request(self) -> kv.PutRequest:
-        request = kv.PutRequest(key=self._random.choice(KEYS), prev_kv=self._chance(0.2))
-        request.ignore_value, request.ignore_lease = self._chance(0.1), self._chance(0.1)
+        request = kv.PutRequest(key=self._random.choice(KEYS), prev_kv=self._happens(0.2))
+        request.ignore_value, request.ignore_lease = self._happens(0.1), self._happens(0.1)
         request.value = b"" if request.ignore_value else self._random.choice((b"x", b"y"))
-        request.lease = 0 if request.ignore_lease or self._chance(0.5) else self._lease_id()
+        request.lease = 0 if request.ignore_lease or self._happens(0.5) else self._lease_id()
         return request
 
     def _delete_request(self) -> kv.DeleteRangeRequest:
         key, end = self._random.choice(RANGES)
-        return kv.DeleteRangeRequest(key=key, range_end=end, prev_kv=self._chance(0.3))
+        return kv.DeleteRangeRequest(key=key, range_end=end, prev_kv=self._happens(0.3))
 
     def _put(self) -> Entry:
         return self._wrap(fields.PUT, self._put_request())
@@ -94,9 +102,9 @@ class Entries:
         return self._wrap(fields.DELETE_RANGE, self._delete_request())
 
     def _txn(self) -> Entry:
-        if self._chance(0.5):
-            count = LIST_KEYS_MAX + 2 if self._chance(0.06) else self._random.randint(1, 5)
-            put = partial(kv.PutRequest, value=b"x", lease=self._lease_id() * self._chance(0.7))
+        if self._happens(0.5):
+            count = LIST_KEYS_MAX + 2 if self._happens(0.06) else self._random.randint(1, 5)
+            put = partial(kv.PutRequest, value=b"x", lease=self._lease_id() * self._happens(0.7))
             puts = [kv.RequestOp(request_put=put(key=b"/a/%d" % n)) for n in range(count)]
             return self._wrap(fields.TXN, kv.TxnRequest(success=puts))
         key, end = self._random.choice(RANGES)
@@ -124,19 +132,19 @@ class Entries:
         return self._wrap(*self._random.choice(requests))
 
     def _v2(self) -> Entry:
-        random, chance = self._random, self._chance
+        random, happens = self._random, self._happens
         now_ns = (1_900_000_000 + self._request_id) * SECOND_NS
         [method] = random.choices(("PUT", "DELETE", "POST", "SYNC", "QGET"), (20, 8, 2, 3, 0.3))
-        path = ("/0" if chance(0.01) else "/1") + random.choice((*PATHS, "/../d/../a"))
+        path = ("/0" if happens(0.01) else "/1") + random.choice((*PATHS, "/../d/../a"))
         request = Request(Method=method, Path=path, Val=random.choice(("", "x", "y")))
-        if method == "SYNC" or chance(0.8):
-            request.Dir, request.Recursive = chance(0.3), chance(0.4)
-            request.Refresh = chance(0.1) or None
+        if method == "SYNC" or happens(0.8):
+            request.Dir, request.Recursive = happens(0.3), happens(0.4)
+            request.Refresh = happens(0.1) or None
             request.PrevExist = random.choice((None, None, True, False))
-            request.PrevValue = "x" * chance(0.1)
-            request.PrevIndex = self._revision() * chance(0.1)
-            request.Time = now_ns * chance(0.95)
-            request.Expiration = (now_ns + random.randint(-1, 40) * SECOND_NS) * chance(0.5)
+            request.PrevValue = "x" * happens(0.1)
+            request.PrevIndex = self._revision() * happens(0.1)
+            request.Time = now_ns * happens(0.95)
+            request.Expiration = (now_ns + random.randint(-1, 40) * SECOND_NS) * happens(0.5)
         return self._wrap(fields.V2, request)
 
     def _alarm(self) -> Entry:
@@ -188,20 +196,20 @@ class Entries:
             member_ID=self._random.choice(MEMBER_IDS),
             member_attributes=membership.Attributes(name="m", client_urls=["http://m:2379"]),
             petcd_version=self._random.choice(("", "0.1.0", *[kind_of_petcd("0.4.0")] * 2)),
-            wants_others=self._chance(0.2),
+            wants_others=self._happens(0.2),
         )
-        if self._chance(0.3):
+        if self._happens(0.3):
             return bare_publication(self._request_id, request)
         return self._wrap(fields.CLUSTER_MEMBER_ATTR_SET, request)
 
     def _other(self) -> Entry:
         version = self._random.choice(("3.5.0", "3.6.0", "3.7.0"))
-        if self._chance(0.5):
+        if self._happens(0.5):
             attributes = [("/0/members/1/attributes", value) for value in ("[]", "{")]
             path, value = self._random.choice((("/0/version", version), ("/1/a", ""), *attributes))
             method = self._random.choice(("PUT", "PUT", "DELETE"))
             return Request(ID=self._request_id, Method=method, Path=path, Val=value).encode()
-        downgrade = membership.DowngradeInfoSetRequest(enabled=self._chance(0.5), ver=version)
+        downgrade = membership.DowngradeInfoSetRequest(enabled=self._happens(0.5), ver=version)
         return self._one_of(
             (fields.CLUSTER_VERSION_SET, membership.ClusterVersionSetRequest(ver=version)),
             (fields.DOWNGRADE_INFO_SET, downgrade),

@@ -17,7 +17,7 @@ from petcd.storage.memory import MemoryStore
 from petcd.wire.kv import KeyValue
 from sim.apply.entries import Entries
 from sim.apply.replica import TERM, Replica
-from sim.check.invariants import Broken
+from sim.check.invariants import InvariantViolation
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
 
@@ -48,7 +48,7 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
         is_rejected = isinstance(outcome, Exception)
         counts["rejected entries" if is_rejected else "accepted entries"] += 1
         if is_rejected and _summary(member) != before:
-            raise Broken("a rejected entry changed the state", f"{index}: {outcome!r}")
+            raise InvariantViolation("a rejected entry changed the state", f"{index}: {outcome!r}")
         if kind != EntryType.NORMAL:
             _check_membership(member)
         if index % LEASE_CHECK_ENTRIES == 0:
@@ -57,7 +57,7 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
     replica = _replay(log, results, random, counts)
     _check_leases(replica.member)
     if different := reference.rows() ^ replica.rows():
-        raise Broken("replicas store different rows", str(sorted(different)[:4]))
+        raise InvariantViolation("replicas store different rows", str(sorted(different)[:4]))
     return Outcome(options, counts=counts)
 
 
@@ -68,7 +68,9 @@ def _replay(
     while (applied := replica.member.applied_index) < len(log):
         _, result = replica.apply_next(log)
         if result != results[applied]:
-            raise Broken("replicas return different results", f"{results[applied]} and {result}")
+            raise InvariantViolation(
+                "replicas return different results", f"{results[applied]} and {result}"
+            )
         if random.random() < COMPACT_CHANCE:
             replica.compact_step()
         if random.random() < COMMIT_CHANCE:
@@ -94,7 +96,7 @@ def _check_membership(member: Member) -> None:
         or len({each.peer_urls for each in members}) < len(members)
         or any(member.membership.is_removed(each.id) for each in members)
     ):
-        raise Broken("the membership is invalid", f"{members}; Raft has {config}")
+        raise InvariantViolation("the membership is invalid", f"{members}; Raft has {config}")
 
 
 def _check_leases(member: Member) -> None:
@@ -103,7 +105,7 @@ def _check_leases(member: Member) -> None:
     stored = {(pair.lease, pair.key) for pair in pairs if pair.lease}
     attached = {(lease, key) for lease in lessor.leases() for key in lessor.keys(lease)}
     if stored != attached:
-        raise Broken("keys and leases disagree", str(sorted(stored ^ attached)[:4]))
+        raise InvariantViolation("keys and leases disagree", str(sorted(stored ^ attached)[:4]))
 
 
 def _without(owner: type, method: str, violation: str) -> BugSearch:

@@ -10,7 +10,7 @@ from petcd.storage.backup.housekeeping import Housekeeper
 from petcd.storage.backup.retention import expire
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.tools.backup_agent import loop
-from sim.bugs.switch import Patch
+from sim.bugs.patching import Patch
 
 
 def _newer(child: Timeline, parent: Timeline) -> bool:

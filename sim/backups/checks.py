@@ -38,13 +38,13 @@ def run_seed(seed: int, only: str = "") -> Counter[str]:
     with tempfile.TemporaryDirectory(dir=_SCRATCH) as root, virtual(clock, Random(seed)):
         history = History(root, random, clock)
         try:
-            history.play(only)
+            history.generate(only)
             used = sorted({writer.directory for writer in history.writers})
             # The remote copy also has the files that the writers have merged or expired.
             for directory in [*used, history.copy(random.choice(("merged", "remote")), 1)]:
-                _Judge(history, directory, counts, is_whole=True).check()
+                _Checker(history, directory, counts, is_whole=True).check()
             if history.disturbances:
-                _Judge(history, history.copy("part", 0.85), counts, is_whole=False).check()
+                _Checker(history, history.copy("part", 0.85), counts, is_whole=False).check()
         except Violation as error:
             kind = "agent" if history.is_agent else "members"
             raise Violation(f"{error} ({kind}; {', '.join(history.disturbances)})") from None
@@ -54,7 +54,7 @@ def run_seed(seed: int, only: str = "") -> Counter[str]:
     return counts
 
 
-class _Judge:
+class _Checker:
     def __init__(
         self, history: History, directory: str, counts: Counter[str], *, is_whole: bool
     ) -> None:

@@ -47,7 +47,7 @@ class History:
         for directory in self.directories:
             os.mkdir(directory)
 
-    def play(self, only: str = "") -> None:
+    def generate(self, only: str = "") -> None:
         """Generate the history, and leave its last writers running.
 
         With `only`, the history has three disturbances of that kind and no others.

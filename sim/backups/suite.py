@@ -3,7 +3,7 @@
 from functools import partial
 
 from sim.backups import bugs, checks
-from sim.bugs.switch import applied
+from sim.bugs.patching import applied
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
 

@@ -53,7 +53,7 @@ class Clock:
 def virtual(clock: Clock, random: Random) -> Iterator[None]:
     """Replace this process's clocks, random names, syncs and the agent's job thread."""
 
-    def at_once(job: Callable[[], Any]) -> Future[Any]:
+    def run_inline(job: Callable[[], Any]) -> Future[Any]:
         future: Future[Any] = Future()
         future.set_result(job())
         return future
@@ -64,7 +64,7 @@ def virtual(clock: Clock, random: Random) -> Iterator[None]:
         (secrets, "token_hex", lambda size: random.randbytes(size).hex()),
         (os, "fsync", lambda fd: None),
         (writing, "sync_data", lambda fd: None),
-        (loop, "_in_thread", at_once),
+        (loop, "_in_thread", run_inline),
         (loop, "RETRY_PAUSE_S", 0),
     ]
     with ExitStack() as stack:
@@ -119,7 +119,7 @@ class _InlineStream(Stream):
         run()
 
 
-class _Quiet:
+class _NullLog:
     def __getattr__(self, name: str) -> Callable[..., None]:
         return lambda *args, **fields: None
 
@@ -135,7 +135,7 @@ class MemberWriter(Writer):
             snapshot_interval_s=self.snapshot_interval_s,
             clock=WallClock(),
             housekeeper=self.housekeeper,
-            log=cast(Any, _Quiet()),
+            log=cast(Any, _NullLog()),
             finished=self.finished,
             failed=self._failed,
             diverged=set(),
@@ -206,7 +206,7 @@ class AgentWriter(Writer):
         )
         self._stop, source = threading.Event(), cast(Source, _Api(self.cluster))
         self._loop = loop.BackupLoop(
-            source, settings, self.housekeeper, log=_Quiet().log, stop=self._stop
+            source, settings, self.housekeeper, log=_NullLog().log, stop=self._stop
         )
         self._steps = self._loop.steps()
         next(self._steps)

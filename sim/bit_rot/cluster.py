@@ -14,7 +14,7 @@ from random import Random
 
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVResponse
-from sim.bit_rot.damage import corrupt
+from sim.bit_rot.corruption import corrupt
 from testkit.clusters import UNREACHABLE, Cluster, call, enable_tls, fresh_members
 from testkit.requests import HASH_KV, PUT, RANGE
 from testkit.servers import Server

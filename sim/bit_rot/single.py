@@ -36,7 +36,7 @@ from petcd.storage.snapshots.file import write_snapshot
 from petcd.wire.auth import User
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import DeleteRangeRequest, RangeRequest
-from sim.bit_rot.damage import corrupt
+from sim.bit_rot.corruption import corrupt
 
 KEYS = [b"/key/%03d" % number for number in range(150)]
 USERS = [b"alice", b"bob", b"long" * 150, b"long" * 151]

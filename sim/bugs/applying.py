@@ -12,8 +12,8 @@ from petcd.core.raft.types import Entry, EntryType
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.wire.fast.hot import parse_put
 from sim import workload
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch
 from sim.check.history import KeepAlive, Put
 
 _put = Applier._put
@@ -81,8 +81,8 @@ def _put_with_lease(client: workload.Client, lease: int) -> Put:
     return Put(client.key(), client.value(), lease)
 
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "apply looks at the clock",
         "etcd-io/etcd#14571, #18667",
         "Members decide by what only they know whether a committed request is done.",
@@ -92,14 +92,14 @@ EXHIBITS = (
         stage=_leases_in_use,
         first_seed=7,
     ),
-    Exhibit(
+    SeededBug(
         "entries applied out of order",
         "Raft section 5.4.3",
         "A batch of committed entries is not applied in the order of the log.",
         ("a response without its own entry",),
         _entries_applied_out_of_order,
     ),
-    Exhibit(
+    SeededBug(
         "late means not done",
         "Jepsen's report on etcd 3.4.3, unknown outcomes",
         "A client is told that its write failed, and later the write takes effect.",
@@ -107,7 +107,7 @@ EXHIBITS = (
         _late_means_not_done,
         options={"kinds": "split,lossy-network,slow-disk,pause", "interval_s": 1.0},
     ),
-    Exhibit(
+    SeededBug(
         "a key goes with its old lease",
         "etcd's rule that a key has one lease, that of its last put",
         "The end of a lease takes keys along that have another one by now, or none.",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from petcd.server.backup.capture import Capture
 from petcd.server.backup.recorder import Recorder
-from sim.backup import LAW, TIME_LAW
-from sim.bugs.exhibit import Exhibit
-from sim.bugs.switch import Patch
+from sim.backup import INVARIANT, TIME_INVARIANT
+from sim.bugs.definition import SeededBug
+from sim.bugs.patching import Patch
 
 _cut = Capture._cut
 
@@ -27,20 +27,20 @@ def _late_entries_get_the_current_time() -> list[Patch]:
     return [Patch(Capture, "_cut", cut)]
 
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "half an entry is backed up",
         "etcd's guarantee that every request is atomic",
         "A batch of the backup ends while an entry is partly applied.",
-        (LAW,),
+        (INVARIANT,),
         _half_an_entry_is_backed_up,
         options={"features": "backup,small-steps", "duration_s": 20.0},
     ),
-    Exhibit(
+    SeededBug(
         "late entries are backed up with the current time",
         "petcd's guarantee that a restore by time is accurate to a second",
         "A member that catches up records when it applied an entry, not when the entry happened.",
-        (TIME_LAW,),
+        (TIME_INVARIANT,),
         _late_entries_get_the_current_time,
         options={"features": "backup", "kinds": "split", "duration_s": 20.0},
     ),

@@ -7,8 +7,8 @@ from petcd.core.mvcc.revision import SUB_END
 from petcd.server.durability.committer import Committer
 from petcd.storage.pending_writes import PendingWrites
 from sim import small_steps
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch
 
 _start = Committer._start
 
@@ -42,8 +42,8 @@ def _slow_steps() -> list[Patch]:
     return [Patch(small_steps, "STEP_S_MAX", 0.02)]
 
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "half an entry is read",
         "etcd's guarantee that every request is atomic",
         "A serializable range sees some of the changes of a revision that is being written.",
@@ -52,7 +52,7 @@ EXHIBITS = (
         options={**_SMALL_STEPS, "faults": False},
         first_seed=2,
     ),
-    Exhibit(
+    SeededBug(
         "half an entry is committed",
         "etcd-io/etcd#13766",
         "A crash leaves some rows of an entry in the database, and the entry is applied again.",

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from petcd.server.autopilot import leader_choice
 from petcd.server.autopilot.disk_health import DiskHealth
 from petcd.server.autopilot.leader_choice import Voter
-from sim.bugs.exhibit import Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import SeededBug
+from sim.bugs.patching import Patch
 
 
 def _priority_overrides_health() -> list[Patch]:
@@ -28,8 +28,8 @@ def _slow_leader_stays() -> list[Patch]:
 _UNSETTLED = ("leadership does not settle",)
 _OPTIONS = {"features": "priorities", "kinds": "leadership-transfer", "duration_s": 5.0}
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "priority overrides a slow disk",
         "Raft dissertation section 3.10, the choice of a more suitable leader",
         "Leadership returns to the preferred member although its disk is still slow.",
@@ -37,7 +37,7 @@ EXHIBITS = (
         _priority_overrides_health,
         options=_OPTIONS,
     ),
-    Exhibit(
+    SeededBug(
         "slow leader stays",
         "etcd, which has no automatic leadership transfer",
         "A leader with a slow disk keeps the leadership as long as it sends heartbeats.",

@@ -16,9 +16,9 @@ from petcd.core.raft.types import ConfChangeSingle, ConfChangeType, ConfState
 from petcd.server.snapshots import sender
 from petcd.server.start import joining
 from sim import admin, network
-from sim.bugs.exhibit import Exhibit
-from sim.bugs.switch import Patch
-from sim.network import Weather
+from sim.bugs.definition import SeededBug
+from sim.bugs.patching import Patch
+from sim.network import LinkQuality
 
 _apply = Changer._apply
 
@@ -74,10 +74,10 @@ def _checked_with_an_old_list() -> list[Patch]:
     return [Patch(member, "is_outdated", is_outdated)]
 
 
-def _news_is_slow() -> list[Patch]:
+def _slow_links() -> list[Patch]:
     """Who asks second has often not heard yet what became of the first."""
     return [
-        Patch(network, "FAIR", Weather(delay_s=0.1)),
+        Patch(network, "HEALTHY", LinkQuality(delay_s=0.1)),
         Patch(admin, "BETWEEN_TWO_S", (0.4,)),
     ]
 
@@ -97,8 +97,8 @@ _CHANGES = {
 }
 _DISAGREE = ("members disagree about the configuration", "raft and the list of members disagree")
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "snapshot lacks the last change of members",
         "lni/dragonboat, by way of matrixorigin/matrixone#23279",
         "A snapshot made right after a change of members does not have it.",
@@ -106,7 +106,7 @@ EXHIBITS = (
         _snapshot_lacks_the_last_change,
         options={**_CHANGES, "snapshot_count": 20, "catchup_entries": 5},
     ),
-    Exhibit(
+    SeededBug(
         "update promotes a learner",
         "etcd-io/etcd#21736",
         "A member that gets new URLs becomes a voter.",
@@ -115,7 +115,7 @@ EXHIBITS = (
         options={**_CHANGES, "kinds": "learner-added,member-updated,kill"},
         first_seed=5,
     ),
-    Exhibit(
+    SeededBug(
         "removed member counts on",
         "etcd-io/etcd#19557",
         "Two lists of members disagree about who was removed.",
@@ -123,7 +123,7 @@ EXHIBITS = (
         _removed_member_counts_on,
         options=_CHANGES,
     ),
-    Exhibit(
+    SeededBug(
         "change of members checked with an old list",
         "the strict check of etcd 3.5, which is made where the change is asked for",
         "Two removals at a time take the quorum, though each was found wise.",
@@ -136,10 +136,10 @@ EXHIBITS = (
             "interval_s": 3.0,
             "duration_s": 12.0,
         },
-        stage=_news_is_slow,
+        stage=_slow_links,
         first_seed=2,
     ),
-    Exhibit(
+    SeededBug(
         "replaced member still votes",
         "Raft dissertation section 3.8: a server that lost its state needs a new identity",
         "A member that lost its disk votes under its old ID, but has forgotten its earlier votes.",

@@ -8,8 +8,8 @@ from petcd.core.member.errors import NoSpace
 from petcd.server.runtime import Runtime
 from petcd.wire.kv import TxnRequest
 from petcd.wire.maintenance import AlarmAction, AlarmMember, AlarmRequest
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch
 
 _put = Applier._put
 _compaction = Applier._compaction
@@ -74,7 +74,7 @@ def _alarm_of_member_zero() -> list[Patch]:
         if action != AlarmAction.ACTIVATE:
             _propose_alarm(self, action, alarm_type)
             return
-        member, self.member = self.member, _Nobody(self.member)  # type: ignore[assignment]
+        member, self.member = self.member, _MemberWithoutId(self.member)  # type: ignore[assignment]
         _propose_alarm(self, action, alarm_type)
         self.member = member
 
@@ -87,7 +87,7 @@ def _alarm_of_member_zero() -> list[Patch]:
     return [Patch(Runtime, "propose_alarm", propose_alarm), Patch(Applier, "_alarm", alarm)]
 
 
-class _Nobody:
+class _MemberWithoutId:
     """A member without an id."""
 
     id = 0
@@ -99,8 +99,8 @@ class _Nobody:
         return getattr(self._member, name)
 
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "alarms are not restored",
         "plausible of ours: one state machine is left out at the start",
         "A member that was restarted, or got a snapshot, writes what the others refuse.",
@@ -108,7 +108,7 @@ EXHIBITS = (
         _alarms_not_restored,
         options=_FULL,
     ),
-    Exhibit(
+    SeededBug(
         "disarmed in memory only",
         "plausible of ours: the twin of the one above",
         "A cleared alarm is back on the member that restarts, and only there.",
@@ -116,7 +116,7 @@ EXHIBITS = (
         _disarmed_in_memory_only,
         options=_FULL,
     ),
-    Exhibit(
+    SeededBug(
         "local space decides what is applied",
         "etcd-io/etcd#14571's kind: apply looks at what the log does not say",
         "A put is done by members that have room and not by the others.",
@@ -124,7 +124,7 @@ EXHIBITS = (
         _local_space_decides,
         options=_FULL,
     ),
-    Exhibit(
+    SeededBug(
         "transactions ignore the alarm",
         "plausible of ours: one of the appliers that the alarm must cap",
         "A transaction is done while there is no space.",
@@ -132,7 +132,7 @@ EXHIBITS = (
         _transactions_ignore_the_alarm,
         options=_FULL,
     ),
-    Exhibit(
+    SeededBug(
         "compaction refused for want of space",
         "etcd-io/etcd#14884, of transactions that only delete",
         "Nobody can make room any more.",
@@ -140,7 +140,7 @@ EXHIBITS = (
         _compaction_refused,
         options=_FULL,
     ),
-    Exhibit(
+    SeededBug(
         "alarm of member zero",
         "etcd-io/etcd#14272, of the alarm CORRUPT",
         "The alarm is raised in the name of member 0, which no request can clear.",

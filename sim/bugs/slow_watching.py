@@ -9,8 +9,8 @@ from petcd.core.mvcc.watch.groups import Watcher
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.wire.fast.hot import watch_response
-from sim.bugs.exhibit import Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import SeededBug
+from sim.bugs.patching import Patch
 
 _park = WatchHub.park
 _begin = CallSink.begin
@@ -75,8 +75,8 @@ def _fragments_without_a_flag() -> list[Patch]:
     return [Patch(watch_output, "FRAGMENT_FIELD", b"")]
 
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "queue of a slow watcher without bound",
         "etcd-io/etcd#16839",
         "A member keeps all that a client does not read.",
@@ -85,7 +85,7 @@ EXHIBITS = (
         options={**_SLOW, "operations_per_s": 150.0, "clients": 20, "duration_s": 50.0},
         first_seed=2,
     ),
-    Exhibit(
+    SeededBug(
         "events for a slow watcher dropped",
         "etcd-io/etcd#17529",
         "A client that reads again goes on behind what it could not take.",
@@ -93,7 +93,7 @@ EXHIBITS = (
         _missed_events_dropped,
         options=_SLOW,
     ),
-    Exhibit(
+    SeededBug(
         "events for a slow watcher repeated",
         "etcd-io/etcd#21443's kind",
         "A client that reads again is told what it was told before it stopped.",
@@ -101,7 +101,7 @@ EXHIBITS = (
         _handed_out_twice,
         options=_SLOW,
     ),
-    Exhibit(
+    SeededBug(
         "drained stream forgotten",
         "etcd-io/etcd#17529",
         "A client that reads again is told nothing more.",
@@ -110,7 +110,7 @@ EXHIBITS = (
         options=_SLOW,
         first_seed=2,
     ),
-    Exhibit(
+    SeededBug(
         "progress for those behind",
         "etcd-io/etcd#15220, of requested progress",
         "A client that is behind is told the revision of those that are not.",
@@ -118,7 +118,7 @@ EXHIBITS = (
         _progress_for_those_behind,
         options=_SLOW,
     ),
-    Exhibit(
+    SeededBug(
         "last fragment promises more",
         "plausible of ours",
         "A client that puts fragments together waits for ever.",
@@ -127,7 +127,7 @@ EXHIBITS = (
         options=_SLOW,
         first_seed=3,
     ),
-    Exhibit(
+    SeededBug(
         "fragments without a flag",
         "plausible of ours",
         "A client takes a part of a revision for all of it.",

@@ -20,8 +20,8 @@ from petcd.server.snapshots.sender import snapshot_of
 from petcd.storage.backend import Backend, View
 from petcd.storage.memory import MemoryStore
 from sim import cluster, workload
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch, everywhere
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch, everywhere
 from sim.check.history import Compact, Delete
 from sim.disk import Disk
 
@@ -151,8 +151,8 @@ _FALLING_BEHIND = {
 }
 _COMPACTING = {"kinds": "kill,clean-stop,power-cut", "interval_s": 0.7, "watchers": 10}
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "snapshot says less than it holds",
         "etcd's post-mortem of 3.5: snapshots against the consistent index",
         "A member that installed it applies some entries twice.",
@@ -160,7 +160,7 @@ EXHIBITS = (
         _snapshot_says_less_than_it_holds,
         options=_FALLING_BEHIND,
     ),
-    Exhibit(
+    SeededBug(
         "install not finished after a crash",
         "etcd-io/etcd#11613, #14685",
         "The log begins at a snapshot whose data never took its place.",
@@ -170,7 +170,7 @@ EXHIBITS = (
         stage=_crashes_during_installs,
         first_seed=2,
     ),
-    Exhibit(
+    SeededBug(
         "watch goes back after an install",
         "etcd-io/etcd#15271",
         "Watchers of a member that installs a snapshot are told old events again.",
@@ -178,7 +178,7 @@ EXHIBITS = (
         _watch_goes_back,
         options=_FALLING_BEHIND,
     ),
-    Exhibit(
+    SeededBug(
         "install tells no watcher",
         "etcd-io/etcd#16839",
         "Watchers of a member that installs a snapshot miss what came with it.",
@@ -186,7 +186,7 @@ EXHIBITS = (
         _install_tells_no_watcher,
         options=_FALLING_BEHIND,
     ),
-    Exhibit(
+    SeededBug(
         "tombstone dropped at the compaction",
         "etcd-io/etcd#18089, #19179",
         "A watcher that begins at the compacted revision misses a delete there.",
@@ -195,7 +195,7 @@ EXHIBITS = (
         options=_COMPACTING,
         stage=_compactions_at_the_present,
     ),
-    Exhibit(
+    SeededBug(
         "revision falls after a compaction",
         "etcd-io/etcd#17780",
         "A restart behind a compaction gives revisions a second time.",
@@ -211,7 +211,7 @@ EXHIBITS = (
         },
         stage=_compactions_at_the_present,
     ),
-    Exhibit(
+    SeededBug(
         "wiped disk under the old id",
         "etcd's --initial-cluster-state=new on a lost disk",
         "A member without its memory votes a second time and forgets what it acknowledged.",

@@ -22,8 +22,8 @@ from petcd.storage.wal.reader import WalReader
 from petcd.storage.wal.record import FRAME_BYTES
 from petcd.storage.wal.segment import Segment, SegmentWalk, frame_at
 from petcd.wire.fast.hot import DecodeError, parse_wal_record
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch
 
 _begin_commit = PendingWrites.begin_commit
 _sync_log = Wal.sync
@@ -137,8 +137,8 @@ _FORGOTTEN = (
     "exited on its own",
 )
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "applied index before the data",
         "etcd-io/etcd#13766",
         "A crash between the two loses what was applied.",
@@ -146,7 +146,7 @@ EXHIBITS = (
         _index_before_data,
         options=_POWER,
     ),
-    Exhibit(
+    SeededBug(
         "applied index after the data",
         "etcd-io/etcd#13514, #13922, #13937",
         "A crash between the two applies entries twice.",
@@ -154,7 +154,7 @@ EXHIBITS = (
         _index_after_data,
         options=_POWER,
     ),
-    Exhibit(
+    SeededBug(
         "one member acknowledges before its sync",
         "etcd-io/etcd#14370",
         "A power cut takes back what was acknowledged.",
@@ -162,7 +162,7 @@ EXHIBITS = (
         _acknowledged_before_sync,
         options={**_POWER, "members": 1},
     ),
-    Exhibit(
+    SeededBug(
         "failed sync tried again",
         "PostgreSQL's fsync errors of 2018, etcd-io/etcd#14143",
         "The second sync succeeds without writing what the first has dropped.",
@@ -170,7 +170,7 @@ EXHIBITS = (
         _failed_sync_retried,
         options={"kinds": "failed-sync,power-cut,kill", "interval_s": 1.0},
     ),
-    Exhibit(
+    SeededBug(
         "cache trusted after a failed sync",
         "etcd-io/etcd#14143",
         "After a restart the log is read from a cache that the disk does not agree with.",
@@ -178,7 +178,7 @@ EXHIBITS = (
         _cache_trusted_after_failed_sync,
         options={"kinds": "failed-sync,power-cut,kill", "interval_s": 1.0},
     ),
-    Exhibit(
+    SeededBug(
         "torn tail accepted",
         "etcd-io/etcd#14098",
         "What a power cut left of an unsynced write counts as an entry.",
@@ -186,7 +186,7 @@ EXHIBITS = (
         _torn_tail_accepted,
         options=_POWER,
     ),
-    Exhibit(
+    SeededBug(
         "log purged before the backend is synced",
         "bakwc/PySyncObj#197",
         "After a power cut neither the log nor the backend has what was applied last.",

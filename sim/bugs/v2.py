@@ -11,9 +11,9 @@ from petcd.core.member.v2.view import V2View
 from petcd.core.member.v2.watch import Deliver, V2Watch, V2Watchers
 from petcd.server.timers import Timers
 from petcd.wire.v2request import Request
-from sim import world
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch
+from sim import simulation
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch
 
 _sync = V2View._sync
 _rewrite = V2View._rewrite
@@ -22,7 +22,7 @@ _load = V2View.load
 _compare = V2View._compare
 
 _V2 = {"features": "v2", "interval_s": 3.0, "duration_s": 30.0}
-_CALM = {"features": "v2", "faults": False, "duration_s": 20.0}
+_NO_FAULTS = {"features": "v2", "faults": False, "duration_s": 20.0}
 _EARLY_NS = 1_500_000_000
 
 
@@ -78,7 +78,7 @@ def _times_forgotten_at_a_restart() -> list[Patch]:
     return [Patch(V2View, "load", load)]
 
 
-def _nobody_looks_at_the_time() -> list[Patch]:
+def _expiry_never_runs() -> list[Patch]:
     """The leader ends leases, and forgets the nodes of API 2."""
 
     def expire_v2_nodes(self: Timers, cutoff_ns: int) -> None:
@@ -137,37 +137,42 @@ def _refresh_wakes_watchers() -> list[Patch]:
 
 
 def _many_watchers() -> list[Patch]:
-    return [Patch(world, "V2_WATCHERS", 8)]
+    return [Patch(simulation, "V2_WATCHERS", 8)]
 
 
-_AWAY = ("a node ended early",)
+_EARLY_EXPIRY = ("a node ended early",)
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "nodes end a little early",
         "plausible of ours",
         "A node goes up to a look of the leader before its time.",
-        _AWAY,
+        _EARLY_EXPIRY,
         _ended_a_little_early,
-        options=_CALM,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "an old time ends the new node",
         "plausible of ours: a time is found by its path",
         "A node that was deleted and made again, or set anew, goes when the old one was to go.",
-        (*_AWAY, "nobody wrote a revision", "a change was seen that nobody made", "was answered"),
+        (
+            *_EARLY_EXPIRY,
+            "nobody wrote a revision",
+            "a change was seen that nobody made",
+            "was answered",
+        ),
         _old_time_ends_the_new_node,
-        options=_CALM,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "a refresh changes nothing",
         "plausible of ours",
         "A node that was refreshed goes at its old time.",
-        (*_AWAY, "a node has two times to end"),
+        (*_EARLY_EXPIRY, "a node has two times to end"),
         _refresh_changes_nothing,
-        options=_CALM,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "times to live forgotten at a restart",
         "etcd-io/etcd#13508's kind: what ends is known to whoever has not restarted",
         "Members that restarted keep what the others drop.",
@@ -175,15 +180,15 @@ EXHIBITS = (
         _times_forgotten_at_a_restart,
         options={**_V2, "kinds": "kill,clean-stop"},
     ),
-    Exhibit(
+    SeededBug(
         "nobody looks at the time of nodes",
         "plausible of ours",
         "Nodes go a minute late, with the leases that carry them.",
         ("a node outlived its time",),
-        _nobody_looks_at_the_time,
-        options=_CALM,
+        _expiry_never_runs,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "leases without a node end where they are known",
         "ours, found by these worlds",
         "A lease whose node API 3 has overwritten is gone on some members only.",
@@ -191,30 +196,30 @@ EXHIBITS = (
         _orphans_end_where_they_are_known,
         options={**_V2, "kinds": "kill,clean-stop"},
     ),
-    Exhibit(
+    SeededBug(
         "only values are compared",
         "plausible of ours",
         "compareAndSwap and compareAndDelete do not look at the index.",
         ("a write was answered wrongly", "a read was answered wrongly", "a write should have"),
         _only_values_are_compared,
-        options=_CALM,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "a poll begins now",
         "plausible of ours",
         "Events between two polls are lost.",
         ("a v2 watch left out an event", "a v2 watch was left in silence", "v2 watch was told"),
         _poll_begins_now,
-        options=_CALM,
+        options=_NO_FAULTS,
         stage=_many_watchers,
     ),
-    Exhibit(
+    SeededBug(
         "a refresh wakes watchers",
         "plausible of ours",
         "Who watches a node hears of every refresh.",
         ("a v2 watch was told",),
         _refresh_wakes_watchers,
-        options=_CALM,
+        options=_NO_FAULTS,
         stage=_many_watchers,
     ),
 )

@@ -10,8 +10,8 @@ from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.cycle.change_listeners import ChangeListeners
 from petcd.wire.fast.hot import watch_response
 from sim import state
-from sim.bugs.exhibit import Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import SeededBug
+from sim.bugs.patching import Patch
 
 _notify = ChangeListeners.notify
 _read = WatchHub._read
@@ -70,8 +70,8 @@ def _often_progress() -> list[Patch]:
     return [Patch(state, "default_config", config)]
 
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "progress overtakes events",
         "etcd-io/etcd#15220",
         "A progress notice tells of a revision whose events come after it.",
@@ -80,14 +80,14 @@ EXHIBITS = (
         options={"watchers": 6},
         stage=_often_progress,
     ),
-    Exhibit(
+    SeededBug(
         "events repeated",
         "etcd-io/etcd#17247, #21443",
         "A watcher that catches up is told some events twice.",
         ("a watch repeated an event", "a watch went back"),
         _events_repeated,
     ),
-    Exhibit(
+    SeededBug(
         "nearly in sync counts as in sync",
         "etcd-io/etcd#17529",
         "A watcher that carries on loses the last events before it.",
@@ -95,7 +95,7 @@ EXHIBITS = (
         _nearly_in_sync_is_in_sync,
         first_seed=4,
     ),
-    Exhibit(
+    SeededBug(
         "watch of the future begins now",
         "etcd-io/etcd#20221",
         "A watch at a revision that does not exist yet is told of earlier ones.",

@@ -4,7 +4,7 @@
     model        the sequential specification of etcd's KV service, with revisions
     linear       checks that a history is linearizable
     silence, lineage, v2_evidence    evidence on which write created a revision, for `linear`
-    twins        finds interchangeable candidates in the search of `linear`
+    symmetry     finds interchangeable candidates in the search of `linear`
     search       checks linearizability of small histories without revisions
     watching     checks the watch guarantees
     leases       checks that leases expire neither early nor late, and stay revoked

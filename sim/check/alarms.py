@@ -60,10 +60,13 @@ class AlarmRecord:
         self._states: dict[int, _State] = {}
         self._seen: dict[int, int] = {}
 
-    def look(
+    def observe(
         self, member: int, applied: int, revision: int, raised: tuple[int, ...], in_use_bytes: int
     ) -> None:
-        """Check a member after a step. `raised` are the members with an alarm. Raises Broken."""
+        """Check a member after a step.
+
+        `raised` are the members with an alarm. Raises InvariantViolation.
+        """
         state = _State(revision, raised)
         known = self._states.setdefault(applied, state)
         if known != state:
@@ -94,7 +97,7 @@ class AlarmRecord:
         return found
 
 
-class Embargo:
+class AlarmEvidence:
     """The revisions at which no put was possible, as evidence for `linear`."""
 
     def __init__(self, record: AlarmRecord | None) -> None:

@@ -25,8 +25,8 @@ from petcd.core.raft.kinds import NO_LIMIT, EntryType, MessageType
 from petcd.core.raft.types import ConfChange, Message
 from petcd.server.config.settings import ServerConfig
 from petcd.server.peers.rafthttp.events import PeerEvents
-from sim.bugs.switch import Patch, applied
-from sim.check.invariants import Broken
+from sim.bugs.patching import Patch, applied
+from sim.check.invariants import InvariantViolation
 from sim.loop import Schedule
 
 # The documented silence before a replacement or a scale-down, in election timeouts.
@@ -89,7 +89,7 @@ class AutomaticChanges:
         self._terms: dict[tuple[int, int], _Leadership] = {}
         self._contacts_s: dict[tuple[int, int], float] = {}
         self._readers: set[int] = set()
-        self._violation: Broken | None = None
+        self._violation: InvariantViolation | None = None
 
     def tap(self, member: Member, events: PeerEvents) -> PeerEvents:
         """Return the receiver that the network must use in place of the member's `events`."""
@@ -110,8 +110,8 @@ class AutomaticChanges:
         times = sorted(self._contacts_s.get((leader_id, i), -inf) for i in _voters(term.members))
         self.quorum_s = max(self.quorum_s, times[(len(times) - 1) // 2])
 
-    def look(self, member: Member, config: ServerConfig) -> None:
-        """Check a member after one of its steps. Raises Broken."""
+    def observe(self, member: Member, config: ServerConfig) -> None:
+        """Check a member after one of its steps. Raises InvariantViolation."""
         if self._violation is not None:
             raise self._violation
         if not member.is_leader:
@@ -151,16 +151,20 @@ class AutomaticChanges:
             needed_s = self._silence_needed_s(target, len(_voters(term.members)), config)
             silent_s = term.silence_s(target.id, now_s - tolerance_s) + tolerance_s
             if needed_s == inf:
-                raise Broken("a removal without a cause", detail)
+                raise InvariantViolation("a removal without a cause", detail)
             if target.id == leader_id or silent_s < needed_s - tolerance_s:
-                raise Broken("an early removal", f"{detail}: {silent_s:.2f}s of {needed_s}s")
+                raise InvariantViolation(
+                    "an early removal", f"{detail}: {silent_s:.2f}s of {needed_s}s"
+                )
             if not _is_quorum((responsive | {leader_id}) - {target.id}, _voters(term.members)):
-                raise Broken("a removal without a quorum", detail)
+                raise InvariantViolation("a removal without a quorum", detail)
         elif fields.get("isPromote") and target.is_learner:
             self.changes += 1
             self.promotions += 1
             if target.id not in self._readers or target.id not in responsive:
-                raise Broken("an early promotion", f"{detail}: it has not read, or is silent")
+                raise InvariantViolation(
+                    "an early promotion", f"{detail}: it has not read, or is silent"
+                )
 
     def _silence_needed_s(self, target: MemberInfo, voters: int, config: ServerConfig) -> float:
         election_s, periods = config.election_ms / 1000, [inf]
@@ -176,7 +180,7 @@ class AutomaticChanges:
         return min(periods)
 
     def checked_decisions(self) -> applied:
-        """Return a context in which `look` also reports the reconciler's wrong decisions."""
+        """Return a context in which `observe` also reports the reconciler's wrong decisions."""
         plain_step_for, plain_replacement = reconciling.step_for, reconciling.replacement
 
         def step_for(cluster: Observed, member: MemberInfo) -> Step | None:
@@ -200,7 +204,7 @@ class AutomaticChanges:
         )
 
 
-def _violation_in(step: Step, cluster: Observed) -> Broken | None:
+def _violation_in(step: Step, cluster: Observed) -> InvariantViolation | None:
     if step.action == reconciling.WAIT:
         return None
     voters, target = _voters(list(cluster.members)), step.member.id
@@ -208,18 +212,18 @@ def _violation_in(step: Step, cluster: Observed) -> Broken | None:
     detail = f"{cluster.leader_id:x} decides on {step.action} for {target:x}: {cluster.silent_s}"
     if step.action != reconciling.PROMOTE:
         is_safe = _is_quorum(responsive - {target}, voters)
-        return None if is_safe else Broken("a removal without a quorum", detail)
+        return None if is_safe else InvariantViolation("a removal without a quorum", detail)
     if cluster.silent_s[target] >= cluster.election_s:
-        return Broken("an early promotion", detail)
+        return InvariantViolation("an early promotion", detail)
     if (links := cluster.links) is not None:
         pairs = [pair for each in responsive for pair in ((each, target), (target, each))]
         if any(other not in links.get(one, ()) for one, other in pairs):
-            return Broken("a promotion without probed links", detail)
+            return InvariantViolation("a promotion without probed links", detail)
     # Only the successor of a dead voter, or the second voter, may be needed for the new quorum.
     dead_s = cluster.remove_after_s or inf
     is_swap = any(cluster.silent_s[i] >= dead_s or i in cluster.retired for i in voters)
     if len(voters) > 1 and not is_swap and not _is_quorum(responsive, voters | {target}):
-        return Broken("a promotion without a quorum", detail)
+        return InvariantViolation("a promotion without a quorum", detail)
     return None
 
 

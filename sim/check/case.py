@@ -33,12 +33,12 @@ from sim.check.history import (
 )
 from sim.check.lease_ends import Step
 from sim.check.model import FIRST_REVISION, has_written, may_write, seen_kvs, written_keys
-from sim.check.twins import kinds_of, unseen_values
+from sim.check.symmetry import kinds_of, unseen_values
 from sim.check.user_records import USER_REQUESTS
 from sim.check.v2_evidence import V2Evidence
 from sim.check.v2_records import V2Expire, V2Get, V2Set
 
-NOBODY = -1
+NO_WRITER = -1
 """The client of leases that end by themselves, and of nodes of API 2."""
 # Requests that are served from possibly stale local state, or that do not concern keys.
 _UNRANKED = (KeepAlive, TimeToLive, *USER_REQUESTS)
@@ -56,13 +56,13 @@ class Case:
         operations: Sequence[Operation],
         seen: Mapping[int, Iterable[Event]],
         v2: V2Evidence,
-        patience: int = 1,
+        search_factor: int = 1,
         lease_ends: Mapping[int, Step] | None = None,
         first_revision: int = FIRST_REVISION,
     ) -> None:
         self.first_revision = first_revision
         self.v2 = v2
-        self.patience = patience
+        self.search_factor = search_factor
         self.writers: dict[int, Operation] = {}
         self.readers: dict[int, list[Operation]] = defaultdict(list)
         self.ranked: list[Operation] = []
@@ -84,7 +84,7 @@ class Case:
                 lease: lease_ends[lease].begun_s for lease in self._leases if lease in lease_ends
             }
         for lease, called_s in self._leases.items():
-            self.open.append(Operation(NOBODY, 0, 0, called_s, Revoke(lease)))
+            self.open.append(Operation(NO_WRITER, 0, 0, called_s, Revoke(lease)))
         known = (self.writers, self.readers, self.seen, self.shown, v2.events, v2.nodes)
         self.last_revision = max([first_revision, *(revision for by in known for revision in by)])
         self.deadlines = self._deadlines()
@@ -118,7 +118,7 @@ class Case:
         request = op.request
         if type(request) is V2Set:
             if request.ttl_s:
-                self.open.append(Operation(NOBODY, 0, 0, op.call_s, V2Expire(request.key)))
+                self.open.append(Operation(NO_WRITER, 0, 0, op.call_s, V2Expire(request.key)))
             return
         if type(request) is Grant:
             lease = request.id or getattr(op.response, "id", 0)
@@ -149,8 +149,8 @@ class Case:
         elif op.revision <= self.first_revision:
             self.violations.append(Violation("a write has no revision of its own", str(op)))
         elif op.revision in self.writers:
-            twins = f"{self.writers[op.revision]}\n  and {op}"
-            self.violations.append(Violation("two writes have one revision", twins))
+            both = f"{self.writers[op.revision]}\n  and {op}"
+            self.violations.append(Violation("two writes have one revision", both))
         else:
             self.writers[op.revision] = op
 
@@ -201,25 +201,29 @@ class Case:
             revision -= 1
         return self.writers[revision].call_s if revision in self.writers else 0.0
 
-    def pasts(self) -> dict[int, list[int]]:
+    def revisions_still_read(self) -> dict[int, list[int]]:
         """By gap: the revisions before it that are still read at it or later."""
         until: dict[int, int] = {}
         for revision, ops in [*self.readers.items(), *((r, [w]) for r, w in self.writers.items())]:
-            for past in {past for op in ops for past in _asked(op.request) if past < revision}:
+            for past in {
+                past for op in ops for past in _read_revisions(op.request) if past < revision
+            }:
                 until[past] = max(revision, until.get(past, 0))
-        asked = sorted(until)
-        pasts: dict[int, list[int]] = {}
+        read_revisions = sorted(until)
+        revisions_still_read: dict[int, list[int]] = {}
         place = 0
         active: list[int] = []
         for revision in range(self.first_revision + 1, self.last_revision + 1):
             if revision in self.writers:
                 continue
             first = place
-            while place < len(asked) and asked[place] < revision:
+            while place < len(read_revisions) and read_revisions[place] < revision:
                 place += 1
-            active = [past for past in active + asked[first:place] if until[past] >= revision]
-            pasts[revision] = active
-        return pasts
+            active = [
+                past for past in active + read_revisions[first:place] if until[past] >= revision
+            ]
+            revisions_still_read[revision] = active
+        return revisions_still_read
 
     # ---- real time ----
 
@@ -227,8 +231,8 @@ class Case:
         """Check that an operation called after another has returned has no lower rank."""
         for op, newest in with_newest_before(self.ranked):
             if newest is not None and rank_of(op) < rank_of(newest):
-                law = "a write went back in time" if _writes(op) else "a stale read"
-                self.violations.append(Violation(law, f"{newest}\n  returned before {op}"))
+                invariant = "a write went back in time" if _writes(op) else "a stale read"
+                self.violations.append(Violation(invariant, f"{newest}\n  returned before {op}"))
         for op in self.writers.values():
             seen_s, by = self.deadlines[op.revision]
             if seen_s < op.call_s:
@@ -264,9 +268,9 @@ class Case:
 
     def _check_compacted_reads(self) -> None:
         for read in self.ranked:
-            asked = getattr(read.request, "revision", 0)
-            if type(read.request) is Range and asked:
-                for compaction in self._compacting(asked):
+            read_revisions = getattr(read.request, "revision", 0)
+            if type(read.request) is Range and read_revisions:
+                for compaction in self._compacting(read_revisions):
                     if _returned_before(compaction, read):
                         detail = f"{compaction}\n  returned before {read}"
                         self.violations.append(Violation("a compacted revision was read", detail))
@@ -304,9 +308,9 @@ class Case:
                 return revision
         return 0
 
-    def dues(self) -> dict[int, list[tuple[int, Operation]]]:
+    def required_revokes(self) -> dict[int, list[tuple[int, Operation]]]:
         """Revision -> (rank, revoke) that must have happened before anything of that rank."""
-        dues: dict[int, list[tuple[int, Operation]]] = defaultdict(list)
+        required_revokes: dict[int, list[tuple[int, Operation]]] = defaultdict(list)
         calls = sorted(self.ranked, key=lambda op: op.call_s)
         lowest = [rank_of(op) for op in calls]
         for place in range(len(lowest) - 2, -1, -1):
@@ -315,8 +319,8 @@ class Case:
             if revoke.return_s is not None:
                 later = bisect_right(calls, revoke.return_s, key=lambda op: op.call_s)
                 if later < len(calls):
-                    dues[lowest[later] // 2].append((lowest[later], revoke))
-        return dues
+                    required_revokes[lowest[later] // 2].append((lowest[later], revoke))
+        return required_revokes
 
 
 def puts_of(request: Any) -> Iterable[Put]:
@@ -339,13 +343,13 @@ def _may_make(request: Any, kind: str, kv: KeyValue) -> bool:
     return (keys is None or kv.key in keys) and type(request) not in (Put, V2Set)
 
 
-def _asked(request: Any) -> Iterable[int]:
+def _read_revisions(request: Any) -> Iterable[int]:
     """The revisions that a request wants to read at."""
     if type(request) is Range and request.revision:
         yield request.revision
     elif type(request) is Txn:
         for one in request.then + request.otherwise:
-            yield from _asked(one)
+            yield from _read_revisions(one)
 
 
 def is_stale(request: Any) -> bool:

@@ -22,7 +22,7 @@ from petcd.core.raft.tracking.tracker import GroupConfig
 from petcd.core.raft.types import Message
 from sim.check.invariants import has_majorities
 
-Witnesses = dict[int, float]
+HeardFrom = dict[int, float]
 """Maps a voter to the latest time at which it is known to have been a witness."""
 
 
@@ -30,7 +30,7 @@ class Confirmations:
     """The evidence that each member has. All times are on the simulator's clock."""
 
     def __init__(self) -> None:
-        self._known: defaultdict[int, dict[int, Witnesses]] = defaultdict(dict)  # member, term
+        self._known: defaultdict[int, dict[int, HeardFrom]] = defaultdict(dict)  # member, term
         # For each term, the leader's configurations, each with the time of its first use.
         self._configs: defaultdict[int, list[tuple[float, GroupConfig]]] = defaultdict(list)
 
@@ -41,7 +41,7 @@ class Confirmations:
             if not configs or configs[-1][1] is not raft.tracker.config:
                 configs.append((now_s, raft.tracker.config))
 
-    def carried_by(self, message: Message, now_s: float) -> Witnesses | None:
+    def carried_by(self, message: Message, now_s: float) -> HeardFrom | None:
         """Return the evidence in a message that is being sent."""
         if message.type == MessageType.HEARTBEAT_RESP:
             return {message.from_: now_s}
@@ -49,10 +49,10 @@ class Confirmations:
             return {**self._known[message.from_].get(message.term, {}), message.from_: now_s}
         return None
 
-    def received(self, message: Message, witnesses: Witnesses) -> None:
+    def received(self, message: Message, heard_from: HeardFrom) -> None:
         """Add the evidence in a message to the evidence of its receiver."""
         known = self._known[message.to].setdefault(message.term, {})
-        for voter, time_s in witnesses.items():
+        for voter, time_s in heard_from.items():
             known[voter] = max(time_s, known.get(voter, time_s))
 
     def is_confirmed(self, member: int, terms: range, since_s: float) -> bool:
@@ -64,9 +64,9 @@ class Confirmations:
             if term not in terms:
                 continue
             known = self._known[member].get(term, {})
-            witnesses = {member, *(voter for voter, time_s in known.items() if time_s >= since_s)}
+            heard_from = {member, *(voter for voter, time_s in known.items() if time_s >= since_s)}
             for first_s, config in reversed(self._configs[term]):
-                if has_majorities(config, witnesses):
+                if has_majorities(config, heard_from):
                     return True
                 if first_s < since_s:
                     break

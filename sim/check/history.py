@@ -238,7 +238,7 @@ KEY_NOT_FOUND = "key not found"
 NO_SPACE = "no space"
 DENIED = "permission denied"
 NO_USER = "user name is empty"
-OLD_RIGHTS = "revision of auth store is old"
+OLD_AUTH_REVISION = "revision of auth store is old"
 
 # ---- watching ------------------------------------------------------------------------------------
 
@@ -378,11 +378,11 @@ class Watcher:
 class Violation(NamedTuple):
     """The name of a violated invariant, and the evidence."""
 
-    law: str
+    invariant: str
     detail: str
 
     def __str__(self) -> str:
-        return f"{self.law}: {self.detail}"
+        return f"{self.invariant}: {self.detail}"
 
 
 # ---- the history ---------------------------------------------------------------------------------

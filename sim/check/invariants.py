@@ -23,7 +23,7 @@
 
 The numbers refer to sections of the Raft paper and dissertation. A check reads only the log entries
 added since the previous check. `durable` supplies the on-disk state. The first violation raises
-`Broken` and stops the run.
+`InvariantViolation` and stops the run.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ _APP_RESP: Final = MessageType.APP_RESP
 Configuration = tuple[tuple[int, ...], ...]
 
 
-class Broken(Exception):
+class InvariantViolation(Exception):
     """An invariant is violated."""
 
-    def __init__(self, law: str, detail: str) -> None:
-        super().__init__(f"{law}: {detail}")
-        self.violation = Violation(law, detail)
+    def __init__(self, invariant: str, detail: str) -> None:
+        super().__init__(f"{invariant}: {detail}")
+        self.violation = Violation(invariant, detail)
 
 
 class _View:
@@ -100,7 +100,7 @@ class Invariants:
         self._bootstrap_index = initial_members
         self.looks = 0
         self._lease_ends = lease_ends
-        self._found: Broken | None = None
+        self._found: InvariantViolation | None = None
         self._views: dict[int, _View] = {}
         self._leaders: dict[int, int] = {}
         self._inherited: dict[int, tuple[int, list[int]]] = {}
@@ -152,7 +152,7 @@ class Invariants:
 
     # ---- after every step ----
 
-    def look(self, member: int, raft: Raft) -> None:
+    def observe(self, member: int, raft: Raft) -> None:
         """Check a member that has taken a step or has just started."""
         self.looks += 1
         if self._found is not None:
@@ -163,28 +163,28 @@ class Invariants:
         if view.durable.forgotten:
             broken("what was synced is forgotten", f"{member:x} had {view.durable.forgotten}")
         if raft is not view.raft:
-            self._look_at_start(member, view, raft)
+            self._check_start(member, view, raft)
         log = raft.log
         if raft.term != view.term or raft.vote != view.vote:
-            self._look_at_vote(member, view, raft)
+            self._check_vote(member, view, raft)
         last = log.last_index()
         if last != view.last_index or log.last_term() != view.last_term:
-            self._look_at_log(member, view, raft, last)
+            self._check_log(member, view, raft, last)
         if raft.state == _LEADER and (view.state != _LEADER or raft.term != view.term):
-            self._look_at_new_leader(member, view, raft)
+            self._check_new_leader(member, view, raft)
         elif raft.state in _CAMPAIGNING:
-            self._look_at_candidate(member, view, raft)
+            self._check_candidate(member, view, raft)
         elif view.state == _LEADER != raft.state and raft.read_only.waiting_count():
             broken("a deposed leader keeps its read indexes", f"{member:x} in term {raft.term}")
         if log.unstable.offset != view.stable + 1 and log.unstable.snapshot is None:
-            self._look_at_stable(member, view, raft)
+            self._check_stable(member, view, raft)
         if log.committed != view.committed:
-            self._look_at_commit(member, view, raft)
+            self._check_commit(member, view, raft)
         if log.applied != view.applied or raft.tracker.config is not view.config:
-            self._look_at_applied(member, view, raft)
+            self._check_applied(member, view, raft)
         view.term, view.vote, view.state = raft.term, raft.vote, raft.state
 
-    def _look_at_start(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_start(self, member: int, view: _View, raft: Raft) -> None:
         """Check that a restarted member has all the data that it had synced."""
         durable = view.durable
         if raft.term < durable.term:
@@ -203,7 +203,7 @@ class Invariants:
         view.base, view.terms = log.first_index() - 1, []
         view.config, view.stable = None, log.unstable.offset - 1
 
-    def _look_at_vote(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_vote(self, member: int, view: _View, raft: Raft) -> None:
         if raft.term < view.term:
             broken("a term went back", f"{member:x}: {view.term} to {raft.term}")
         if raft.term == view.term and view.vote != 0:
@@ -216,7 +216,7 @@ class Invariants:
 
     # ---- the log ----
 
-    def _look_at_log(self, member: int, view: _View, raft: Raft, last: int) -> None:
+    def _check_log(self, member: int, view: _View, raft: Raft, last: int) -> None:
         """Scan the log backwards to the last unchanged entry, and check the entries after it."""
         log = raft.log
         first = log.first_index()
@@ -239,16 +239,16 @@ class Invariants:
         else:
             del view.terms[start - view.base - 1 :]
         if start <= last:
-            self._look_at_entries(member, view, raft, start, last)
+            self._check_entries(member, view, raft, start, last)
         view.last_index, view.last_term = last, log.last_term()
 
-    def _look_at_stable(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_stable(self, member: int, view: _View, raft: Raft) -> None:
         before, index = view.stable, raft.log.unstable.offset - 1
         view.stable = index
         if index > before and not view.durable.holds(index, raft.log.maybe_term(index)):
             broken("an entry counts as stable before it is on disk", f"{member:x}: {index}")
 
-    def _look_at_entries(self, member: int, view: _View, raft: Raft, lo: int, hi: int) -> None:
+    def _check_entries(self, member: int, view: _View, raft: Raft, lo: int, hi: int) -> None:
         log = raft.log
         before = max(log.maybe_term(lo - 1), 0)
         for index, entry in enumerate(log.slice(lo, hi + 1, NO_LIMIT), lo):
@@ -267,11 +267,11 @@ class Invariants:
                 detail = f"{member:x} holds another entry {index} of term {term}: {entry}"
                 broken("logs do not match", detail)
             if entry.type != EntryType.NORMAL:
-                self._look_at_change(member, view, raft, index, term)
+                self._check_change(member, view, raft, index, term)
             view.terms.append(term)
             before = term
 
-    def _look_at_change(self, member: int, view: _View, raft: Raft, index: int, term: int) -> None:
+    def _check_change(self, member: int, view: _View, raft: Raft, index: int, term: int) -> None:
         """Check that a leader proposes a configuration change only after applying the previous one.
 
         The bootstrap entries have term 1, and no leader has proposed them.
@@ -283,7 +283,7 @@ class Invariants:
 
     # ---- candidates and leaders ----
 
-    def _look_at_candidate(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_candidate(self, member: int, view: _View, raft: Raft) -> None:
         if view.state == StateType.FOLLOWER and view.config is not None:
             change = self.last_change(view.committed)
             if change > raft.log.applied:
@@ -296,7 +296,7 @@ class Invariants:
             if uncast := counted - self._voted_for(member, raft.term):
                 broken("a vote was counted but not cast", f"{member:x} counts {uncast}")
 
-    def _look_at_new_leader(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_new_leader(self, member: int, view: _View, raft: Raft) -> None:
         term = raft.term
         other = self._leaders.setdefault(term, member)
         if other != member:
@@ -340,7 +340,7 @@ class Invariants:
 
     # ---- committing and applying ----
 
-    def _look_at_commit(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_commit(self, member: int, view: _View, raft: Raft) -> None:
         log = raft.log
         committed = log.committed
         if committed < view.committed or committed > log.last_index():
@@ -364,10 +364,10 @@ class Invariants:
                 detail = f"{member:x} committed entry {index} of term {term}, others of {known[0]}"
                 broken("members committed different entries", detail)
         if _has_led(view, raft):
-            self._look_at_quorum(member, view, raft)
+            self._check_quorum(member, view, raft)
         view.committed = committed
 
-    def _look_at_quorum(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_quorum(self, member: int, view: _View, raft: Raft) -> None:
         """Check that the on-disk state justifies the commit index that this leader has advanced."""
         index = raft.log.committed
         term = raft.log.maybe_term(index)
@@ -384,7 +384,7 @@ class Invariants:
                 detail = f"{member:x} in term {term} has {progress} for {peer:x}"
                 broken("an acknowledgement was counted but not sent", detail)
 
-    def _look_at_applied(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_applied(self, member: int, view: _View, raft: Raft) -> None:
         log = raft.log
         applied, config = log.applied, raft.tracker.config
         if applied < view.applied or applied > log.committed:
@@ -439,7 +439,7 @@ class Invariants:
     def sent(self, member: int, message: Message) -> None:
         """Check that a vote or acknowledgment is durable before a member sends it.
 
-        This method runs inside the member's code, so the next `look` raises any violation.
+        This method runs inside the member's code, so the next `observe` raises any violation.
         """
         kind = message.type
         if message.commit or kind == MessageType.SNAP:
@@ -451,10 +451,10 @@ class Invariants:
         durable = self._view(member).durable
         try:
             if kind == _VOTE_RESP:
-                self._look_at_promise(member, message, durable)
+                self._check_promise(member, message, durable)
             else:
-                self._look_at_acknowledgement(member, message, durable)
-        except Broken as found:
+                self._check_acknowledgement(member, message, durable)
+        except InvariantViolation as found:
             self._found = self._found or found
 
     def _announce(self, message: Message) -> None:
@@ -468,7 +468,7 @@ class Invariants:
             index = min(message.commit, self._acknowledged.get((to, message.term), 0))
         self._announced[to] = max(index, self._announced.get(to, 0))
 
-    def _look_at_promise(self, member: int, message: Message, durable: Durable) -> None:
+    def _check_promise(self, member: int, message: Message, durable: Durable) -> None:
         term, candidate = message.term, message.to
         before = self._votes.setdefault((member, term), candidate)
         if before != candidate:
@@ -478,7 +478,7 @@ class Invariants:
             detail = f"{member:x} sends {message} and has synced {durable.term}, {durable.vote:x}"
             broken("a vote before it is on disk", detail)
 
-    def _look_at_acknowledgement(self, member: int, message: Message, durable: Durable) -> None:
+    def _check_acknowledgement(self, member: int, message: Message, durable: Durable) -> None:
         key = member, message.term
         self._acknowledged[key] = max(message.index, self._acknowledged.get(key, 0))
         if durable.term < message.term:
@@ -498,9 +498,9 @@ class Invariants:
                 broken("an acknowledgement of another leader's entry", f"{member:x}: {message}")
 
 
-def broken(law: str, detail: str) -> None:
-    """Raise `Broken`."""
-    raise Broken(law, detail)
+def broken(invariant: str, detail: str) -> None:
+    """Raise `InvariantViolation`."""
+    raise InvariantViolation(invariant, detail)
 
 
 def _has_led(view: _View, raft: Raft) -> bool:

@@ -84,7 +84,7 @@ class LeaseRecord:
         self._committed = 0
 
     def follow(self, process: Process, check_expiry: Callable[[Entry, int], None]) -> None:
-        """Read the entries that the last step appended or committed. Raises Broken."""
+        """Read the entries that the last step appended or committed. Raises InvariantViolation."""
         invariants = self._invariants
         while self._appended < len(invariants.appended):
             entry = invariants.appended[self._appended]
@@ -174,8 +174,8 @@ class LeaseChecks:
         self._renew, self._query = leases.renew_as_leader, leases.time_to_live_as_leader
         leases.renew_as_leader, leases.time_to_live_as_leader = self._renewing, self._querying
 
-    def look(self) -> None:
-        """Check the step that the member has just taken. Raises Broken."""
+    def observe(self) -> None:
+        """Check the step that the member has just taken. Raises InvariantViolation."""
         member, now_s = self._member, self._process.schedule.now_s
         if member.is_leader and member.term != self._led_term:
             self._led_term, self._elected_s, self._renewed_s = member.term, now_s, {}

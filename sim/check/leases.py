@@ -7,7 +7,7 @@
 
 * Not early: a lease lives for T after its renewal, which happens after the call. It must not be
   observed as expired before c + T. Member clocks may run fast by `drift`.
-* Not late: once faults have stopped (after `calm_since_s`), a lease that was not renewed for T plus
+* Not late: once faults have stopped (`healed_since_s`), a lease that was not renewed for T plus
   `slack_s` has no keys. The slack covers an election, which extends leases, and the replication of
   the revocation. A renewal counts unless it is known to have failed.
 * No key can be attached to a lease after its revocation has returned.
@@ -26,7 +26,7 @@ from sim.check.history import (
     DENIED,
     LEASE_NOT_FOUND,
     NO_USER,
-    OLD_RIGHTS,
+    OLD_AUTH_REVISION,
     Grant,
     KeepAlive,
     LeaseResponse,
@@ -43,12 +43,12 @@ from sim.check.lease_ends import Step
 from sim.check.model import seen_kvs
 
 # A request that is rejected for these reasons may be in the Raft log, but has no effect.
-_REFUSED_LATE = (DENIED, OLD_RIGHTS, NO_USER)
+_REFUSED_LATE = (DENIED, OLD_AUTH_REVISION, NO_USER)
 REQUEST_LIMIT_S = 10.0
 """A renewal with an unknown outcome takes effect within this time or never, barring pauses."""
 
 
-class _Life:
+class _LeaseHistory:
     """All that is known about one lease."""
 
     def __init__(self) -> None:
@@ -71,7 +71,7 @@ def check(
     watchers: Iterable[Watcher] = (),
     ended: Mapping[int, int] | None = None,
     drift: float = 0.0,
-    calm_since_s: float = inf,
+    healed_since_s: float = inf,
     slack_s: float = 5.0,
     lease_ends: Mapping[int, Step] | None = None,
 ) -> list[Violation]:
@@ -95,13 +95,13 @@ def check(
     for lease, life in lives.items():
         violations += _early(lease, life, drift)
     violations += _used_after_revoke(operations, lives)
-    if calm_since_s < inf:
-        violations += _late(operations, lives, calm_since_s, slack_s)
+    if healed_since_s < inf:
+        violations += _late(operations, lives, healed_since_s, slack_s)
     return violations
 
 
-def _lives(operations: Sequence[Operation]) -> dict[int, _Life]:
-    lives: dict[int, _Life] = {}
+def _lives(operations: Sequence[Operation]) -> dict[int, _LeaseHistory]:
+    lives: dict[int, _LeaseHistory] = {}
     for op in operations:
         request, response = op.request, op.response
         if type(request) not in (Grant, KeepAlive, Revoke, Put):
@@ -110,11 +110,11 @@ def _lives(operations: Sequence[Operation]) -> dict[int, _Life]:
         if type(request) is Grant and isinstance(response, LeaseResponse):
             id = response.id
         if id:
-            _note(lives.setdefault(id, _Life()), op)
+            _note(lives.setdefault(id, _LeaseHistory()), op)
     return lives
 
 
-def _note(life: _Life, op: Operation) -> None:
+def _note(life: _LeaseHistory, op: Operation) -> None:
     request, response = op.request, op.response
     return_s = op.call_s + REQUEST_LIMIT_S if op.return_s is None else op.return_s
     if type(request) is Revoke:
@@ -151,7 +151,7 @@ def first_seen(operations: Sequence[Operation], watchers: Iterable[Watcher]) -> 
     return seen
 
 
-def _early(lease: int, life: _Life, drift: float) -> list[Violation]:
+def _early(lease: int, life: _LeaseHistory, drift: float) -> list[Violation]:
     if sum(type(renewal.request) is Grant for renewal in life.renewals) > 1:
         return []  # one id for two leases: not known which of them ended
     for gone_s, how in life.gone:
@@ -169,7 +169,7 @@ def _early(lease: int, life: _Life, drift: float) -> list[Violation]:
 
 
 def _used_after_revoke(
-    operations: Sequence[Operation], lives: Mapping[int, _Life]
+    operations: Sequence[Operation], lives: Mapping[int, _LeaseHistory]
 ) -> list[Violation]:
     return [
         Violation("a revoked lease was used", str(op))
@@ -182,15 +182,15 @@ def _used_after_revoke(
     ]
 
 
-def _granted_again(life: _Life) -> bool:
+def _granted_again(life: _LeaseHistory) -> bool:
     grants = [op for op in life.renewals if type(op.request) is Grant]
     return any((op.return_s or inf) > life.revoke_called_s for op in grants)
 
 
 def _late(
     operations: Sequence[Operation],
-    lives: Mapping[int, _Life],
-    calm_since_s: float,
+    lives: Mapping[int, _LeaseHistory],
+    healed_since_s: float,
     slack_s: float,
 ) -> list[Violation]:
     """Find linearizable reads, after faults have stopped, that return keys of overdue leases."""
@@ -201,7 +201,7 @@ def _late(
             life = lives.get(kv.lease)
             if life is None or not life.ttl_s:
                 continue
-            until_s = max(life.latest_s, calm_since_s) + life.ttl_s + slack_s
+            until_s = max(life.latest_s, healed_since_s) + life.ttl_s + slack_s
             if op.call_s > until_s:
                 detail = f"lease {kv.lease} should have ended by {until_s:.6f}: {op}"
                 return [Violation("a lease outlived its time", detail)]

@@ -69,7 +69,7 @@ _NOTHING = _Need(0, 0)
 _ANY = -1
 
 
-class _Several:
+class _MultiKeyWrite:
     """A request of unknown outcome that writes more than one key."""
 
     def __init__(self, request: Any, keys: set[bytes]) -> None:
@@ -109,7 +109,7 @@ class _Key:
             self._next_known.append(write if is_known else self._next_known[-1])
         self._next_known.reverse()
 
-    def room(self, first: int, last: int) -> int:
+    def free_revisions(self, first: int, last: int) -> int:
         """How many gaps may write the key between two revisions, both included."""
         return max(0, bisect_right(self._gaps, last) - bisect_left(self._gaps, first))
 
@@ -150,7 +150,7 @@ class _Key:
         last = bisect_right(self._revisions, absent) - 1
         if last < place:
             return _NOTHING if kv is None else _Need(1, absent, kv.lease)
-        return _NOTHING if self.room(self._revisions[last] + 1, absent) else None
+        return _NOTHING if self.free_revisions(self._revisions[last] + 1, absent) else None
 
 
 class Lineage:
@@ -181,7 +181,7 @@ class Lineage:
         for key, writes in self._writes.items():
             for revision in writes:
                 self._certain[revision].add(key)
-        self._several: list[_Several] = []
+        self._several: list[_MultiKeyWrite] = []
         self._is_wild = False
         for op in operations:
             self._look_for_several(op)
@@ -254,7 +254,7 @@ class Lineage:
         if keys is None:
             self._is_wild = self._is_wild or type(op.request) is not Revoke
         elif op.response is None and len(keys) > 1:
-            self._several.append(_Several(op.request, keys))
+            self._several.append(_MultiKeyWrite(op.request, keys))
 
     def _gaps(self, operations: Sequence[Operation]) -> dict[bytes, list[int]]:
         """By key: the revisions that may have written it, though this is not certain."""
@@ -302,7 +302,7 @@ class Lineage:
         ):
             return True
         need = key.need(revision + 1, kv if event.kind == "put" else None)
-        return need is None or need.writes > key.room(revision + 1, need.deadline)
+        return need is None or need.writes > key.free_revisions(revision + 1, need.deadline)
 
     def due(self, revision: int, kvs: Mapping[bytes, KeyValue]) -> set[bytes] | None:
         """The keys that the gap `revision` has to write when `kvs` are the data before it; None
@@ -314,15 +314,15 @@ class Lineage:
             if need is None:
                 return None
             if need.writes:
-                room = key.room(revision, need.deadline)
-                if need.writes > room:
+                free_revisions = key.free_revisions(revision, need.deadline)
+                if need.writes > free_revisions:
                     return None
-                if need.writes == room and key.room(revision, revision):
+                if need.writes == free_revisions and key.free_revisions(revision, revision):
                     due.add(name)
                 needs.append((need, name))
-        return due if len(needs) < 2 or self._have_room(revision, needs) else None
+        return due if len(needs) < 2 or self._have_free_revisions(revision, needs) else None
 
-    def _have_room(self, revision: int, needs: list[tuple[_Need, bytes]]) -> bool:
+    def _have_free_revisions(self, revision: int, needs: list[tuple[_Need, bytes]]) -> bool:
         """Whether there are gaps enough for the needs of all keys together."""
         if self._is_wild:
             return True

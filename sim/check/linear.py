@@ -12,7 +12,7 @@ completed operations is therefore known, except among reads at one revision, whi
 
 A gap is filled from what any response or watcher showed of its revision, from events that a watcher
 did not receive, from the writes that each key still needs (`lineage`), and from real-time order. A
-search resolves the remaining gaps. It tries one candidate of each equivalence class (`twins`),
+search resolves the remaining gaps. It tries one candidate of each equivalence class (`symmetry`),
 memoizing on (revision, data, candidates used). A history without gaps thus takes one pass, and the
 search covers only unknown outcomes. Two branches with the same memo key may differ in past
 revisions that a later read requests. If no candidate fits, the data at those revisions is therefore
@@ -35,7 +35,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from sim.check.case import NOBODY, Case, with_newest_before
+from sim.check.case import NO_WRITER, Case, with_newest_before
 from sim.check.history import Event, KeyValue, Operation, Revoke, Violation
 from sim.check.lease_ends import Step
 from sim.check.lineage import Lineage
@@ -50,7 +50,7 @@ STEPS_MAX = 300_000
 TRIES_MAX = 400_000
 """Open operations tried in gaps, beside one look at all for each gap, before giving up: about two
 seconds."""
-PATIENCE_S = 10.0
+RECENT_S = 10.0
 """A request that was made this long before its neighbours has hardly been executed with them."""
 
 V2Done = tuple[Any, V2Response]
@@ -79,7 +79,7 @@ def check(
     seen: Mapping[int, Iterable[Event]] | None = None,
     denies: Denial | None = None,
     v2: V2Evidence | None = None,
-    patience: int = 1,
+    search_factor: int = 1,
     lease_ends: Mapping[int, Step] | None = None,
     first_revision: int = FIRST_REVISION,
 ) -> Verdict:
@@ -89,17 +89,19 @@ def check(
     revision (see `watching.seen_events`). `denies(revision, changes)` returns whether a watcher
     should have seen these changes and did not (`silence.Silence`). It only rules out guesses: if
     nothing else fits, the changes are accepted and the watcher is reported. `v2` is evidence from
-    the v2 API, used in the same way. `patience` multiplies the search budget. `Case` describes
+    the v2 API, used in the same way. `search_factor` multiplies the search budget. `Case` describes
     `lease_ends`.
     """
-    case = Case(operations, seen or {}, v2 or V2Evidence(), patience, lease_ends, first_revision)
+    case = Case(
+        operations, seen or {}, v2 or V2Evidence(), search_factor, lease_ends, first_revision
+    )
     violations = case.check_times() + check_sessions(operations)
     if violations:
         return Verdict(violations, {}, {})
     orphan = case.orphan()
     if orphan:
         verdict = Verdict([Violation("nobody wrote a revision", f"revision {orphan}")], {}, {})
-        return _told_by_replay(case, verdict)
+        return _prefer_replay_violation(case, verdict)
     if denies is not None:
         verdict = _search(case, Lineage(operations, case.seen, case.v2, first_revision), denies)
         if _is_good(verdict):
@@ -107,10 +109,10 @@ def check(
     verdict = _search(case, Lineage(operations, case.seen, None, first_revision), None)
     if _is_good(verdict) or verdict.undecided:
         return verdict
-    return _told_by_replay(case, verdict)
+    return _prefer_replay_violation(case, verdict)
 
 
-def _told_by_replay(case: Case, verdict: Verdict) -> Verdict:
+def _prefer_replay_violation(case: Case, verdict: Verdict) -> Verdict:
     """Prefer the violation that the replay finds, if any, because it is more precise."""
     plain = _Replay(case, None, None, with_pasts=True).run()
     return verdict if plain.undecided else plain
@@ -165,8 +167,8 @@ class _Replay:
         self.denies = denies
         self.model = Model(case.unseen, case.first_revision)
         self.pool = Pool(case)
-        self.dues = case.dues()
-        self.pasts = case.pasts() if with_pasts else defaultdict(list)
+        self.dues = case.required_revokes()
+        self.pasts = case.revisions_still_read() if with_pasts else defaultdict(list)
         self.tries = 0
         self.placed: list[tuple[int, int]] = []
         """(revision, i) of the filled gaps, ascending."""
@@ -178,12 +180,12 @@ class _Replay:
         """The data's fingerprint at each revision so far."""
         self.deepest: tuple[int, Violation] | None = None
         gaps = case.last_revision - case.first_revision - len(case.writers)
-        self.steps_max = case.last_revision - case.first_revision + case.patience * STEPS_MAX
-        self.tries_max = gaps * self.pool.size + case.patience * TRIES_MAX
+        self.steps_max = case.last_revision - case.first_revision + case.search_factor * STEPS_MAX
+        self.tries_max = gaps * self.pool.size + case.search_factor * TRIES_MAX
 
     def run(self) -> Verdict:
         """Replay everything."""
-        if not self._look(self.case.first_revision):
+        if not self._observe(self.case.first_revision):
             return self._verdict()
         revision = self.case.first_revision + 1
         steps = 0
@@ -210,7 +212,7 @@ class _Replay:
         return {
             revision: op.request.id
             for revision, op in fillers
-            if op.client == NOBODY and type(op.request) is Revoke
+            if op.client == NO_WRITER and type(op.request) is Revoke
         }
 
     # ---- forwards ----
@@ -219,7 +221,7 @@ class _Replay:
         """Make `revision`; False if nothing fits."""
         writer = self.case.writers.get(revision)
         if writer is not None:
-            return self._write(revision, writer, -1) and self._look(revision)
+            return self._write(revision, writer, -1) and self._observe(revision)
         state = self._state(revision)
         if state in self.failed:
             return False
@@ -229,7 +231,7 @@ class _Replay:
             return False
         if len(options) == 1:
             index, only = options[0]
-            return self._write(revision, only, index) and self._look(revision)
+            return self._write(revision, only, index) and self._observe(revision)
         self.failed.add(state)  # if an option succeeds, the search never returns here
         self.choices.append(_Choice(revision, self.model.mark(), options))
         return self._choose()
@@ -244,12 +246,12 @@ class _Replay:
         index, op = choice.options.pop()
         if not choice.options:
             self.choices.pop()
-        return self._write(choice.revision, op, index) and self._look(choice.revision)
+        return self._write(choice.revision, op, index) and self._observe(choice.revision)
 
     def _candidates(self, revision: int) -> list[tuple[int, Operation]]:
         """Open operations that may have made this revision; the likeliest last."""
         latest_s = self.case.deadlines[revision][0]
-        fresh_s = self.case.written_s(revision) - PATIENCE_S
+        fresh_s = self.case.written_s(revision) - RECENT_S
         due = set() if self.lineage is None else self.lineage.due(revision, self.model.kvs)
         if due is None:
             return []
@@ -262,7 +264,7 @@ class _Replay:
         for index in last.values():
             op = self.case.open[index]
             if self._agrees(revision, op):
-                is_fresh = op.call_s >= fresh_s or op.client == NOBODY
+                is_fresh = op.call_s >= fresh_s or op.client == NO_WRITER
                 (fresh if is_fresh else forgotten).append((index, op))
         return forgotten + fresh[::-1]
 
@@ -319,7 +321,7 @@ class _Replay:
             self.placed.append((revision, index))
         return True
 
-    def _look(self, revision: int) -> bool:
+    def _observe(self, revision: int) -> bool:
         """Check that all reads at this revision match the current data."""
         if not self._revoked(2 * revision + 1, -1):
             return False
@@ -330,8 +332,8 @@ class _Replay:
             if request not in known:
                 known[request] = self._ask(request)
             if known[request] != op.response:
-                law = "a read was answered wrongly"
-                return self._fail(revision, law, _instead(op, known[request]))
+                invariant = "a read was answered wrongly"
+                return self._fail(revision, invariant, _instead(op, known[request]))
         return True
 
     def _ask(self, request: Any) -> Any:
@@ -354,9 +356,9 @@ class _Replay:
 
     # ---- backwards ----
 
-    def _fail(self, revision: int, law: str, detail: str) -> bool:
+    def _fail(self, revision: int, invariant: str, detail: str) -> bool:
         if self.deepest is None or revision >= self.deepest[0]:
-            self.deepest = (revision, Violation(law, detail))
+            self.deepest = (revision, Violation(invariant, detail))
         return False
 
     def _back(self) -> int | None:

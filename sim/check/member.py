@@ -11,7 +11,7 @@
     campaigns    a vote request describes a term and a log that are on disk
 
 `invariants` checks Raft itself, and `lease_rules` checks leases. A hook that runs inside the member
-only records, because the member would handle an exception. `look` raises.
+only records, because the member would handle an exception. `observe` raises.
 """
 
 from __future__ import annotations
@@ -64,8 +64,8 @@ class MemberChecks:
         self._forwarded: list[tuple[int, Message]] = []  # in the inbox, with the leader's term
         self._ever_forwarded: set[bytes] = set()
 
-    def look(self) -> None:
-        """Check the step that the member has just taken. Raises Broken."""
+    def observe(self) -> None:
+        """Check the step that the member has just taken. Raises InvariantViolation."""
         self._confirmations.follow(self._raft, self._process.now_s())
         if self._forwarded:
             self._check_forwarded()
@@ -79,11 +79,11 @@ class MemberChecks:
             self._due.pop(0)()
 
     def after_step(self, check: Callable[[], None]) -> None:
-        """Run `check` in the next `look`, when the step's entries have been recorded."""
+        """Run `check` in the next `observe`, when the step's entries have been recorded."""
         self._due.append(check)
 
     def report(self, invariant: str, detail: str) -> None:
-        """Make the next `look` fail."""
+        """Make the next `observe` fail."""
         where = f"{self._member.id:x} at {self._process.now_s():.3f} s"
         self.after_step(partial(broken, invariant, f"{where}: {detail}"))
 

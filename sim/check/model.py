@@ -241,14 +241,14 @@ class Model:
     def _replace(self, key: bytes, after: KeyValue | None) -> None:
         before = self.kvs.get(key)
         if before is not None:
-            self.fingerprint -= self._print_of(before)
+            self.fingerprint -= self._fingerprint_of(before)
             if before.lease:
                 attached = self._attached[before.lease]
                 attached.discard(key)
                 if not attached:
                     del self._attached[before.lease]
         if after is not None:
-            self.fingerprint += self._print_of(after)
+            self.fingerprint += self._fingerprint_of(after)
             if after.lease:
                 self._attached.setdefault(after.lease, set()).add(key)
             if before is None:
@@ -259,7 +259,7 @@ class Model:
             del self._keys[bisect_left(self._keys, key)]
         self.fingerprint &= _FINGERPRINT_MASK
 
-    def _print_of(self, kv: KeyValue) -> int:
+    def _fingerprint_of(self, kv: KeyValue) -> int:
         if kv.value in self._unseen:
             kv = kv._replace(value=_UNSEEN)
         return hash((kv, self._created.get(kv.mod_revision)))

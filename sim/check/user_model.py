@@ -17,7 +17,7 @@ from sim.check.history import Compact, Delete, Disarm, Put, Range, Txn
 from sim.check.user_records import READ, READWRITE, WRITE, UserChange
 
 ROOT = "root"
-NOBODY = ""
+NO_NAME = ""
 # Sorts after all keys.
 _END = b"\xff" * 16
 

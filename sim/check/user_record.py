@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from petcd.core.auth import AuthStore
 from petcd.wire.auth import PermissionType
-from sim.check.invariants import Broken
+from sim.check.invariants import InvariantViolation
 from sim.check.user_model import NO_USERS, Users
 from sim.check.user_records import READ, READWRITE, WRITE
 
@@ -48,17 +48,17 @@ class UsersRecord:
         self._seen: dict[int, list[tuple[float, Place]]] = defaultdict(list)
 
     def changed(self, member: int, now_s: float, store: AuthStore, revision: int) -> None:
-        """A member has applied a change, with its keys at `revision`. Raises Broken."""
+        """A member has applied a change, with its keys at `revision`. Raises InvariantViolation."""
         place, users = (store.revision, store.enabled), users_of(store)
         known = self._moments.setdefault(place, Moment(revision, now_s, users))
         if (known.revision, known.users) != (revision, users):
             detail = f"{member} has {users} since revision {revision} at {place}, others {known}"
-            raise Broken("members have different users", detail)
+            raise InvariantViolation("members have different users", detail)
         if now_s < known.began_s:  # a delayed member can report first, with a later time
             self._moments[place] = known._replace(began_s=now_s)
         self._seen[member].append((now_s, place))
 
-    def look(self, member: int, now_s: float, store: AuthStore) -> None:
+    def observe(self, member: int, now_s: float, store: AuthStore) -> None:
         """Record a member's state after a step or a start, since it may have loaded that state."""
         place, seen = (store.revision, store.enabled), self._seen[member]
         if seen and seen[-1][1] == place:
@@ -66,7 +66,7 @@ class UsersRecord:
         users, known = users_of(store), self._moments.get(place)
         if known is None or known.users != users:
             detail = f"{member} has {users} at {place}, others {known}"
-            raise Broken("members have different users", detail)
+            raise InvariantViolation("members have different users", detail)
         seen.append((now_s, place))
 
     def moments(self) -> list[Moment]:

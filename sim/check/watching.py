@@ -65,9 +65,9 @@ def check(
     """
     violations: list[Violation] = []
     for watcher in watchers:
-        tape = None if changes is None else _Tape(watcher, changes)
+        sequence = None if changes is None else _ExpectedEvents(watcher, changes)
         end = final_revision if watcher.id in alive else 0
-        found = _Judge(watcher, tape, compacted).run(end)
+        found = _Checker(watcher, sequence, compacted).run(end)
         if found is not None:
             violations.append(found)
     return violations
@@ -83,7 +83,7 @@ def begins_at(watcher: Watcher) -> int:
     return 0
 
 
-class _Tape:
+class _ExpectedEvents:
     """The events that a watcher must receive, in order, and how many have arrived."""
 
     def __init__(self, watcher: Watcher, changes: Mapping[int, Sequence[Event]]) -> None:
@@ -107,12 +107,12 @@ class _Tape:
         return None
 
 
-class _Judge:
+class _Checker:
     """Checks one watcher."""
 
-    def __init__(self, watcher: Watcher, tape: _Tape | None, compacted: int) -> None:
+    def __init__(self, watcher: Watcher, sequence: _ExpectedEvents | None, compacted: int) -> None:
         self.watcher = watcher
-        self.tape = tape
+        self.sequence = sequence
         self.compacted = compacted
         self.last_revision = 0
         self.bookmark = 0
@@ -127,8 +127,8 @@ class _Judge:
             found = self._take(message)
             if found is not None:
                 return found
-        if final_revision and not self.is_ended and begins_at(self.watcher) and self.tape:
-            missing = self.tape.due(final_revision)
+        if final_revision and not self.is_ended and begins_at(self.watcher) and self.sequence:
+            missing = self.sequence.due(final_revision)
             if missing is not None:
                 return self._broken("a watcher was left in silence", f"never told of {missing}")
             if self.is_fragment:
@@ -155,10 +155,10 @@ class _Judge:
             return self._broken("a watcher was told nothing", str(message))
         first = message.events[0].kv.mod_revision
         if first == self.last_revision and not self.is_fragment:
-            law = "a watch split a revision"
+            invariant = "a watch split a revision"
             if message.events[0].kv.key in self.seen:
-                law = "a watch repeated an event"
-            return self._broken(law, str(message.events[0]))
+                invariant = "a watch repeated an event"
+            return self._broken(invariant, str(message.events[0]))
         self.is_fragment = message.fragment
         for event in message.events:
             found = self._take_event(event)
@@ -185,13 +185,13 @@ class _Judge:
         return self._compare(event)
 
     def _compare(self, event: Event) -> Violation | None:
-        tape = self.tape
-        if tape is None:
+        sequence = self.sequence
+        if sequence is None:
             return None
-        if tape.place == len(tape.events):
+        if sequence.place == len(sequence.events):
             return self._broken("an event of something that was not written", str(event))
-        expected = tape.events[tape.place]
-        tape.place += 1
+        expected = sequence.events[sequence.place]
+        sequence.place += 1
         if event.kv != expected.kv or event.kind != expected.kind:
             if expected.kv.mod_revision < event.kv.mod_revision:
                 detail = f"{expected} is missing before {event}"
@@ -208,7 +208,7 @@ class _Judge:
         if message.revision < self.bookmark:
             return self._broken("progress went back", f"{message} after {self.bookmark}")
         self.bookmark = message.revision
-        missing = self.tape.due(message.revision) if self.tape else None
+        missing = self.sequence.due(message.revision) if self.sequence else None
         if missing is not None:
             detail = f"{missing} had not come before progress at {message.revision}"
             return self._broken("progress overtook an event", detail)
@@ -223,5 +223,5 @@ class _Judge:
             return self._broken("a watch ended without need", f"{message} at revision {needs}")
         return None
 
-    def _broken(self, law: str, detail: str) -> Violation:
-        return Violation(law, f"{self.watcher}: {detail}")
+    def _broken(self, invariant: str, detail: str) -> Violation:
+        return Violation(invariant, f"{self.watcher}: {detail}")

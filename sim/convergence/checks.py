@@ -8,13 +8,13 @@ from petcd.client import methods
 from petcd.server.engine import Engine
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.lease import LeaseGrantRequest
-from sim.check.invariants import Broken
+from sim.check.invariants import InvariantViolation
 from sim.cluster import state_of
 from sim.convergence.faults import Faults
 from sim.convergence.machine import POLL_S, Machine
 from sim.convergence.state import CORRECT, State
 from sim.convergence.stray import stray_in_place_of
-from sim.world import COMPARED
+from sim.simulation import COMPARED
 
 FAULTS = (3, 6)
 PAUSES_S = (0.1, 0.5, 2.0, 4.0, 9.0)
@@ -41,7 +41,7 @@ class Scenario:
         self._retired: set[str] = set()
 
     def run(self) -> None:
-        """Raises Broken if an invariant is violated, or if the cluster does not converge."""
+        """Run the scenario. Raises InvariantViolation, also if the cluster does not converge."""
         state, random = self.state, self.state.random
         kinds = random.sample(list(self._faults.kinds), random.randint(3, 7))
         kinds += ["deaths", "wipes"]  # these are often impossible, so they get more tries
@@ -73,13 +73,13 @@ class Scenario:
         deadline_s = self.state.schedule.now_s + CONVERGENCE_S
         while why := self._obstacle() or self._check_writes() or self._obstacle():
             if self.state.schedule.now_s > deadline_s:
-                raise Broken("no convergence", why)
+                raise InvariantViolation("no convergence", why)
             self._advance(POLL_S)
 
     def _return_old_disk(self, victim: Machine) -> None:
         """Run an initial member from the disk of another history, while a peer restarts."""
         state, slot = self.state, victim.volume.slot
-        if slot is None or not slot.founders:
+        if slot is None or not slot.initial_members:
             return
         state.counts["old disks"] += 1
         victim.kill()
@@ -176,7 +176,10 @@ class Scenario:
         return [machine for machine in self._machines if machine.port == CORRECT]
 
     def _obstacle(self) -> str:
-        """Return what is missing to convergence. Raises Broken if the members' data differs."""
+        """Return what is missing to convergence.
+
+        Raises InvariantViolation if the members' data differs.
+        """
         voters = self._voters()
         assert len(voters) >= self.state.size, len(voters)
         if waiting := [machine.name for machine in voters if not machine.serves]:
@@ -185,17 +188,22 @@ class Scenario:
         if len({engine.member.applied_index for engine in engines}) > 1:
             return "the members have applied different indexes"
         if any(_contents(engine) != _contents(engines[0]) for engine in engines[1:]):
-            raise Broken("members hold different data", f"index {engines[0].member.applied_index}")
+            raise InvariantViolation(
+                "members hold different data", f"index {engines[0].member.applied_index}"
+            )
         members = engines[0].member.membership.members()
         standbys = {m.peer_urls[0] for m in members if m.is_learner and "standby" in m.peer_urls[0]}
         if missing := self._faults.standby_urls - standbys:
-            raise Broken("a standby learner is gone", min(missing))
+            raise InvariantViolation("a standby learner is gone", min(missing))
         running = {machine.run.slot.id for machine in self._machines if machine.run}
         dead = [m for m in members if m.id not in running and m.peer_urls[0] not in standbys]
         return f"{dead[0].peer_urls[0]} is still a member" if dead else ""
 
     def _check_writes(self) -> str:
-        """Return "" if the cluster serves requests. Raises Broken if it has lost a write."""
+        """Return "" if the cluster serves requests.
+
+        Raises InvariantViolation if it has lost a write.
+        """
         machine, expected = self.state.random.choice(self._voters()), set(self._acknowledged)
         assert machine.run is not None
         call, key = partial(self.state.call, machine.run), self._write(machine)
@@ -207,7 +215,7 @@ class Scenario:
         if key not in self._acknowledged or not outcomes or not isinstance(outcomes[0], bytes):
             return f"{machine.name} does not serve requests"
         if lost := expected - {kv.key for kv in RangeResponse.decode(outcomes[0]).kvs}:
-            raise Broken("an acknowledged write is lost", min(lost).decode())
+            raise InvariantViolation("an acknowledged write is lost", min(lost).decode())
         return ""
 
 

@@ -12,7 +12,7 @@ from petcd.wire.cluster import MemberAddRequest
 from sim.cluster import Slot
 from sim.convergence.machine import Machine
 from sim.convergence.state import CLOSED, CORRECT, OUTBOUND_BLOCKED, State
-from sim.network import FAIR, Weather
+from sim.network import HEALTHY, LinkQuality
 
 # The durations of faults: shorter and longer than the leader waits before it removes a member.
 DURATIONS_S = (0.0, 2.0, 8.0, 12.0)
@@ -129,7 +129,7 @@ class Faults:
 
     # -- new machines -------------------------------------------------------------------------
 
-    def _has_room(self) -> bool:
+    def _may_add_machine(self) -> bool:
         state = self._state
         is_formed = any(machine.volume.is_trusted for machine in self._machines)
         return is_formed and len(self._machines) < state.size + EXTRA_MACHINES_MAX
@@ -142,7 +142,7 @@ class Faults:
 
     def _clone(self, original: Machine) -> bool:
         """Start a new machine from a copy of a disk."""
-        if not self._has_room() or original.volume.slot is None:
+        if not self._may_add_machine() or original.volume.slot is None:
             return False
         volume = self._add().volume = copy(original.volume)
         slot = volume.slot = copy(original.volume.slot)
@@ -151,7 +151,7 @@ class Faults:
         return True
 
     def _abandon_join(self, _: Machine) -> bool:
-        if not self._has_room():
+        if not self._may_add_machine():
             return False
         machine = self._add()
         machine.abandons_join = True
@@ -159,7 +159,7 @@ class Faults:
         return True
 
     def _join_with_wrong_url(self, _: Machine) -> bool:
-        if not self._has_room():
+        if not self._may_add_machine():
             return False
         machine = self._add(self._random.randint(CLOSED, OUTBOUND_BLOCKED))
         self._never_voting.add(machine.applicant.peer_urls)
@@ -209,6 +209,6 @@ class Faults:
             state.process.call_later(INTERRUPTION_S, state.partition, set())
 
     def _lose_messages(self, _: Machine) -> bool:
-        self._state.wires.weather = Weather(delay_s=0.02, jitter_s=0.1, lost=0.1, late=0.05)
-        self._later(lambda: setattr(self._state.wires, "weather", FAIR))
+        self._state.wires.quality = LinkQuality(delay_s=0.02, jitter_s=0.1, lost=0.1, late=0.05)
+        self._later(lambda: setattr(self._state.wires, "quality", HEALTHY))
         return True

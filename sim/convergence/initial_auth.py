@@ -18,7 +18,7 @@ from petcd.server.start.first_start import FirstStart
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest
-from sim.check.invariants import Broken
+from sim.check.invariants import InvariantViolation
 from sim.cluster import Slot
 from sim.convergence.state import CORRECT, State
 from sim.loop import Process
@@ -54,7 +54,7 @@ class Formation(State):
         self._first_hash = b""
 
     def run(self) -> None:
-        """Raises Broken if an invariant is violated, or if the cluster does not form."""
+        """Run the scenario. Raises InvariantViolation, also if the cluster does not form."""
         while self.schedule.now_s < FAULTS_S:
             self._inject()
             self._step()
@@ -62,10 +62,10 @@ class Formation(State):
         self.partition(set())
         while not all(map(_has_operator_change, self.slots)):
             if self.schedule.now_s > CONVERGENCE_S:
-                raise Broken("no convergence", "a member does not serve clients")
+                raise InvariantViolation("no convergence", "a member does not serve clients")
             self._step()
         if not any(matches(slot.info.name, self._first_hash) for slot in self.slots):
-            raise Broken("root cannot log in", "no member's password was set")
+            raise InvariantViolation("root cannot log in", "no member's password was set")
 
     def _inject(self) -> None:
         slot, draw = self.random.choice(self.slots), self.random.random()
@@ -105,7 +105,7 @@ class Formation(State):
         if not isinstance(outcome, bytes):
             self.counts["rejected anonymous writes"] += 1
         elif not self._disables:
-            raise Broken("a member is open", "an anonymous write succeeded")
+            raise InvariantViolation("a member is open", "an anonymous write succeeded")
 
     def _ran(self, process: Process) -> None:
         super()._ran(process)
@@ -117,11 +117,11 @@ class Formation(State):
         if users.revision > UNLOCKED_REVISION:
             expected = (False, self._first_hash) if self._disables else (True, OPERATOR_HASH)
             if (users.enabled, root_hash) != expected:
-                raise Broken("an existing cluster was changed", name)
+                raise InvariantViolation("an existing cluster was changed", name)
         elif slot.run.ready and not users.enabled:
-            raise Broken("a member is open", name)
+            raise InvariantViolation("a member is open", name)
         elif slot.run.ready and is_root_locked(users):
-            raise Broken("root cannot log in", name)
+            raise InvariantViolation("root cannot log in", name)
         elif users.revision == UNLOCKED_REVISION:
             self._first_hash = root_hash
 

@@ -15,7 +15,7 @@ from petcd.server.start.first_start import FirstStart
 from petcd.server.start.joining import JoinRecord
 from sim.calls import Connection
 from sim.check.automatic import AutomaticChanges
-from sim.check.invariants import Broken, Invariants
+from sim.check.invariants import Invariants, InvariantViolation
 from sim.cluster import Run, RunLog, Slot
 from sim.loop import Process, Schedule
 from sim.network import Wires
@@ -63,7 +63,7 @@ class State:
         self.invariants = Invariants(None, self.size)
         self.automatic = AutomaticChanges(self.schedule)
         self.wires = Wires(random)
-        self.wires.look, self.wires.route = self.invariants.sent, self._route
+        self.wires.observe, self.wires.route = self.invariants.sent, self._route
         self.wires.exited_ports_refuse = random.random() < 0.3
         self.slots: list[Slot] = []
         self.views: dict[int, list[MemberInfo]] = {}
@@ -85,9 +85,11 @@ class State:
         """Create the data of a new member."""
         own_id, cluster_id = start.identity.NodeID, start.identity.ClusterID
         if self.slots and cluster_id != self.slots[0].identity.ClusterID:
-            raise Broken("two clusters", f"{config.name} is in another cluster")
+            raise InvariantViolation("two clusters", f"{config.name} is in another cluster")
         if own_id in self._ports:
-            raise Broken("an ID is used twice", f"{config.name} has no data, but took {own_id:x}")
+            raise InvariantViolation(
+                "an ID is used twice", f"{config.name} has no data, but took {own_id:x}"
+            )
         info = MemberInfo(own_id, config.initial_advertise_peer_urls, config.name)
         slot = Slot(
             len(self.slots) + 1, self.schedule, self.wires, self.random, info, cluster_id,
@@ -135,13 +137,13 @@ class State:
             process.is_unchanged = False
             return
         slot = self.slots[process.number - 1]
-        slot.look()
+        slot.observe()
         if slot.run is None or (engine := slot.engine) is None:
             return
         if (port := slot.run.port) and port.events is engine.mailbox:
             port.events = self.automatic.tap(engine.member, engine.mailbox)
         changes = self.automatic.changes
-        self.automatic.look(engine.member, slot.config)
+        self.automatic.observe(engine.member, slot.config)
         if changes != self.automatic.changes:
             self.on_change(slot)
         membership = engine.member.membership
@@ -149,10 +151,10 @@ class State:
             self._seen[slot.number], self.views[slot.id] = version, membership.members()
             for member in membership.members():
                 if not member.is_learner and self._ports.get(member.id, CORRECT) != CORRECT:
-                    raise Broken("an unreachable member votes", member.peer_urls[0])
+                    raise InvariantViolation("an unreachable member votes", member.peer_urls[0])
 
     def _killed(self, process: Process) -> None:
         slot = self.slots[process.number - 1]
         slot.ended(process)
         if slot.deaths:
-            raise Broken("a member crashed", f"{slot.info.name}: {slot.deaths[0]}")
+            raise InvariantViolation("a member crashed", f"{slot.info.name}: {slot.deaths[0]}")

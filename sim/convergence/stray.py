@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from petcd.core.raft.types import Message
-from sim.check.invariants import Broken, Invariants
+from sim.check.invariants import Invariants, InvariantViolation
 from sim.cluster import Slot
 from sim.convergence.state import SEGMENT_BYTES, State
 from sim.network import Wires
@@ -18,9 +18,9 @@ def _earlier_member(state: State, like: Slot) -> Slot:
     slots = {
         info.id: Slot(
             0, state.schedule, wires, state.random, info, like.identity.ClusterID,
-            like.founders, like.config, SEGMENT_BYTES, invariants,
+            like.initial_members, like.config, SEGMENT_BYTES, invariants,
         )
-        for info in like.founders
+        for info in like.initial_members
     }  # fmt: skip
     for _ in range(state.random.randint(1, 3)):  # Each restart raises the term.
         for slot in slots.values():
@@ -34,19 +34,22 @@ def _earlier_member(state: State, like: Slot) -> Slot:
 
 @contextmanager
 def stray_in_place_of(state: State, stopped: Slot) -> Iterator[None]:
-    """Run a stray with the ID of an initial member. Raises Broken if it finds a leader."""
-    stray, wires, look = _earlier_member(state, stopped), state.wires, state.wires.look
+    """Run a stray with the ID of an initial member.
+
+    Raises InvariantViolation if it finds a leader.
+    """
+    stray, wires, observe = _earlier_member(state, stopped), state.wires, state.wires.observe
 
     def sent(sender: int, message: Message) -> None:
         if sender != stray.id:
-            look(sender, message)
+            observe(sender, message)
         elif stray.engine and stray.engine.member.leader_id:
-            raise Broken("another history is accepted", stopped.info.name)
+            raise InvariantViolation("another history is accepted", stopped.info.name)
 
-    stray.wires, wires.stray_id, wires.look = wires, stray.id, sent
+    stray.wires, wires.stray_id, wires.observe = wires, stray.id, sent
     stray.start()
     yield
     if stray.deaths:
-        raise Broken("another history is accepted", stray.deaths[0])
+        raise InvariantViolation("another history is accepted", stray.deaths[0])
     stray.end(power_lost=False)
-    wires.stray_id, wires.look = 0, look
+    wires.stray_id, wires.observe = 0, observe

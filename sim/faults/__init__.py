@@ -22,8 +22,8 @@ from sim.check.history import Note
 from sim.cluster import Slot
 from sim.faults import links, machines, sequences
 from sim.faults.injector import Injector
-from sim.network import FAIR
-from sim.state import WorldState
+from sim.network import HEALTHY
+from sim.state import SimulationState
 
 Fault = Callable[[Injector], bool]
 
@@ -92,7 +92,7 @@ FAULTS: dict[str, Fault] = {
     "member-joined": _by_admin(Admin.join),
     "disk-wiped": _by_admin(Admin.wipe),
     "member-died": _by_admin(Admin.let_a_member_die),
-    "leadership-transfer": _by_admin(Admin.move_the_lead),
+    "leadership-transfer": _by_admin(Admin.transfer_leadership),
     "defragmented": _by_admin(Admin.defragment),
 }
 
@@ -100,20 +100,20 @@ FAULTS: dict[str, Fault] = {
 class Nemesis:
     """Injects one of the run's fault kinds every few seconds. `counts` has the total per kind."""
 
-    def __init__(self, world: WorldState, random: Random, admin: Admin | None = None) -> None:
+    def __init__(self, sim: SimulationState, random: Random, admin: Admin | None = None) -> None:
         """Raises ValueError if the options name an unknown fault kind."""
         self.counts: dict[str, int] = {}
-        self._world = world
+        self._sim = sim
         self._random = random
-        self._faults = Injector(world, random, admin)
-        options = world.options
+        self._faults = Injector(sim, random, admin)
+        options = sim.options
         self.kinds = sorted(options.kinds.split(",") if options.kinds else draw_kinds(options.seed))
         if unknown := [kind for kind in self.kinds if kind not in FAULTS]:
             raise ValueError(f"unknown fault type: {', '.join(unknown)}")
         self.interval_s = options.interval_s or random.choice(INTERVALS_S)
         self.drift = random.choice(DRIFTS)
-        world.leases.rate_max = 1 + self.drift
-        for slot in world.slots:
+        sim.leases.rate_max = 1 + self.drift
+        for slot in sim.slots:
             self.prepare(slot)
         self._schedule_next()
 
@@ -144,18 +144,18 @@ class Nemesis:
         self._schedule_next()
 
     def _note(self, text: str) -> None:
-        self._world.history.notes.append(Note(self._world.schedule.now_s, text))
+        self._sim.history.notes.append(Note(self._sim.schedule.now_s, text))
 
     def heal(self) -> None:
         """End all faults, and inject no more."""
         self._faults.is_stopped = True
-        world, wires = self._world, self._world.wires
-        wires.cut_links(set(), world.schedule.now_s)
+        sim, wires = self._sim, self._sim.wires
+        wires.cut_links(set(), sim.schedule.now_s)
         wires.firewalled.clear()
         wires.delays_s.clear()
         wires.stalled_streams.clear()
-        wires.weather, wires.snapshot_delay_s = FAIR, 0.0
-        for slot in world.slots:
+        wires.quality, wires.snapshot_delay_s = HEALTHY, 0.0
+        for slot in sim.slots:
             slot.disk.full = slot.disk.sync_fails = False
             slot.disk.crash_in = 0
             slot.disk.sync_s = lambda: 0.0

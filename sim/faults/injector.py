@@ -8,7 +8,7 @@ from random import Random
 from sim.admin import Admin
 from sim.check.v2_records import ClockSet
 from sim.cluster import Slot, leader_of, running
-from sim.state import WorldState
+from sim.state import SimulationState
 
 Links = set[tuple[int, int]]
 
@@ -20,9 +20,9 @@ TRIGGER_S_MAX = 5.0
 class Injector:
     """What a fault can use. Nothing that it schedules runs once `is_stopped` is set."""
 
-    def __init__(self, world: WorldState, random: Random, admin: Admin | None) -> None:
-        self.world = world
-        self.wires = world.wires
+    def __init__(self, sim: SimulationState, random: Random, admin: Admin | None) -> None:
+        self.sim = sim
+        self.wires = sim.wires
         self.random = random
         self.admin = admin
         self.is_stopped = False
@@ -34,21 +34,21 @@ class Injector:
             if not self.is_stopped:
                 work(*args)
 
-        self.world.clients_process.call_later(delay_s, due)
+        self.sim.clients_process.call_later(delay_s, due)
 
     def when(self, is_reached: Callable[[Slot], bool], work: Callable[[Slot], object]) -> None:
         """Call `work` right after the first step that leaves a member in a certain state."""
-        until_s = self.world.schedule.now_s + TRIGGER_S_MAX
+        until_s = self.sim.schedule.now_s + TRIGGER_S_MAX
 
         def trigger(slot: Slot) -> bool:
-            if self.is_stopped or self.world.schedule.now_s > until_s:
+            if self.is_stopped or self.sim.schedule.now_s > until_s:
                 return True
             is_due = slot.engine is not None and is_reached(slot)
             if is_due:
                 work(slot)
             return is_due
 
-        self.world.triggers.append(trigger)
+        self.sim.triggers.append(trigger)
 
     def duration_s(self) -> float:
         """Draw the duration of a fault."""
@@ -56,30 +56,30 @@ class Injector:
 
     def leader(self) -> Slot | None:
         """Return the leader with the highest term."""
-        return leader_of(self.world.slots)
+        return leader_of(self.sim.slots)
 
     def victim(self) -> Slot | None:
         """Draw a running member, and the leader more often than the others."""
         leader = self.leader()
         if leader is not None and self.random.random() < 0.4:
             return leader
-        alive = running(self.world.slots)
+        alive = running(self.sim.slots)
         return self.random.choice(alive) if alive else None
 
     def others(self, *ids: int) -> list[int]:
         """Return the IDs of all members except these, in random order."""
-        others = [slot.id for slot in self.world.slots if slot.id not in ids]
+        others = [slot.id for slot in self.sim.slots if slot.id not in ids]
         return self.random.sample(others, len(others))
 
     def crash(self, slot: Slot, *, power_lost: bool) -> None:
         """Kill a member if it runs, and restart it later."""
         if slot.run is not None:
             slot.end(power_lost)
-            self.world.supervise(slot, self.random.uniform(*RESTART_S))
+            self.sim.supervise(slot, self.random.uniform(*RESTART_S))
 
     def cut(self, links: Links, duration_s: float = 0.0) -> bool:
         """Block these links, by default for a random time, and restore all other links."""
-        wires, schedule = self.wires, self.world.schedule
+        wires, schedule = self.wires, self.sim.schedule
 
         def restore() -> None:
             if wires.cut is links:
@@ -109,7 +109,7 @@ class Injector:
     def set_clock(self, slot: Slot, offset_s: float) -> None:
         """Make a member's wall clock wrong by `offset_s`."""
         slot.wall_offset_s = offset_s
-        self.world.history.clocks.append(ClockSet(slot.number, self.world.schedule.now_s, offset_s))
+        self.sim.history.clocks.append(ClockSet(slot.number, self.sim.schedule.now_s, offset_s))
 
 
 def from_to(senders: Iterable[int], receivers: list[int]) -> Links:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sim.cluster import Slot
 from sim.faults.injector import Injector, between, from_to
-from sim.network import FAIR, Weather
+from sim.network import HEALTHY, LinkQuality
 
 # A high latency builds up in this many steps, so that the gaps between heartbeats stay short.
 LATENCY_STEPS = 4
@@ -64,7 +64,7 @@ def cut_some_links(faults: Injector) -> bool:
 def degrade(faults: Injector) -> bool:
     """Lose, delay, duplicate and reorder messages."""
     random = faults.random
-    weather = Weather(
+    quality = LinkQuality(
         delay_s=random.choice((0.001, 0.02, 0.1)),
         jitter_s=random.choice((0.001, 0.05, 0.3)),
         lost=random.choice((0.0, 0.05, 0.2, 0.5)),
@@ -72,13 +72,13 @@ def degrade(faults: Injector) -> bool:
         late=random.choice((0.0, 0.1)),
         reordered=random.random() < 0.5,
     )
-    return faults.set_for_a_while(faults.wires, "weather", weather, FAIR)
+    return faults.set_for_a_while(faults.wires, "quality", quality, HEALTHY)
 
 
 def garble(faults: Injector) -> bool:
     """Make some messages undecodable."""
-    weather = faults.wires.weather._replace(garbled=faults.random.choice((0.01, 0.1)))
-    return faults.set_for_a_while(faults.wires, "weather", weather, FAIR)
+    quality = faults.wires.quality._replace(garbled=faults.random.choice((0.01, 0.1)))
+    return faults.set_for_a_while(faults.wires, "quality", quality, HEALTHY)
 
 
 def raise_latency(faults: Injector, slot: Slot) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from sim.cluster import WAL_DIR, Slot, running
-from sim.damage import corrupt_row, misplaced_write, rotten_bits, rotten_row
+from sim.corruption import corrupt_row, flipped_bits, flipped_row, misplaced_write
 from sim.disk import Disk
 from sim.faults.injector import Injector
 
@@ -27,7 +27,7 @@ def cut_power(faults: Injector, slot: Slot) -> bool:
 
 def cut_power_of_all(faults: Injector) -> bool:
     """Cut the power of all members at the same time."""
-    for slot in running(faults.world.slots):
+    for slot in running(faults.sim.slots):
         faults.crash(slot, power_lost=True)
     return True
 
@@ -40,7 +40,7 @@ def crash_in_a_disk_call(faults: Injector, slot: Slot) -> bool:
 
 def crash_while_applying(faults: Injector, slot: Slot) -> bool:
     """Kill the process during its next entry of several steps, or shortly after that entry."""
-    if not faults.world.features.has("small-steps"):
+    if not faults.sim.features.has("small-steps"):
         return False
     run, delay_s = slot.run, faults.random.choice((0.0, 0.05)) * faults.random.random()
 
@@ -48,7 +48,7 @@ def crash_while_applying(faults: Injector, slot: Slot) -> bool:
         if slot.run is run:
             faults.crash(slot, power_lost=slot.power_lost)
 
-    faults.world.small_steps.when_paused[slot.number] = lambda: faults.after(delay_s, crash)
+    faults.sim.small_steps.when_paused[slot.number] = lambda: faults.after(delay_s, crash)
     return True
 
 
@@ -68,7 +68,7 @@ def pause(faults: Injector, slot: Slot) -> bool:
 
 def slow_down_applying(faults: Injector, slot: Slot) -> bool:
     """Let the apply queue grow for up to four seconds, while Raft continues."""
-    slot.applies_from_s = faults.world.schedule.now_s + faults.random.uniform(0.2, 4.0)
+    slot.applies_from_s = faults.sim.schedule.now_s + faults.random.uniform(0.2, 4.0)
     return True
 
 
@@ -95,17 +95,19 @@ def slow_down_the_disk(faults: Injector, slot: Slot) -> bool:
 
 def flip_wal_bits(faults: Injector, slot: Slot) -> bool:
     """Flip bits in the synced WAL."""
-    return _corrupt(faults, slot, lambda d: d.hurt(rotten_bits(d, WAL_DIR, faults.random)))
+    return _corrupt(faults, slot, lambda d: d.corrupt(flipped_bits(d, WAL_DIR, faults.random)))
 
 
 def misplace_a_write(faults: Injector, slot: Slot) -> bool:
     """Lose a sector of the WAL, or write it to a wrong place."""
-    return _corrupt(faults, slot, lambda d: d.hurt(misplaced_write(d, WAL_DIR, faults.random)))
+    return _corrupt(faults, slot, lambda d: d.corrupt(misplaced_write(d, WAL_DIR, faults.random)))
 
 
 def flip_a_row_bit(faults: Injector, slot: Slot) -> bool:
     """Change a row and its checksum, which only a comparison with the peers reveals."""
-    return _corrupt(faults, slot, lambda disk: disk.rot(rotten_row(disk.store, faults.random)))
+    return _corrupt(
+        faults, slot, lambda disk: disk.corrupt_row(flipped_row(disk.store, faults.random))
+    )
 
 
 def corrupt_a_row(faults: Injector, slot: Slot) -> bool:
@@ -144,11 +146,11 @@ def reset_the_clock(faults: Injector, slot: Slot) -> bool:
     def reboot(count: int) -> None:
         if slot.run is not None:
             slot.end(power_lost=True)
-            faults.world.clients_process.call_later(faults.random.uniform(0.1, 1.0), boot, count)
+            faults.sim.clients_process.call_later(faults.random.uniform(0.1, 1.0), boot, count)
 
     def boot(count: int) -> None:
         if not faults.is_stopped:
-            faults.set_clock(slot, started_s - faults.world.schedule.now_s)
+            faults.set_clock(slot, started_s - faults.sim.schedule.now_s)
         slot.start()
         if count > 1:
             faults.after(faults.random.uniform(0.5, 2.5), reboot, count - 1)

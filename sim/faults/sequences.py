@@ -38,9 +38,9 @@ def delay_across_an_election(faults: Injector, leader: Slot) -> bool:
 
 def elect_while_applying_is_slow(faults: Injector, leader: Slot) -> bool:
     """Hold an election while the apply queues have writes and a membership change."""
-    for slot in faults.world.slots:
+    for slot in faults.sim.slots:
         if slot is not leader and faults.random.random() < 0.8:
-            slot.applies_from_s = faults.world.schedule.now_s + faults.random.uniform(1.0, 4.0)
+            slot.applies_from_s = faults.sim.schedule.now_s + faults.random.uniform(1.0, 4.0)
     _change_membership(faults)
     faults.after(faults.random.uniform(0.0, 0.5), _depose, faults, leader)
     faults.after(faults.random.uniform(0.5, 2.5), _change_membership, faults)
@@ -54,8 +54,8 @@ def crash_after_a_membership_change(faults: Injector, leader: Slot) -> bool:
     """
     random, first = faults.random, _raft(leader).log.last_index() + 1
     index_of = random.choices(CHANGE_STEPS, (2, 1, 1))[0]
-    watched = random.choice((leader, random.choice(faults.world.slots)))
-    victims = random.choice(([leader], [watched], list(faults.world.slots)))
+    watched = random.choice((leader, random.choice(faults.sim.slots)))
+    victims = random.choice(([leader], [watched], list(faults.sim.slots)))
 
     def has_passed(slot: Slot) -> bool:
         raft = _raft(slot)
@@ -77,9 +77,9 @@ def overlap_membership_changes(faults: Injector, leader: Slot) -> bool:
         faults.delay(from_to(faults.others(), [leader.id]), 0.5, 2.0)
     else:
         is_leader_slow = faults.random.random() < 0.5
-        for slot in faults.world.slots:
+        for slot in faults.sim.slots:
             if (slot is leader) == is_leader_slow:
-                slot.applies_from_s = faults.world.schedule.now_s + faults.random.uniform(0.5, 2.0)
+                slot.applies_from_s = faults.sim.schedule.now_s + faults.random.uniform(0.5, 2.0)
     faults.after(faults.random.uniform(0.0, 0.5), _change_membership, faults)
     return _change_membership(faults)
 
@@ -102,7 +102,7 @@ def reelect_a_deposed_leader(faults: Injector, leader: Slot) -> bool:
         return False
     faults.when(
         lambda slot: slot is leader and _raft(slot).log.last_term() > term,
-        admin.move_the_lead,
+        admin.transfer_leadership,
     )
     return faults.cut(between([leader.id], faults.others(leader.id)), faults.random.uniform(1.5, 3))
 
@@ -166,22 +166,22 @@ def isolate_while_applying(faults: Injector, slot: Slot) -> bool:
 
     The member falls behind meanwhile, so a snapshot arrives in the middle of the entry.
     """
-    world = faults.world
+    sim = faults.sim
 
     def isolate() -> None:
         if not faults.is_stopped:
             faults.cut(between([slot.id], faults.others(slot.id)), 0.9)
-            until_s = world.schedule.now_s + 3.0
-            prolong_entry(slot, lambda: world.schedule.now_s < until_s)
+            until_s = sim.schedule.now_s + 3.0
+            prolong_entry(slot, lambda: sim.schedule.now_s < until_s)
 
-    world.small_steps.when_paused[slot.number] = isolate
-    return world.features.has("small-steps")
+    sim.small_steps.when_paused[slot.number] = isolate
+    return sim.features.has("small-steps")
 
 
 def _depose(faults: Injector, leader: Slot) -> None:
     """Cause an election, in one of the ways in which leaders are lost."""
     if faults.admin is not None and faults.random.random() < 0.2:
-        faults.admin.move_the_lead()
+        faults.admin.transfer_leadership()
     elif leader.engine is not None:
         ways = (machines.kill, machines.pause, links.isolate, links.refuse_connections)
         faults.random.choice(ways)(faults, leader)
@@ -197,7 +197,7 @@ def _change_membership(faults: Injector) -> bool:
 
 
 def _follower(faults: Injector, leader: Slot) -> Slot | None:
-    followers = [slot for slot in running(faults.world.slots) if slot is not leader]
+    followers = [slot for slot in running(faults.sim.slots) if slot is not leader]
     return faults.random.choice(followers) if followers else None
 
 

@@ -351,7 +351,7 @@ class Group:
 
     def check(self) -> None:
         for node in self.nodes.values():
-            self.invariants.look(node.id, node.raw.raft)
+            self.invariants.observe(node.id, node.raw.raft)
 
     def check_applied(self, node: int, entry: Entry) -> None:
         value = (entry.term, entry.data)

@@ -12,5 +12,5 @@
 | `services` | A dead instance leaves every balancer within its TTL plus one second. |
 
 Runs with an even seed test elections, topics and services. Runs with an odd seed test the rest.
-`play` defines the phases of a run, and `world` holds the shared state.
+`phases` defines the phases of a run, and `state` holds the shared state.
 """

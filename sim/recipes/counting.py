@@ -6,23 +6,23 @@ from functools import partial
 
 from petcd.client import errors as e
 from sim.client_io import SimClient
-from sim.recipes.world import TTL_S, RecipeWorld
-from sim.world import LIVENESS_S, Failed
+from sim.recipes.state import TTL_S, RecipeSimulation
+from sim.simulation import LIVENESS_S, Failed
 
 
 class Counting:
     """Tracks acknowledged and unknown increments, and checks the final total against them."""
 
-    def __init__(self, world: RecipeWorld) -> None:
-        self._world = world
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
         self._added = self._unknown = 0
-        self._counting = len(world.players)
-        for player in world.players:
-            player.io.spawn(partial(self._count, player))
+        self._counting = len(sim.workers)
+        for worker in sim.workers:
+            worker.io.spawn(partial(self._count, worker))
 
     async def _count(self, client: SimClient) -> None:
         counter = client.counter("sum", ttl=TTL_S)
-        while not self._world.is_over:
+        while not self._sim.is_over:
             await client.io.sleep(0.3)
             self._unknown += 1
             try:
@@ -36,17 +36,17 @@ class Counting:
     def end(self) -> None:
         """Check that the total lies between the acknowledged count and that count plus the
         unknowns."""
-        world = self._world
-        world.until(
+        sim = self._sim
+        sim.until(
             LIVENESS_S, "a client is still incrementing the counter", lambda: not self._counting
         )
         found: list[int] = []
 
         async def read() -> None:
-            found.append(await world.observer.counter("sum").value())
+            found.append(await sim.observer.counter("sum").value())
 
-        world.observer.io.spawn(read)
-        world.until(LIVENESS_S, "no sum", lambda: bool(found))
+        sim.observer.io.spawn(read)
+        sim.until(LIVENESS_S, "no sum", lambda: bool(found))
         if not self._added <= found[0] <= self._added + self._unknown:
             known = f"{self._added} plus up to {self._unknown} of unknown outcome"
             raise Failed(f"the sum is {found[0]}, not {known}")

@@ -6,8 +6,8 @@ from functools import partial
 
 from sim.client_io import SimClient
 from sim.recipes.locks import LockChecker, LockQueue
-from sim.recipes.world import TTL_S, RecipeWorld
-from sim.world import LIVENESS_S, Failed
+from sim.recipes.state import TTL_S, RecipeSimulation
+from sim.simulation import LIVENESS_S, Failed
 
 NAME = "elections/throne"
 LAST = "the last"
@@ -16,19 +16,19 @@ LAST = "the last"
 class Elections:
     """Every client both campaigns and observes."""
 
-    def __init__(self, world: RecipeWorld) -> None:
-        self._world = world
-        self._checker = LockChecker(world, "elections")
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
+        self._checker = LockChecker(sim, "elections")
         self._leaders: dict[str, list[str]] = {}
         """The leader values that each observer has seen."""
-        for number, player in enumerate(world.players):
-            player.io.spawn(partial(self._campaign, player, number))
-            player.io.spawn(partial(self._observe, player, f"player {number}"))
-        world.observer.io.spawn(partial(self._observe, world.observer, "observer"))
+        for number, worker in enumerate(sim.workers):
+            worker.io.spawn(partial(self._campaign, worker, number))
+            worker.io.spawn(partial(self._observe, worker, f"player {number}"))
+        sim.observer.io.spawn(partial(self._observe, sim.observer, "observer"))
 
     async def _campaign(self, client: SimClient, number: int) -> None:
         term = 0
-        while not self._world.is_over:
+        while not self._sim.is_over:
             term += 1
             async with client.election(NAME, ttl=TTL_S) as election:
                 await election.campaign(f"{number} in term {term}")
@@ -48,12 +48,12 @@ class Elections:
 
     def end(self) -> None:
         """Elect a final leader, and check that every observer sees it."""
-        observer = self._world.observer
+        observer = self._sim.observer
         observer.io.spawn(partial(self._lead_at_last, observer))
-        everybody = self._leaders.values()
+        all_clients = self._leaders.values()
         failure_message = "an observer does not see the final leader"
-        self._world.until(
-            LIVENESS_S, failure_message, lambda: all(x[-1:] == [LAST] for x in everybody)
+        self._sim.until(
+            LIVENESS_S, failure_message, lambda: all(x[-1:] == [LAST] for x in all_clients)
         )
 
     async def _lead_at_last(self, client: SimClient) -> None:

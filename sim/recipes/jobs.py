@@ -7,8 +7,8 @@ from functools import partial
 from petcd.client import errors as e
 from petcd.client.aio.recipes.queue import Queue
 from sim.client_io import SimClient
-from sim.recipes.world import PLAYERS, TTL_S, RecipeWorld
-from sim.world import LIVENESS_S, Failed
+from sim.recipes.state import TTL_S, WORKERS, RecipeSimulation
+from sim.simulation import LIVENESS_S, Failed
 
 JOBS = 60
 ATTEMPTS = 1000
@@ -18,11 +18,11 @@ ATTEMPTS = 1000
 class Work:
     """Processes a queue's jobs, and checks that none is delivered after it was acknowledged."""
 
-    def __init__(self, world: RecipeWorld) -> None:
+    def __init__(self, sim: RecipeSimulation) -> None:
         self.done: dict[str, int] = {}
         """For each acknowledged job, a revision that the store had reached by then."""
         self._unconfirmed: set[str] = set()
-        self._world = world
+        self._sim = sim
 
     def has_finished(self, jobs: set[str]) -> bool:
         """Return whether each job was acknowledged, counting acknowledgments of unknown outcome."""
@@ -40,26 +40,26 @@ class Work:
                 self._unconfirmed.add(job.value)
                 continue
             if was_ended:
-                self.done.setdefault(job.value, self._world.revision())
+                self.done.setdefault(job.value, self._sim.revision())
 
 
 class Jobs:
     """Every client both pushes and processes jobs."""
 
-    def __init__(self, world: RecipeWorld) -> None:
-        self._world = world
-        self._work = Work(world)
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
+        self._work = Work(sim)
         self._pushed: set[str] = set()
-        for number, player in enumerate(world.players):
-            player.io.spawn(partial(self._push, player, number))
-            queue = player.queue("jobs", ttl=TTL_S, attempts=ATTEMPTS)
-            player.io.spawn(partial(self._work.do, player, queue))
+        for number, worker in enumerate(sim.workers):
+            worker.io.spawn(partial(self._push, worker, number))
+            queue = worker.queue("jobs", ttl=TTL_S, attempts=ATTEMPTS)
+            worker.io.spawn(partial(self._work.do, worker, queue))
 
     async def _push(self, client: SimClient, number: int) -> None:
         """Push this client's share of the jobs. Record only the pushes that were acknowledged."""
         queue = client.queue("jobs", ttl=TTL_S)
-        for job in range(number, JOBS, PLAYERS):
-            await client.io.sleep(self._world.options.duration_s / JOBS)
+        for job in range(number, JOBS, WORKERS):
+            await client.io.sleep(self._sim.options.duration_s / JOBS)
             try:
                 await queue.push(f"job {job}", timeout=10)
                 self._pushed.add(f"job {job}")
@@ -69,7 +69,7 @@ class Jobs:
     def end(self) -> None:
         """Check that every acknowledged push is eventually processed."""
         is_done = partial(self._work.has_finished, self._pushed)
-        self._world.until(3 * LIVENESS_S, "jobs are left", is_done)
+        self._sim.until(3 * LIVENESS_S, "jobs are left", is_done)
 
     def seen(self) -> dict[str, int]:
         """Return the number of completed jobs."""

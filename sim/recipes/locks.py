@@ -13,11 +13,11 @@ import petcd
 from petcd.client import errors as e
 from petcd.client.aio.recipes.lock_queue import Holder
 from sim.client_io import SimClient
-from sim.recipes.world import TTL_S, RecipeWorld
-from sim.world import Failed
+from sim.recipes.state import TTL_S, RecipeSimulation
+from sim.simulation import Failed
 
 WRITES = 8
-SEATS = 2
+PERMITS = 2
 
 
 class LockQueue(NamedTuple):
@@ -31,12 +31,12 @@ class LockQueue(NamedTuple):
 class LockChecker:
     """Checks every guarded write against the waiter keys under `name`."""
 
-    def __init__(self, world: RecipeWorld, name: str) -> None:
+    def __init__(self, sim: RecipeSimulation, name: str) -> None:
         self.writes = 0
         self._name = name
         self._waiters: dict[str, int] = {}
-        self._observer = world.observer
-        world.observer.io.spawn(self._observe)
+        self._observer = sim.observer
+        sim.observer.io.spawn(self._observe)
 
     async def write(self, client: SimClient, holder: Holder, queue: LockQueue) -> None:
         """Make up to `WRITES` guarded writes, stopping when the guard fails."""
@@ -74,26 +74,26 @@ class LockChecker:
 class Locks:
     """Every client uses every kind of lock."""
 
-    def __init__(self, world: RecipeWorld) -> None:
-        self._world = world
-        self._checker = LockChecker(world, "locks")
-        for player in world.players:
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
+        self._checker = LockChecker(sim, "locks")
+        for worker in sim.workers:
             for actor in (self._lock, self._semaphore, self._read_or_write):
-                player.io.spawn(partial(actor, player))
+                worker.io.spawn(partial(actor, worker))
 
     async def _lock(self, client: SimClient) -> None:
-        while not self._world.is_over:
+        while not self._sim.is_over:
             async with client.lock("locks/door", ttl=TTL_S) as lock:
                 await self._checker.write(client, lock, LockQueue("locks/door", "locks/door"))
 
     async def _semaphore(self, client: SimClient) -> None:
-        while not self._world.is_over:
-            async with client.semaphore("locks/seats", SEATS, ttl=TTL_S) as lock:
-                queue = LockQueue("locks/seats", "locks/seats", SEATS)
+        while not self._sim.is_over:
+            async with client.semaphore("locks/seats", PERMITS, ttl=TTL_S) as lock:
+                queue = LockQueue("locks/seats", "locks/seats", PERMITS)
                 await self._checker.write(client, lock, queue)
 
     async def _read_or_write(self, client: SimClient) -> None:
-        while not self._world.is_over:
+        while not self._sim.is_over:
             if client.io.random() < 0.7:
                 async with client.read_lock("locks/book", ttl=TTL_S) as lock:
                     queue = LockQueue("locks/book/read", "locks/book/write")

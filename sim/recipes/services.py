@@ -11,8 +11,8 @@ from functools import partial
 from petcd.client import errors as e
 from petcd.client.aio.recipes.balancer import Balancer
 from sim.client_io import SimClient
-from sim.recipes.world import TTL_S, RecipeWorld
-from sim.world import LIVENESS_S
+from sim.recipes.state import TTL_S, RecipeSimulation
+from sim.simulation import LIVENESS_S
 
 GONE_S = TTL_S + 1
 
@@ -20,15 +20,15 @@ GONE_S = TTL_S + 1
 class Services:
     """Every client registers an instance and runs a balancer."""
 
-    def __init__(self, world: RecipeWorld) -> None:
-        self._world = world
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
         self._is_over = False
-        self._addresses = [f"{number}:80" for number in range(len(world.players))]
+        self._addresses = [f"{number}:80" for number in range(len(sim.workers))]
         self._balancers: dict[SimClient, Balancer] = {}
         self._deaths = 0
-        for player, address in zip(world.players, self._addresses, strict=True):
-            player.io.spawn(partial(self._serve, player, address))
-        for client in (*world.players, world.observer):
+        for worker, address in zip(sim.workers, self._addresses, strict=True):
+            worker.io.spawn(partial(self._serve, worker, address))
+        for client in (*sim.workers, sim.observer):
             client.io.spawn(partial(self._balance, client))
 
     async def _serve(self, client: SimClient, address: str) -> None:
@@ -52,16 +52,18 @@ class Services:
 
     def end(self) -> None:
         """Check that all balancers drop each paused instance in time, and find it on resume."""
-        until, everybody = self._world.until, set(self._addresses)
-        until(LIVENESS_S, "not all services are known", lambda: self._all_know(everybody))
-        for player, address in zip(self._world.players, self._addresses, strict=True):
-            player.io.process.pause(LIVENESS_S)
-            others = everybody - {address}
-            known = partial(self._all_know, others, player)
+        until, all_clients = self._sim.until, set(self._addresses)
+        until(LIVENESS_S, "not all services are known", lambda: self._all_know(all_clients))
+        for worker, address in zip(self._sim.workers, self._addresses, strict=True):
+            worker.io.process.pause(LIVENESS_S)
+            others = all_clients - {address}
+            known = partial(self._all_know, others, worker)
             until(GONE_S, f"a balancer has a service that is dead for {GONE_S} s", known)
             self._deaths += 1
-            player.io.process.resume()
-            until(LIVENESS_S, "a service did not register again", lambda: self._all_know(everybody))
+            worker.io.process.resume()
+            until(
+                LIVENESS_S, "a service did not register again", lambda: self._all_know(all_clients)
+            )
         self._is_over = True
 
     def _all_know(self, addresses: set[str], dead: SimClient | None = None) -> bool:

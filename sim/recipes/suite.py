@@ -2,11 +2,11 @@
 
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
-from sim.recipes.play import played
+from sim.recipes.phases import run_scenarios
 
 BUGS: dict[str, BugSearch] = {}
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Run the seed's recipes under faults."""
-    return Outcome(options, counts=played(options.seed, options.duration_s))
+    return Outcome(options, counts=run_scenarios(options.seed, options.duration_s))

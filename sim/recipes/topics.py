@@ -9,8 +9,8 @@ from functools import partial
 from petcd.client import errors as e
 from sim.client_io import SimClient
 from sim.recipes.jobs import ATTEMPTS, Work
-from sim.recipes.world import TTL_S, RecipeWorld
-from sim.world import LIVENESS_S, Failed
+from sim.recipes.state import TTL_S, RecipeSimulation
+from sim.simulation import LIVENESS_S, Failed
 
 LEAVES = 0.1
 """The probability that a subscriber stops after a message and resubscribes from its position."""
@@ -20,24 +20,24 @@ Heard = list[tuple[int, str]]
 class Topics:
     """Every client publishes, subscribes and is a member of the consumer group."""
 
-    def __init__(self, world: RecipeWorld) -> None:
-        self._world = world
-        self._work = Work(world)
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
+        self._work = Work(sim)
         self._published: dict[int, str] = {}
         """The acknowledged messages, by position."""
-        self._publishing = len(world.players)
-        self._heard: list[Heard] = [[] for _ in world.players]
-        for number, player in enumerate(world.players):
-            player.io.spawn(partial(self._publish, player, number))
-            player.io.spawn(partial(self._subscribe, player, self._heard[number]))
-            topic = player.topic("news", ttl=TTL_S)
+        self._publishing = len(sim.workers)
+        self._heard: list[Heard] = [[] for _ in sim.workers]
+        for number, worker in enumerate(sim.workers):
+            worker.io.spawn(partial(self._publish, worker, number))
+            worker.io.spawn(partial(self._subscribe, worker, self._heard[number]))
+            topic = worker.topic("news", ttl=TTL_S)
             group = topic.group("billing", after=0, attempts=ATTEMPTS)
-            player.io.spawn(partial(self._work.do, player, group))
+            worker.io.spawn(partial(self._work.do, worker, group))
 
     async def _publish(self, client: SimClient, number: int) -> None:
         topic = client.topic("news", ttl=TTL_S)
         count = 0
-        while not self._world.is_over:
+        while not self._sim.is_over:
             await client.io.sleep(0.7)
             count += 1
             message = f"message {count} of {number}"
@@ -66,7 +66,7 @@ class Topics:
 
     def end(self) -> None:
         """Check that all subscribers received every message, and the group processed all."""
-        until, published = self._world.until, self._published
+        until, published = self._sim.until, self._published
         until(LIVENESS_S, "a client is still publishing", lambda: not self._publishing)
         until(LIVENESS_S, "subscribers received different messages", self._have_heard_all)
         is_done = partial(self._work.has_finished, set(published.values()))

@@ -16,7 +16,7 @@ from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.start.join_link import open_channel
 from petcd.wire.codec import Message
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
-from sim.check.invariants import Broken
+from sim.check.invariants import InvariantViolation
 from sim.cluster import RunLog
 from sim.startup.evidence import Evidence
 from sim.startup.host import Host
@@ -108,9 +108,9 @@ class Cluster:
         return True
 
     def expect(self, what: str, until: Callable[[], object]) -> None:
-        """Run until a condition holds. Raises Broken if that takes too long."""
+        """Run until a condition holds. Raises InvariantViolation if that takes too long."""
         if not self.wait(CONVERGENCE_S, until):
-            raise Broken("no convergence", what)
+            raise InvariantViolation("no convergence", what)
 
     def leader(self) -> Host | None:
         """Return the serving leader of the latest term."""
@@ -148,10 +148,15 @@ class Cluster:
         return True
 
     def read(self, host: Host) -> bool:
-        """Read all keys. Return whether the host responded, and raise Broken for wrong data."""
+        """Read all keys.
+
+        Return whether the host responded, and raise InvariantViolation for wrong data.
+        """
         response = self.call(host, methods.RANGE, RangeRequest(key=b"k", range_end=b"l"))
         if response and (key := self.evidence.wrong_key(RangeResponse.decode(response).kvs, inf)):
-            raise Broken("a member has wrong data", f"{host.name} serves {key!r} wrongly")
+            raise InvariantViolation(
+                "a member has wrong data", f"{host.name} serves {key!r} wrongly"
+            )
         return bool(response)
 
     def heal(self) -> None:
@@ -175,12 +180,12 @@ class Cluster:
             ids = {host.volume.facts.member_id if host.serves else 0 for host in self.hosts}
             return ids == {member.id for member in self.evidence.members}
 
-        def is_level() -> bool:
+        def has_caught_up() -> bool:
             members = [member_of(host) for host in self.hosts]
             return len({member and member.applied_index for member in members}) == 1
 
         serves = is_complete() and self.write() and self.read(self.random.choice(self.hosts))
-        return serves and self.wait(ELECTION_S, is_level) and is_complete()
+        return serves and self.wait(ELECTION_S, has_caught_up) and is_complete()
 
 
 def member_of(host: Host) -> Member | None:

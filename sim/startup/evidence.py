@@ -1,7 +1,7 @@
 """What has really happened in a run, and the invariants of startup and repair.
 
 Each check runs at the step that it concerns, and uses no report or decision of a server. The checks
-are called from inside a server, so they record a violation, and `look` raises it after the step.
+are called from inside a server, so they record a violation, and `observe` raises it after the step.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from petcd.storage.backend import KEY
 from petcd.storage.errors import BackendCorrupt
 from petcd.wire.kv import KeyValue
 from sim.check.automatic import AutomaticChanges
-from sim.check.invariants import Broken, Invariants
+from sim.check.invariants import Invariants, InvariantViolation
 from sim.startup.tcp import Network
 from sim.startup.volume import Facts
 
 
 @dataclass
-class Life:
+class ProcessRecord:
     """One server process.
 
     Attributes:
@@ -58,36 +58,40 @@ class Evidence:
     def __init__(self, network: Network, size: int) -> None:
         self.raft = Invariants(None, size)
         self.automatic = AutomaticChanges(network.schedule)
-        self.lives: dict[str, Life] = {}
+        self.lives: dict[str, ProcessRecord] = {}
         self.members: list[MemberInfo] = []
         self.dismissed: set[int] = set()
         self.written: dict[bytes, bytes] = {}
         self.acknowledged: dict[bytes, int] = {}
         self.counts: Counter[str] = Counter()
-        self.violation: Broken | None = None
+        self.violation: InvariantViolation | None = None
         self._network = network
         self._first_flags: dict[int, ServerConfig] = {}
         self._cluster_id = self._timeline_id = self._applied_index = self._commit_index = 0
         self._foreign_s = -1.0
 
-    def _require(self, holds: object, invariant: str, life: Life, detail: object = "") -> None:
+    def _require(
+        self, holds: object, invariant: str, life: ProcessRecord, detail: object = ""
+    ) -> None:
         if not holds and self.violation is None:
-            self.violation = Broken(invariant, f"{life.host} ({life.facts.member_id:x}) {detail}")
+            self.violation = InvariantViolation(
+                invariant, f"{life.host} ({life.facts.member_id:x}) {detail}"
+            )
 
-    def started(self, life: Life) -> None:
+    def started(self, life: ProcessRecord) -> None:
         """Record the start of a process."""
         self.lives[life.host] = life
         life.terms = {each: self.raft.durable(each).term for each in self._first_flags}
 
-    def look(self, life: Life) -> None:
-        """Check a process after one of its steps. Raises Broken."""
+    def observe(self, life: ProcessRecord) -> None:
+        """Check a process after one of its steps. Raises InvariantViolation."""
         if life.facts.is_foreign:
             self._foreign_s = self._network.schedule.now_s
         elif self.violation is None and (member := life.member) is not None:
-            self.raft.look(member.id, member.node.raft)
+            self.raft.observe(member.id, member.node.raft)
             self._commit_index = max(self._commit_index, member.committed_index)
             promotions = self.automatic.promotions
-            self.automatic.look(member, life.config)
+            self.automatic.observe(member, life.config)
             if promotions != self.automatic.promotions:
                 self._require(not life.facts.has_wrong_rows, "a promotion with another hash", life)
             if member.applied_index > self._applied_index:
@@ -97,7 +101,7 @@ class Evidence:
         if self.violation is not None:
             raise self.violation
 
-    def opened(self, life: Life, opened: Opened) -> None:
+    def opened(self, life: ProcessRecord, opened: Opened) -> None:
         """Check a process that has passed its startup checks, and is about to run Raft."""
         member, facts = opened.member, life.facts
         if opened.forced is not None:
@@ -108,7 +112,7 @@ class Evidence:
         life.member, life.raft_s = member, self._network.schedule.now_s
         facts.member_id, facts.is_corrupt = member.id, False
 
-    def _check_identity(self, life: Life, member: Member) -> None:
+    def _check_identity(self, life: ProcessRecord, member: Member) -> None:
         cluster_id = member.membership.cluster_id
         self._cluster_id = self._cluster_id or cluster_id
         self._require(cluster_id == self._cluster_id, "two clusters", life)
@@ -118,7 +122,7 @@ class Evidence:
         self._require(not life.facts.is_unsafe, "outdated data runs Raft", life)
         self._first_flags.setdefault(member.id, life.config)
 
-    def _check_data(self, life: Life, opened: Opened) -> None:
+    def _check_data(self, life: ProcessRecord, opened: Opened) -> None:
         member = opened.member
         is_same = member.timeline_id in (0, self._timeline_id) or not self._timeline_id
         self._require(is_same, "another history is accepted", life)
@@ -140,10 +144,10 @@ class Evidence:
             (k for k in due | set(found) if found.get(k) != self.written.get(k)), default=b""
         )
 
-    def _running(self) -> list[Life]:
+    def _running(self) -> list[ProcessRecord]:
         return [each for each in self.lives.values() if each.member and not each.facts.is_foreign]
 
-    def _reachable(self, life: Life) -> list[Life]:
+    def _reachable(self, life: ProcessRecord) -> list[ProcessRecord]:
         """Return the members that `life` could have asked at any time since its start."""
         return [
             each
@@ -152,18 +156,18 @@ class Evidence:
             if self._network.reaches(life.host, each.host)
         ]
 
-    def _is_quorum(self, lives: list[Life]) -> bool:
+    def _is_quorum(self, lives: list[ProcessRecord]) -> bool:
         voters = {member.id for member in self.members if not member.is_learner}
         return 2 * len(voters & {each.facts.member_id for each in lives}) > len(voters)
 
-    def _forced(self, life: Life) -> None:
+    def _forced(self, life: ProcessRecord) -> None:
         self.counts["forced starts"] += 1
         if (reachable := self._reachable(life)) and not life.facts.is_foreign:
             has_quorum = self._is_quorum([*reachable, life])
             self._require(not has_quorum, "a working cluster is split", life)
         life.facts.is_foreign = True
 
-    def repaired(self, life: Life, donor_id: int) -> None:
+    def repaired(self, life: ProcessRecord, donor_id: int) -> None:
         """Check the replacement of a database. `opened` checks the new data."""
         self.counts["repairs"] += 1
         facts, life.donor_id = life.facts, donor_id
@@ -173,7 +177,7 @@ class Evidence:
             self._require(self._is_quorum(correct), "a disputed repair without a majority", life)
         facts.has_wrong_rows = False
 
-    def setting_aside(self, life: Life) -> None:
+    def setting_aside(self, life: ProcessRecord) -> None:
         """Check a process that is about to give up its data."""
         self.counts["rejoins"] += 1
         facts, config = life.facts, life.config
@@ -187,10 +191,10 @@ class Evidence:
         self._require(has_quorum, "data is set aside without a quorum", life)
         self.automatic.replaceable.add(facts.member_id)
 
-    def _is_removed(self, life: Life) -> bool:
+    def _is_removed(self, life: ProcessRecord) -> bool:
         return all(each.id != life.facts.member_id for each in self.members)
 
-    def exiting(self, life: Life, error: BaseException) -> None:
+    def exiting(self, life: ProcessRecord, error: BaseException) -> None:
         """Check a process that exits by itself."""
         facts = life.facts
         if isinstance(error, MemberRemoved):

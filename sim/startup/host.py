@@ -31,7 +31,7 @@ from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay
 from sim.check.durable import Durable, RecordingWal
 from sim.cluster import RunLog
-from sim.startup.evidence import Evidence, Life
+from sim.startup.evidence import Evidence, ProcessRecord
 from sim.startup.tcp import Network, SocketLoop
 from sim.startup.volume import Facts, Volume
 
@@ -118,7 +118,7 @@ class ServerProcess(SocketLoop):
         super().__init__(host.network, host.name)
         self.host, self.evidence, self._volume = host, host.evidence, host.volume
         config = replace(host.config, data_dir=str(host.volume.path))
-        self.life = Life(host.name, config, host.volume.facts, host.network.schedule.now_s)
+        self.life = ProcessRecord(host.name, config, host.volume.facts, host.network.schedule.now_s)
         self.is_ready = False
         self.files = ExitStack()
         self.replay: tuple[tuple[int, int], Replay] | None = None
@@ -147,7 +147,7 @@ class ServerProcess(SocketLoop):
             self.host.stop(RESTART_S)
 
     def stepped(self) -> None:
-        self.evidence.look(self.life)
+        self.evidence.observe(self.life)
 
     def syncing(self, fd: int, *, is_wal: bool) -> None:
         """Sync a file or a directory, unless the power fails first."""

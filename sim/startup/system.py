@@ -24,7 +24,7 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.old_data import begin_setting_aside
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay
-from sim.bugs.switch import applied, everywhere
+from sim.bugs.patching import applied, everywhere
 from sim.cluster import EPOCH_S
 from sim.loop import Schedule
 from sim.startup.event_loop import UPTIME_S, ThreadPool

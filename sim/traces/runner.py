@@ -17,7 +17,7 @@ _CONTEXT_LINES = 5
 _SUFFIXES = ("", ".txt", ".trace")
 
 
-class Player(Protocol):
+class Interpreter(Protocol):
     """Runs the directives of one script in order."""
 
     def run(self, directive: Directive) -> str:
@@ -57,7 +57,7 @@ def _may_be_trace(path: Path) -> bool:
         return b"\n----\n" in file.read()
 
 
-def make_player(path: Path, script: Script) -> Player:
+def make_interpreter(path: Path, script: Script) -> Interpreter:
     """Choose a script's player by its commands, or else by its directories."""
     commands = script.commands()
     folders = path.resolve().parts[:-1]
@@ -78,10 +78,10 @@ def replay(path: Path) -> Failure | None:
         script = parse_script(path.read_text(encoding="utf-8"))
     except (ScriptError, UnicodeDecodeError) as error:
         return Failure(path, 1, str(error))
-    player = make_player(path, script)
+    interpreter = make_interpreter(path, script)
     for directive in script.directives:
         try:
-            actual = _output(player, directive)
+            actual = _output(interpreter, directive)
         except (ScriptError, CommandError, InvariantBroken) as error:
             return Failure(path, directive.line, f"{directive.command}: {error!r}")
         if actual != directive.expected:
@@ -93,8 +93,8 @@ def rewrite(path: Path) -> bool:
     """Write the actual output into the script. True if it changed. Raises `ScriptError`."""
     before = path.read_text(encoding="utf-8")
     script = parse_script(before)
-    player = make_player(path, script)
-    parts = [each.text + format_output(_output(player, each)) for each in script.directives]
+    interpreter = make_interpreter(path, script)
+    parts = [each.text + format_output(_output(interpreter, each)) for each in script.directives]
     after = "".join(parts) + script.tail
     if after.endswith("\n\n"):
         after = after[:-1]
@@ -103,8 +103,8 @@ def rewrite(path: Path) -> bool:
     return after != before
 
 
-def _output(player: Player, directive: Directive) -> str:
-    output = player.run(directive)
+def _output(interpreter: Interpreter, directive: Directive) -> str:
+    output = interpreter.run(directive)
     if output and not output.endswith("\n"):
         output += "\n"
     return output

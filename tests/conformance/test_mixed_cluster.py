@@ -10,7 +10,7 @@ from itertools import cycle
 
 import pytest
 
-from faults.cycles import FLAGS, loaded
+from faults.cycles import FLAGS, under_load
 from petcd.wire.auth import (
     AuthEnableRequest,
     AuthRoleAddRequest,
@@ -45,7 +45,7 @@ def test_v2_writes_are_rejected_while_the_cluster_has_an_etcd_member() -> None:
 
     async def write() -> tuple[int, str]:
         kinds = ["petcd", "petcd", "etcd"]
-        async with loaded(fresh_members(kinds, *FLAGS), SEED) as run:
+        async with under_load(fresh_members(kinds, *FLAGS), SEED) as run:
             port = run.cluster.members[0].port
             return await asyncio.to_thread(put_v2, port)
 

@@ -20,9 +20,9 @@ import pytest
 from external_tools import etcd_kind
 
 from faults.__main__ import main
-from faults.cycles import FLAGS, Outcome, Run, drawn, harmed, loaded
+from faults.cycles import FLAGS, Outcome, Run, draw_faults, run_with_faults, under_load
 from faults.kinds import BY_NAME, FAULTS
-from faults.verdict import kept
+from faults.verdict import save_history
 from faults.workload import FAILURES, Client
 from sim.check.history import Put
 from testkit.clusters import fresh_members
@@ -40,15 +40,15 @@ SLOW_ELECTIONS = ("--election-timeout", "3000")  # so that a busy machine causes
 
 
 def complaints(outcome: Outcome) -> str:
-    return "\n".join([*outcome.void, *map(str, outcome.verdict.violations)])
+    return "\n".join([*outcome.invalid_reasons, *map(str, outcome.verdict.violations)])
 
 
 @pytest.mark.timeout(60 + 15 * CYCLES)
 def test_the_client_history_is_linearizable_under_injected_faults() -> None:
     print(f"PETCD_FAULT_SEED={SEED}")
-    outcome = asyncio.run(harmed(MEMBERS, drawn(CYCLES, SEED), SEED, print))
+    outcome = asyncio.run(run_with_faults(MEMBERS, draw_faults(CYCLES, SEED), SEED, print))
     if complaints(outcome):
-        print(f"history: {kept(outcome.history, SEED)}")
+        print(f"history: {save_history(outcome.history, SEED)}")
     assert not complaints(outcome), complaints(outcome)
     print(f"{outcome.verdict.operations} operations, {outcome.verdict.unknown} of unknown outcome")
 
@@ -69,7 +69,7 @@ def test_followers_start_a_fast_failover_only_on_connection_refused() -> None:
         cluster = ProxiedCluster(fresh_members(["petcd"] * 3, *SLOW_ELECTIONS), free_ports(3), SEED)
         try:
             await cluster.start()
-            await BY_NAME["reset connections"].harm(cluster)
+            await BY_NAME["reset connections"].inject(cluster)
             assert [await failovers(member) for member in cluster.members] == [0, 0, 0]
             leader = await cluster.leader()
             cluster.kill(leader)
@@ -102,11 +102,11 @@ def test_the_checker_detects_a_cluster_that_lost_data() -> None:
         return await run.finish()
 
     async def forgetful() -> Outcome:
-        async with loaded(fresh_members(MEMBERS, *FLAGS), SEED) as run:
+        async with under_load(fresh_members(MEMBERS, *FLAGS), SEED) as run:
             return await forget(run)
 
-    laws = {violation.law for violation in asyncio.run(forgetful()).verdict.violations}
-    assert laws & {"a stale read", "a write went back in time", "two writes have one revision"}
+    violated = {violation.invariant for violation in asyncio.run(forgetful()).verdict.violations}
+    assert violated & {"a stale read", "a write went back in time", "two writes have one revision"}
 
 
 async def put_by(run: Run, move) -> None:
@@ -142,7 +142,7 @@ def test_a_full_disk_of_one_member_stops_no_other_member_and_loses_nothing(
     async def fill_up() -> Outcome:
         members = fresh_members(MEMBERS[:2], *FLAGS)
         cramped = Server(MEMBERS[2], *FLAGS, name="m3", folder=small_disk)
-        async with loaded([*members, cramped], SEED) as run:
+        async with under_load([*members, cramped], SEED) as run:
             filler = small_disk / "filler"
             fill(filler)
             answered = run.recorder.answered

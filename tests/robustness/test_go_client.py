@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from external_tools import missing_tool
 
-from faults.cycles import harmed
+from faults.cycles import run_with_faults
 from faults.go_client import GoClient, build, counts
 from faults.kinds import BY_NAME
 from testkit.go_programs import GoUnavailable
@@ -29,7 +29,7 @@ def binary() -> Path:
 def test_no_write_is_applied_twice_when_commits_outlast_the_deadline(binary, through_proxy) -> None:
     slow_network = BY_NAME["slow"]._replace(seconds=(4.0, 4.0))
     go = GoClient(binary, through_proxy)
-    outcome = asyncio.run(harmed(["petcd"] * 3, [slow_network], 2379, print, go))
+    outcome = asyncio.run(run_with_faults(["petcd"] * 3, [slow_network], 2379, print, go))
     assert not outcome.verdict.violations, outcome.verdict.violations[:5]
     sent, acknowledged = counts(outcome.history)
     assert acknowledged > 0

@@ -18,7 +18,7 @@ from external_tools import etcd_kind
 from released import RELEASES, extract_release
 from secure_members import PASSWORD_CLIENTS, SecureMember, enable_authentication, log_in
 
-from faults.cycles import Run, loaded
+from faults.cycles import Run, under_load
 from petcd.client.methods import DOWNGRADE
 from petcd.wire.kv import PutRequest, RangeResponse
 from petcd.wire.maintenance import DowngradeAction, DowngradeRequest, HashKVRequest, HashKVResponse
@@ -150,7 +150,7 @@ def cluster_of(kind: str, folder: Path, *flags: str) -> list[SecureMember]:
 @contextlib.asynccontextmanager
 async def migrating(members: list[SecureMember], series: str) -> AsyncIterator[Migration]:
     """Runs the members under load with authentication, and checks the history on exit."""
-    async with loaded(members, SEED, PER_SECOND) as run:
+    async with under_load(members, SEED, PER_SECOND) as run:
         try:
             migration = Migration(run, series)
             await migration.wait_for_version()

@@ -17,7 +17,7 @@ from sim.check import history as h
 from sim.cluster import WAL_DIR, Slot, leader_of
 from sim.faults import Nemesis
 from sim.options import Options
-from sim.world import World
+from sim.simulation import Simulation
 
 SEEDS = range(1, 13)
 KINDS = "kill,power-cut,split,pause"
@@ -36,23 +36,23 @@ def survivor_of(slot: Slot, *, keeps_uncommitted: bool) -> Survivor:
     return apply_whole_log(slot.config, backend, replay, start)
 
 
-def crashed_world(seed: int) -> tuple[World, list[Slot]]:
+def crashed_simulation(seed: int) -> tuple[Simulation, list[Slot]]:
     """Returns a world after the power failure, and the members whose disks survive."""
     options = Options(
         seed=seed, members=(3, 5)[seed % 2], kinds=KINDS, interval_s=1.0, features="none"
     )
-    world = World(options)
-    world._start()
-    world.nemesis = Nemesis(world, world.random)
-    world.schedule.run(world.random.uniform(5.0, 9.0))
-    lost = leader_of(world.slots) or world.slots[0]
-    for slot in world.slots:
+    sim = Simulation(options)
+    sim._start()
+    sim.nemesis = Nemesis(sim, sim.random)
+    sim.schedule.run(sim.random.uniform(5.0, 9.0))
+    lost = leader_of(sim.slots) or sim.slots[0]
+    for slot in sim.slots:
         if slot.run is not None:
             slot.end(power_lost=True)
-    return world, [slot for slot in world.slots if slot is not lost]
+    return sim, [slot for slot in sim.slots if slot is not lost]
 
 
-def missing_writes(world: World, slots: list[Slot], *, keeps_uncommitted: bool) -> list[str]:
+def missing_writes(sim: Simulation, slots: list[Slot], *, keeps_uncommitted: bool) -> list[str]:
     """Returns the acknowledged puts that the best survivor lacks."""
     survivors = [survivor_of(slot, keeps_uncommitted=keeps_uncommitted) for slot in slots]
     store = max(survivors, key=lambda survivor: survivor.position).member.store
@@ -61,7 +61,7 @@ def missing_writes(world: World, slots: list[Slot], *, keeps_uncommitted: bool) 
     stored = {(change.revision, change.key) for change in changes}
     puts = [
         operation
-        for operation in world.history.operations
+        for operation in sim.history.operations
         if isinstance(operation.request, h.Put) and operation.revision > compacted
     ]
     return [str(put) for put in puts if (put.revision, put.request.key) not in stored]
@@ -71,9 +71,9 @@ def missing_writes(world: World, slots: list[Slot], *, keeps_uncommitted: bool) 
 def test_the_best_survivor_has_every_acknowledged_write_only_with_its_whole_log() -> None:
     lossy_seeds = []
     for seed in SEEDS:
-        world, slots = crashed_world(seed)
-        assert missing_writes(world, slots, keeps_uncommitted=True) == [], f"seed {seed}"
-        if missing_writes(world, slots, keeps_uncommitted=False):
+        sim, slots = crashed_simulation(seed)
+        assert missing_writes(sim, slots, keeps_uncommitted=True) == [], f"seed {seed}"
+        if missing_writes(sim, slots, keeps_uncommitted=False):
             lossy_seeds.append(seed)
     print("seeds that lose writes without the uncommitted entries:", lossy_seeds)
     assert lossy_seeds

@@ -16,7 +16,7 @@ from certificates import Authority
 
 from faults.cycles import FLAGS, Run
 from faults.recording import Session
-from faults.workload import ANSWER_TIMEOUT_S, Client, guards, keys, somewhere
+from faults.workload import ANSWER_TIMEOUT_S, Client, connect_to_any_member, guards, keys
 from petcd.wire import auth
 from testkit.clusters import call
 from testkit.connection import CONNECT_TIMEOUT_S, Connection, literal
@@ -112,7 +112,7 @@ class PasswordClient(Client):
 
     async def ask(self, request: Any) -> Any:
         if self.session is None:
-            member, connection = await somewhere(self.workload, self.chance)
+            member, connection = await connect_to_any_member(self.workload, self.rng)
             self.session = Session(self.workload.recorder, self.number, member, connection)
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 await log_in(connection)

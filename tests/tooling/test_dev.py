@@ -123,7 +123,7 @@ def test_the_simulator_is_the_compiled_one_but_for_the_museum(
     assert env["PYTHONPATH"].split(":") == [*copies, str(ROOT)]
 
 
-@pytest.mark.parametrize("changed", ["sim/world.py", "src/petcd/console.js"])
+@pytest.mark.parametrize("changed", ["sim/simulation.py", "src/petcd/console.js"])
 def test_what_is_compiled_is_used_until_a_source_changes(
     changed: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -11,7 +11,7 @@ from sim.outcome import Outcome
 
 pytestmark = pytest.mark.slow
 
-WORLDS = [Options(seed=seed, duration_s=9.0) for seed in range(11, 131)]  # 50, 50 and 20
+RUNS = [Options(seed=seed, duration_s=9.0) for seed in range(11, 131)]  # 50, 50 and 20
 
 
 def outcome(seed: int, failure: str = "", undecided: bool = False) -> Outcome:
@@ -26,7 +26,7 @@ def path(tmp_path: Path) -> Path:
 
 
 def test_a_batch_of_seeds_is_logged_once_it_is_complete(path: Path) -> None:
-    log = CampaignLog(path, WORLDS, "abc")
+    log = CampaignLog(path, RUNS, "abc")
     for seed in reversed(range(12, 61)):
         log.add(outcome(seed, undecided=seed in (20, 30)))
     assert not path.exists()
@@ -39,26 +39,26 @@ def test_a_batch_of_seeds_is_logged_once_it_is_complete(path: Path) -> None:
 
 
 def test_logged_seeds_are_not_run_again(path: Path) -> None:
-    first = CampaignLog(path, WORLDS, "abc")
+    first = CampaignLog(path, RUNS, "abc")
     for seed in [*range(61, 111), 11]:  # the second batch, and one run of the first
         first.add(outcome(seed))
-    second = CampaignLog(path, WORLDS, "def")
+    second = CampaignLog(path, RUNS, "def")
     assert [options.seed for options in second.left()] == [*range(11, 61), *range(111, 131)]
     for options in second.left():
         second.add(outcome(options.seed))
-    third = CampaignLog(path, WORLDS, "xyz")
+    third = CampaignLog(path, RUNS, "xyz")
     assert third.left() == [] and third.rows == second.rows
     rows = [(row.first, row.last, row.commit) for row in third.rows]
     assert rows == [(11, 60, "def"), (61, 110, "abc"), (111, 130, "def")]
 
 
 def test_the_log_of_another_campaign_is_not_modified(path: Path) -> None:
-    log = CampaignLog(path, WORLDS, "abc")
-    for options in WORLDS:
+    log = CampaignLog(path, RUNS, "abc")
+    for options in RUNS:
         log.add(outcome(options.seed))
     before = path.read_text()
     with pytest.raises(AnotherCampaign, match="is not the log of"):
-        CampaignLog(path, WORLDS[1:], "abc")
+        CampaignLog(path, RUNS[1:], "abc")
     assert path.read_text() == before
 
 

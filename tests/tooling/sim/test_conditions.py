@@ -6,7 +6,7 @@ from sim.campaign_report import command_of
 from sim.check.history import Put
 from sim.cluster_suite import run_seed
 from sim.options import Options
-from sim.world import World
+from sim.simulation import Simulation
 from testkit.conditions import ClientLink, draw_conditions
 
 pytestmark = pytest.mark.slow
@@ -25,11 +25,11 @@ def test_puts_wait_for_the_sync_and_the_current_round_trip() -> None:
     conditions = draw_conditions(21)
     assert (conditions.round_trip_s, conditions.later_round_trip_s) == (0.04, 0.4)
     assert conditions.sync_s == 0.02
-    world = World(SHORT._replace(seed=21, faults=False))
-    world.run()
+    sim = Simulation(SHORT._replace(seed=21, faults=False))
+    sim.run()
 
     def fastest_s(from_s: float, to_s: float) -> float:
-        puts = [op for op in world.history.operations if isinstance(op.request, Put)]
+        puts = [op for op in sim.history.operations if isinstance(op.request, Put)]
         return min(p.return_s - p.call_s for p in puts if p.revision and from_s < p.call_s < to_s)
 
     change_s, end_s = SHORT.duration_s * conditions.change_share, SHORT.duration_s

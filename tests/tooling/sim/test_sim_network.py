@@ -10,7 +10,7 @@ from petcd.core.raft.types import Entry, EntryType, Message, MessageType
 from petcd.server.peers.rafthttp.stream_kind import MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S
 from sim.loop import Process, Schedule
-from sim.network import Port, Weather, Wires, is_refused
+from sim.network import LinkQuality, Port, Wires, is_refused
 
 pytestmark = pytest.mark.slow
 
@@ -77,13 +77,13 @@ def test_without_faults_all_messages_arrive_in_order(pair: Pair) -> None:
 
 
 def test_a_link_may_reorder(pair: Pair) -> None:
-    pair.wires.weather = Weather(jitter_s=0.1, reordered=True)
+    pair.wires.quality = LinkQuality(jitter_s=0.1, reordered=True)
     arrived = pair.send(100)
     assert arrived != sorted(arrived) and sorted(arrived) == list(range(100))
 
 
 def test_a_link_may_drop_and_duplicate_messages(pair: Pair) -> None:
-    pair.wires.weather = Weather(lost=0.3, doubled=0.3)
+    pair.wires.quality = LinkQuality(lost=0.3, doubled=0.3)
     arrived = pair.send(200)
     assert 100 < len(set(arrived)) < 180
     assert len(arrived) > len(set(arrived))
@@ -114,7 +114,7 @@ def test_messages_in_flight_are_lost_when_the_receiver_exits(pair: Pair) -> None
 
 
 def test_a_second_copy_shares_nothing_with_the_first(pair: Pair) -> None:
-    pair.wires.weather = Weather(doubled=1.0)
+    pair.wires.quality = LinkQuality(doubled=1.0)
     message = Message(MessageType.APP, 2, 1, entries=[Entry(EntryType.NORMAL, 1, 1, b"data")])
     pair.ports[1].send([message])
     pair.schedule.run(1.0)
@@ -177,7 +177,7 @@ def test_a_short_request_gets_a_response_or_times_out(pair: Pair) -> None:
 
 
 def test_an_undecodable_message_closes_the_connection_until_the_next_dial(pair: Pair) -> None:
-    pair.wires.weather = Weather(garbled=0.02)
+    pair.wires.quality = LinkQuality(garbled=0.02)
     arrived = pair.send(3000)
     assert pair.wires.resets > 3
     lost = [number for number in range(3000) if number not in set(arrived)]

@@ -5,8 +5,8 @@ import pytest
 from sim.check import alarms
 from sim.check import history as h
 from sim.check.alarms import EXCESS_BYTES_MAX, AlarmRecord
-from sim.check.invariants import Broken
-from sim.check.judge import judge
+from sim.check.checkers import check_history
+from sim.check.invariants import InvariantViolation
 from sim.check.v2_records import V2Get
 
 pytestmark = pytest.mark.slow
@@ -31,19 +31,19 @@ def put_at(call_s: float, return_s: float, revision: int) -> h.Operation:
 
 def test_members_have_the_same_alarms_at_the_same_applied_index() -> None:
     record = AlarmRecord(QUOTA)
-    record.look(1, 5, 3, (7,), 10)
-    record.look(2, 5, 3, (7,), 900)
-    with pytest.raises(Broken, match="members differ at one applied index"):
-        record.look(3, 5, 3, (), 10)
-    with pytest.raises(Broken, match="members differ at one applied index"):
-        record.look(3, 5, 4, (7,), 10)
+    record.observe(1, 5, 3, (7,), 10)
+    record.observe(2, 5, 3, (7,), 900)
+    with pytest.raises(InvariantViolation, match="members differ at one applied index"):
+        record.observe(3, 5, 3, (), 10)
+    with pytest.raises(InvariantViolation, match="members differ at one applied index"):
+        record.observe(3, 5, 4, (7,), 10)
 
 
 def test_a_backend_stays_near_its_quota() -> None:
     record = AlarmRecord(QUOTA)
-    record.look(1, 5, 3, (), 2 * QUOTA + EXCESS_BYTES_MAX)
-    with pytest.raises(Broken, match="a backend grew beyond its quota"):
-        record.look(1, 6, 4, (), 2 * QUOTA + EXCESS_BYTES_MAX + 1)
+    record.observe(1, 5, 3, (), 2 * QUOTA + EXCESS_BYTES_MAX)
+    with pytest.raises(InvariantViolation, match="a backend grew beyond its quota"):
+        record.observe(1, 6, 4, (), 2 * QUOTA + EXCESS_BYTES_MAX + 1)
 
 
 def test_nothing_is_put_while_the_alarm_is_raised() -> None:
@@ -55,19 +55,19 @@ def test_nothing_is_put_while_the_alarm_is_raised() -> None:
         (5, 4, ()),
         (6, 5, ()),
     ):
-        record.look(1, applied, revision, raised, 0)
+        record.observe(1, applied, revision, raised, 0)
     put = h.Event("put", h.KeyValue(b"k", b"v", 3, 3, 1))
     delete = h.Event("delete", h.KeyValue(b"k", b"", 0, 3, 0))
     assert record.raised() == [(2, 4)]
     assert alarms.check([], {2: [put], 3: [delete], 5: [put]}, record) == []
     (found,) = alarms.check([], {3: [put]}, record)
-    assert found.law == "a write in spite of the alarm"
+    assert found.invariant == "a write in spite of the alarm"
 
 
 def test_a_gap_between_the_alarms_of_different_members_is_allowed() -> None:
     record = AlarmRecord(QUOTA)
     for applied, revision, raised in ((2, 2, (7,)), (3, 3, (7, 8)), (5, 4, (8,)), (9, 7, (7,))):
-        record.look(1, applied, revision, raised, 0)
+        record.observe(1, applied, revision, raised, 0)
     assert record.raised() == [(2, 4), (7, 7)]
 
 
@@ -87,12 +87,12 @@ def test_a_write_of_unknown_outcome_was_not_done_while_the_alarm_was_raised() ->
         )
     for first, last in ((2, 3), (4, 5)):
         record = AlarmRecord(QUOTA)
-        record.look(1, 5, first, (7,), 0)
-        record.look(1, 6, last, (7,), 0)
-        assert judge(history, alarm_record=record).violations == []
-    record.look(1, 4, 2, (7,), 0)
-    laws = [each.law for each in judge(history, alarm_record=record).violations]
-    assert laws == ["a write in spite of the alarm"]
+        record.observe(1, 5, first, (7,), 0)
+        record.observe(1, 6, last, (7,), 0)
+        assert check_history(history, alarm_record=record).violations == []
+    record.observe(1, 4, 2, (7,), 0)
+    violated = [each.invariant for each in check_history(history, alarm_record=record).violations]
+    assert violated == ["a write in spite of the alarm"]
 
 
 def test_a_quota_error_for_a_request_that_frees_space_is_a_violation() -> None:
@@ -104,12 +104,12 @@ def test_a_quota_error_for_a_request_that_frees_space_is_a_violation() -> None:
     )
     for request in (h.Delete(b"k"), h.Compact(3), h.Revoke(4), h.Txn((), (h.Delete(b"k"),))):
         (found,) = alarms.check([refused(1, 2, request)], {}, record)
-        assert found.law == "refused for want of space what takes none"
+        assert found.invariant == "refused for want of space what takes none"
 
 
 def test_a_quota_error_without_a_quota_is_a_violation() -> None:
     (found,) = alarms.check([refused(1, 2)], {}, None)
-    assert found.law == "refused for want of space without a quota"
+    assert found.invariant == "refused for want of space without a quota"
 
 
 def test_a_rejected_write_is_indeterminate_only_near_an_unexplained_revision() -> None:

@@ -4,9 +4,9 @@ import pytest
 
 from faults.duplicates import AT_MOST_ONCE, duplicate_writes
 from faults.go_client import CLIENTS
-from faults.verdict import judge
+from faults.verdict import verdict_of
+from sim.check.checkers import check_history as check_linearizability
 from sim.check.history import Event, History, KeyValue, Message, Put, PutResponse, Txn, Watch
-from sim.check.judge import judge as check_linearizability
 
 pytestmark = pytest.mark.slow
 
@@ -29,9 +29,9 @@ def history_of(requests, times_applied):
 
 @pytest.mark.parametrize("write", [PUT, Txn((), (PUT,))])
 def test_a_write_that_timed_out_may_be_applied_once_but_not_twice(write):
-    assert not judge(history_of([write], 0)).violations
-    assert not judge(history_of([write], 1)).violations
-    (duplicate,) = judge(history_of([write], 2)).violations
+    assert not verdict_of(history_of([write], 0)).violations
+    assert not verdict_of(history_of([write], 1)).violations
+    (duplicate,) = verdict_of(history_of([write], 2)).violations
     assert str(duplicate) == f"{AT_MOST_ONCE}: b'k' = b'unique' at revisions [2, 3]"
     assert check_linearizability(history_of([write], 2)).violations
 
@@ -39,7 +39,7 @@ def test_a_write_that_timed_out_may_be_applied_once_but_not_twice(write):
 def test_a_write_whose_retry_was_acknowledged_is_a_duplicate():
     history = history_of([PUT], 2)
     history.end(history.operations[0], 5.0, PutResponse(), revision=3)
-    assert judge(history).violations[0].law == AT_MOST_ONCE
+    assert verdict_of(history).violations[0].invariant == AT_MOST_ONCE
 
 
 @pytest.mark.parametrize("second", [PUT, Put(b"k", b"", ignore_value=True)])
@@ -52,7 +52,7 @@ def test_timed_out_writes_of_the_go_client_are_resolved_from_watch_events():
     history.begin(CLIENTS[0], 1, 0, 0.1, PUT)
     for number in range(2, 5_000):
         history.begin(CLIENTS[1], number, 0, 0.1, Put(b"k", b"%d" % number))
-    verdict = judge(history)
+    verdict = verdict_of(history)
     assert (verdict.unknown, verdict.violations) == (4_999, [])
     assert all(operation.response is None for operation in history.operations)
 
@@ -63,4 +63,4 @@ def test_resolving_does_not_hide_a_partly_applied_transaction():
     for puts in ((PUT, unseen), (unseen, PUT)):
         history.operations.clear()
         history.begin(CLIENTS[0], 1, 0, 0.1, Txn((), puts))
-        assert judge(history, alive=[1], final_revision=2).violations
+        assert verdict_of(history, alive=[1], final_revision=2).violations

@@ -10,7 +10,7 @@ from petcd.core.raft.log import RaftLog
 from petcd.core.raft.types import Entry, HardState, Message, MessageType
 from petcd.storage.wal.reader import Replay
 from sim.check.durable import Durable
-from sim.check.invariants import Broken, Invariants
+from sim.check.invariants import Invariants, InvariantViolation
 
 pytestmark = pytest.mark.slow
 
@@ -28,10 +28,10 @@ def test_a_check_reads_only_new_entries(monkeypatch: pytest.MonkeyPatch) -> None
     invariants = Invariants()
     raw = node(3, 0, tuple(Entry(0, 2, index) for index in range(2, 50)))
     for _ in range(10):
-        invariants.look(1, raw.raft)
+        invariants.observe(1, raw.raft)
     assert read == list(range(2, 50))
     raw.raft.log.append([Entry(0, 3, 40), Entry(0, 3, 41)])
-    invariants.look(1, raw.raft)
+    invariants.observe(1, raw.raft)
     assert read[48:] == [40, 41]
 
 
@@ -44,10 +44,10 @@ def node(term: int = 1, vote: int = 0, entries: tuple[Entry, ...] = ()) -> RawNo
     return RawNode(Config(id=1, election_tick=10, heartbeat_tick=1, storage=storage, random=int))
 
 
-def lawbreaker(invariants: Invariants, raw: RawNode) -> str:
-    with pytest.raises(Broken) as caught:
-        invariants.look(1, raw.raft)
-    return caught.value.violation.law
+def violation_of(invariants: Invariants, raw: RawNode) -> str:
+    with pytest.raises(InvariantViolation) as caught:
+        invariants.observe(1, raw.raft)
+    return caught.value.violation.invariant
 
 
 def synced(hard: HardState, *entries: Entry) -> Invariants:
@@ -62,40 +62,40 @@ def synced(hard: HardState, *entries: Entry) -> Invariants:
 def test_losing_synced_state_in_a_restart_is_a_violation() -> None:
     invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2), Entry(0, 5, 3))
     entries = (Entry(0, 4, 2), Entry(0, 5, 3))
-    invariants.look(1, node(5, 2, entries).raft)
-    assert lawbreaker(invariants, node(4, 2, entries)) == "a term went back"
-    assert lawbreaker(invariants, node(5, 3, entries)) == "a vote was changed"
-    assert lawbreaker(invariants, node(5, 2, entries[:1])) == "what was synced is forgotten"
-    invariants.look(1, node(6, 3, entries).raft)
+    invariants.observe(1, node(5, 2, entries).raft)
+    assert violation_of(invariants, node(4, 2, entries)) == "a term went back"
+    assert violation_of(invariants, node(5, 3, entries)) == "a vote was changed"
+    assert violation_of(invariants, node(5, 2, entries[:1])) == "what was synced is forgotten"
+    invariants.observe(1, node(6, 3, entries).raft)
 
 
 def test_unsynced_state_may_be_lost_in_a_restart() -> None:
     invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2))
     invariants.durable(1).saved(HardState(6, 3, 1), [Entry(0, 5, 3)])
-    invariants.look(1, node(5, 2, (Entry(0, 4, 2),)).raft)
+    invariants.observe(1, node(5, 2, (Entry(0, 4, 2),)).raft)
 
 
 def test_term_vote_and_commit_index_do_not_regress_within_a_run() -> None:
-    for field, law in (("term", "a term went back"), ("vote", "a vote was changed")):
+    for field, invariant in (("term", "a term went back"), ("vote", "a vote was changed")):
         invariants, raw = Invariants(), node(5, 2)
-        invariants.look(1, raw.raft)
+        invariants.observe(1, raw.raft)
         setattr(raw.raft, field, 3)
-        assert lawbreaker(invariants, raw) == law
+        assert violation_of(invariants, raw) == invariant
     entries = (Entry(0, 1, 2), Entry(0, 1, 3))
     invariants, raw = Invariants(), node(1, 0, entries)
     raw.raft.log.commit_to(3)
-    invariants.look(1, raw.raft)
+    invariants.observe(1, raw.raft)
     raw.raft.log.committed = 2
-    assert lawbreaker(invariants, raw) == "a commit index out of order"
+    assert violation_of(invariants, raw) == "a commit index out of order"
 
 
 def test_an_entry_is_the_same_on_every_member() -> None:
     invariants = Invariants()
-    invariants.look(1, node(3, 0, (Entry(0, 2, 2, b"a"), Entry(0, 3, 3, b"b"))).raft)
-    invariants.look(2, node(3, 0, (Entry(0, 2, 2, b"a"),)).raft)
+    invariants.observe(1, node(3, 0, (Entry(0, 2, 2, b"a"), Entry(0, 3, 3, b"b"))).raft)
+    invariants.observe(2, node(3, 0, (Entry(0, 2, 2, b"a"),)).raft)
     for other in ((Entry(0, 2, 2, b"x"),), (Entry(0, 1, 2, b"y"), Entry(0, 3, 3, b"b"))):
-        with pytest.raises(Broken, match="logs do not match"):
-            invariants.look(3, node(3, 0, other).raft)
+        with pytest.raises(InvariantViolation, match="logs do not match"):
+            invariants.observe(3, node(3, 0, other).raft)
 
 
 def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
@@ -103,7 +103,7 @@ def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
     vote = Message(MessageType.VOTE_RESP, 2, 1, 5)
     invariants.sent(1, vote)
     invariants.sent(1, Message(MessageType.APP_RESP, 2, 1, 5, 0, 2))
-    invariants.look(1, node(5, 2, (Entry(0, 4, 2),)).raft)
+    invariants.observe(1, node(5, 2, (Entry(0, 4, 2),)).raft)
     bad = {
         "two votes in one term": Message(MessageType.VOTE_RESP, 3, 1, 5),
         "a vote before it is on disk": Message(MessageType.VOTE_RESP, 3, 1, 6),
@@ -112,11 +112,11 @@ def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
             MessageType.APP_RESP, 2, 1, 5, 0, 3
         ),
     }
-    for law, message in bad.items():
+    for invariant, message in bad.items():
         invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2))
         invariants.sent(1, vote)
         invariants.sent(1, message)
-        assert lawbreaker(invariants, node(5, 2, (Entry(0, 4, 2),))) == law
+        assert violation_of(invariants, node(5, 2, (Entry(0, 4, 2),))) == invariant
 
 
 def test_an_acknowledgement_may_be_overtaken_by_the_next_leader() -> None:
@@ -124,11 +124,11 @@ def test_an_acknowledgement_may_be_overtaken_by_the_next_leader() -> None:
     late = Message(MessageType.APP_RESP, 2, 1, 4, 0, 3)
     replaced = synced(HardState(5, 0, 1), Entry(0, 5, 2))
     replaced.sent(1, late)
-    replaced.look(1, node(5, 0, (Entry(0, 5, 2),)).raft)
+    replaced.observe(1, node(5, 0, (Entry(0, 5, 2),)).raft)
     never_there = synced(HardState(5, 0, 1), Entry(0, 4, 2))
     never_there.sent(1, late)
-    law = "an acknowledgement before the entries are on disk"
-    assert lawbreaker(never_there, node(5, 0, (Entry(0, 4, 2),))) == law
+    invariant = "an acknowledgement before the entries are on disk"
+    assert violation_of(never_there, node(5, 0, (Entry(0, 4, 2),))) == invariant
 
 
 class Listed:
@@ -146,7 +146,7 @@ def test_raft_and_the_list_of_members_agree() -> None:
     Invariants().compare(1, node().raft, Listed(*members))  # type: ignore[arg-type]
     learner = MemberInfo(3, ("http://m3:2380",), is_learner=True)
     for listed in (Listed(*members[:2]), Listed(*members[:2], learner)):
-        with pytest.raises(Broken, match="disagree"):
+        with pytest.raises(InvariantViolation, match="disagree"):
             Invariants().compare(1, node().raft, listed)  # type: ignore[arg-type]
 
 

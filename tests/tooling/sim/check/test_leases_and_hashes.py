@@ -46,11 +46,11 @@ def life(*more: Operation) -> list[Operation]:
     return [granted, op(2.1, 2.2, Put(b"k", b"v", 7), PutResponse(), 2), *more]
 
 
-def laws(operations: list[Operation], **how: Any) -> list[str]:
+def violated(operations: list[Operation], **how: Any) -> list[str]:
     verdict = linear.check(operations)
     assert not verdict.violations, verdict.violations
     ended = verdict.ended_leases
-    return [found.law for found in leases.check(operations, ended=ended, **how)]
+    return [found.invariant for found in leases.check(operations, ended=ended, **how)]
 
 
 def gone(call: float) -> Operation:
@@ -63,22 +63,22 @@ def renewed(call: float, ttl: int = TTL) -> Operation:
 
 
 def test_a_lease_that_expires_on_time_is_no_violation() -> None:
-    assert laws(life(gone(6.1))) == []
-    assert laws(life(renewed(5), gone(10.1))) == []
+    assert violated(life(gone(6.1))) == []
+    assert violated(life(renewed(5), gone(10.1))) == []
 
 
 def test_an_early_expiry_is_a_violation() -> None:
-    assert laws(life(gone(5))) == ["a lease ended early"]
-    assert laws(life(renewed(5), gone(9))) == ["a lease ended early"]
-    assert laws(life(gone(5.8)), drift=0.1) == []
+    assert violated(life(gone(5))) == ["a lease ended early"]
+    assert violated(life(renewed(5), gone(9))) == ["a lease ended early"]
+    assert violated(life(gone(5.8)), drift=0.1) == []
 
 
 def test_lease_not_found_reveals_an_early_expiry() -> None:
     late = op(4, 4.1, Put(b"l", b"v", 7), Refused(LEASE_NOT_FOUND))
-    assert laws(life(late)) == ["a lease ended early"]
-    assert laws(life(renewed(4, ttl=0))) == ["a lease ended early"]
+    assert violated(life(late)) == ["a lease ended early"]
+    assert violated(life(renewed(4, ttl=0))) == ["a lease ended early"]
     before = op(0.5, 0.6, Put(b"l", b"v", 7), Refused(LEASE_NOT_FOUND))
-    assert laws([before, *life()]) == []
+    assert violated([before, *life()]) == []
 
 
 def test_the_log_identifies_which_lease_expiry_caused_a_revision() -> None:
@@ -94,13 +94,13 @@ def test_the_log_identifies_which_lease_expiry_caused_a_revision() -> None:
         ends = dict(zip(order, (Step(4.6, 4.6), Step(7.2, 7.2)), strict=True))
         verdict = linear.check(history, lease_ends=ends)
         assert [lease for _, lease in sorted(verdict.ended_leases.items())] == list(ends)
-        assert [each.law for each in leases.check(history, lease_ends=ends)] == found
+        assert [each.invariant for each in leases.check(history, lease_ends=ends)] == found
 
 
 def test_an_early_expiry_is_found_though_no_client_noticed() -> None:
     def check(operations: list[Operation], begun_s: float, done_s: float) -> list[str]:
         found = leases.check(operations, lease_ends={7: Step(begun_s, done_s)})
-        return [each.law for each in found]
+        return [each.invariant for each in found]
 
     assert check(life(), 5.8, 5.9) == ["a lease ended early"]
     assert check(life(), 5.8, 6.1) == []  # the member was held up, and then the time was over
@@ -121,37 +121,37 @@ def test_only_a_committed_expiry_counts_and_it_is_dated_at_its_proposal() -> Non
 
 
 def test_a_renewal_after_the_expiry_is_found() -> None:
-    assert laws(life(gone(7), renewed(8))) == ["a lease was renewed after its end"]
+    assert violated(life(gone(7), renewed(8))) == ["a lease was renewed after its end"]
 
 
 def test_a_revoke_ends_a_lease_at_any_time() -> None:
     revoke = op(3, 3.1, Revoke(7), Done(), 3)
-    assert laws(life(revoke, gone(3.2))) == []
-    assert laws(life(op(3, None, Revoke(7)), gone(4.2))) == []
+    assert violated(life(revoke, gone(3.2))) == []
+    assert violated(life(op(3, None, Revoke(7)), gone(4.2))) == []
 
 
 def test_using_a_revoked_lease_is_a_violation() -> None:
     revoke = op(3, 3.1, Revoke(7), Done(), 3)
     late = op(4, 4.1, Put(b"l", b"v", 7), PutResponse(), 4)
-    assert laws(life(revoke, late)) == ["a revoked lease was used"]
+    assert violated(life(revoke, late)) == ["a revoked lease was used"]
     again = op(3.5, 3.6, Grant(7, TTL), LeaseResponse(7, TTL), 3)
-    assert laws(life(revoke, again, late)) == []
+    assert violated(life(revoke, again, late)) == []
 
 
 def test_a_lease_that_outlives_its_ttl_without_faults_is_a_violation() -> None:
     seen = op(30, 30.1, Range(b"k"), RangeResponse((KV,), 1), 2)
-    assert laws(life(seen)) == []
-    assert laws(life(seen), calm_since_s=26.0) == []
-    assert laws(life(seen), calm_since_s=10.0) == ["a lease outlived its time"]
-    assert laws(life(renewed(28), seen), calm_since_s=10.0) == []
-    assert laws(life(op(20, None, KeepAlive(7)), seen), calm_since_s=10.0) == []
+    assert violated(life(seen)) == []
+    assert violated(life(seen), healed_since_s=26.0) == []
+    assert violated(life(seen), healed_since_s=10.0) == ["a lease outlived its time"]
+    assert violated(life(renewed(28), seen), healed_since_s=10.0) == []
+    assert violated(life(op(20, None, KeepAlive(7)), seen), healed_since_s=10.0) == []
 
 
 def test_members_with_different_data_are_found() -> None:
     one = HashSample(1, 1.0, 10, 5, 0xABCD)
     assert not hashes.check_hashes([one, one._replace(member=2), one._replace(revision=11, hash=1)])
     found = hashes.check_hashes([one, one._replace(member=2, hash=0xABCE)])
-    assert [violation.law for violation in found] == ["members hold different data"]
+    assert [violation.invariant for violation in found] == ["members hold different data"]
 
 
 def test_a_member_whose_state_regresses_is_a_violation() -> None:

@@ -6,6 +6,7 @@ import pytest
 from perfect_store import KEYS, PerfectStore
 
 from sim.check import linear
+from sim.check.checkers import check_history
 from sim.check.history import (
     Delete,
     DeleteResponse,
@@ -20,7 +21,6 @@ from sim.check.history import (
     Txn,
     TxnResponse,
 )
-from sim.check.judge import judge
 from sim.check.lineage import Lineage
 from sim.check.v2_records import NOT_FOUND, V2Error, V2Get, V2Node, V2Response, V2Set
 
@@ -177,5 +177,5 @@ def test_the_checker_prunes_candidates_that_the_lineage_rules_out(
     ]
     read = RangeResponse((KeyValue(b"k", b"2", 2, 5, 2),), 1)
     history.operations.append(Operation(1, 1, 1, 2.0, Range(b"k"), 2.1, read, 5))
-    found = judge(history)
+    found = check_history(history)
     assert (found.violations, found.undecided) == ([], False)

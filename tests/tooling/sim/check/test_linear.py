@@ -237,10 +237,10 @@ def test_a_good_history_passes(name: str) -> None:
 
 @pytest.mark.parametrize("name", BAD)
 def test_an_invalid_history_violates_the_expected_invariant(name: str) -> None:
-    law, operations = BAD[name]
+    invariant, operations = BAD[name]
     violations = linear.check(operations).violations
     assert violations
-    assert law in [violation.law for violation in violations]
+    assert invariant in [violation.invariant for violation in violations]
 
 
 @pytest.mark.parametrize("seed", range(60))
@@ -318,12 +318,12 @@ def apply_twice(store: PerfectStore, chance: random.Random) -> bool:
 
 
 @pytest.mark.parametrize(
-    "damage", [read_the_past, drop_a_write, change_a_value, swap_two_writes, apply_twice]
+    "corrupt", [read_the_past, drop_a_write, change_a_value, swap_two_writes, apply_twice]
 )
 @pytest.mark.parametrize("seed", range(12))
-def test_a_corrupted_history_is_a_violation(damage: Any, seed: int) -> None:
+def test_a_corrupted_history_is_a_violation(corrupt: Any, seed: int) -> None:
     store = PerfectStore(seed, 150, lost=0.02 * (seed % 3))
-    assert damage(store, random.Random(seed))
+    assert corrupt(store, random.Random(seed))
     assert linear.check(store.history.operations).violations
 
 
@@ -369,6 +369,6 @@ def test_an_observed_value_fixes_the_revision_of_its_write() -> None:
 
 def test_a_search_that_takes_too_long_is_undecided() -> None:
     operations = PerfectStore(1, 300, clients=8, lost=0.5).history.operations
-    hasty = linear.check(operations, patience=0)
+    hasty = linear.check(operations, search_factor=0)
     assert hasty.undecided and not hasty.violations
-    assert not linear.check(operations, patience=10).undecided
+    assert not linear.check(operations, search_factor=10).undecided

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from sim.check.case import NOBODY, Case
+from sim.check.case import NO_WRITER, Case
 from sim.check.history import Event, KeyValue, Operation, Put, Revoke
 from sim.check.model import Model
 from sim.check.pool import Pool
@@ -41,7 +41,7 @@ def test_only_leases_that_have_keys_are_candidates() -> None:
 def test_only_nodes_with_a_time_to_live_expire() -> None:
     sets = [unknown(1, V2Set(b"/a", b"x", ttl_s=5)), unknown(2, V2Set(b"/b", b"y"))]
     case = Case(sets, {}, V2Evidence())
-    assert [op.client for op in case.open].count(NOBODY) == 1
+    assert [op.client for op in case.open].count(NO_WRITER) == 1
     pool, model = Pool(case), Model()
     assert V2Expire(b"/a") not in requests_at(case, pool, 2, model)
     model.apply(V2Set(b"/a", b"x", ttl_s=5))

@@ -3,7 +3,7 @@
 import pytest
 
 from sim.check import history as h
-from sim.check.judge import Judgement, judge
+from sim.check.checkers import CheckResult, check_history
 from sim.check.model import Model
 from sim.check.v2_evidence import V2Evidence
 from sim.check.v2_records import (
@@ -28,13 +28,13 @@ def done(request: object, response: object, revision: int) -> h.Operation:
     return h.Operation(1, 1, 1, revision, request, revision + 0.5, response, revision)
 
 
-def judged(
+def checked(
     lost: list[object],
     told: list[V2Response],
     last: h.Operation | None = None,
     first: h.Operation | None = None,
     wait_index: int = 9,
-) -> Judgement:
+) -> CheckResult:
     """A node set at 2, then requests without a response, then a watch of everything."""
     history = h.History()
     history.operations = [first or done(V2Set(KEY, b"1", 5), SET, 2)]
@@ -42,7 +42,7 @@ def judged(
     if last is not None:
         history.operations.append(last)
     history.v2_watches = [V2Watch(1, b"/", wait_index, True, 1, tuple(told))]
-    return judge(history)
+    return check_history(history)
 
 
 def expired(at: int, modified: int) -> V2Response:
@@ -53,10 +53,10 @@ def expired(at: int, modified: int) -> V2Response:
 def test_the_node_before_an_event_reveals_which_revision_was_a_refresh(modified: int) -> None:
     puts = [h.Put(b"a", b"x"), h.Put(b"b", b"y")]
     for lost in ([REFRESH, *puts], [*puts, REFRESH]):
-        found = judged(lost, [expired(5, modified)], wait_index=5)
+        found = checked(lost, [expired(5, modified)], wait_index=5)
         assert (found.violations, found.undecided) == ([], False)
-    found = judged(puts, [expired(5, 3)], wait_index=5)
-    assert [each.law for each in found.violations] == ["a v2 watch was told otherwise"]
+    found = checked(puts, [expired(5, 3)], wait_index=5)
+    assert [each.invariant for each in found.violations] == ["a v2 watch was told otherwise"]
 
 
 def test_a_node_in_a_response_fixes_the_revision_of_its_last_write() -> None:
@@ -82,7 +82,7 @@ def test_a_waiting_watch_receives_every_change_except_refreshes(order: int) -> N
     )
     events = [told, deleted.response]
     lost = [REFRESH, update, V2Set(OTHER, b"3"), V2Set(KEY, b"4", 5)][::order]
-    assert not judged(lost, events, deleted, wait_index=3).violations
+    assert not checked(lost, events, deleted, wait_index=3).violations
 
 
 def test_an_event_without_a_previous_node_means_that_the_node_was_absent() -> None:
@@ -91,10 +91,10 @@ def test_an_event_without_a_previous_node_means_that_the_node_was_absent() -> No
     forever = done(V2Set(KEY, b"1"), SET, 2)
     puts = [h.Put(b"a", b""), h.Put(b"b", b"")]
     for first, lost in ((forever, [*puts, V2Delete(KEY)]), (None, puts)):  # or its time was over
-        found = judged(lost, [event], put, first, wait_index=5)
+        found = checked(lost, [event], put, first, wait_index=5)
         assert (found.violations, found.undecided) == ([], False)
-    found = judged(puts, [event], put, forever, wait_index=5)
-    assert [each.law for each in found.violations] == ["a v2 watch was told otherwise"]
+    found = checked(puts, [event], put, forever, wait_index=5)
+    assert [each.invariant for each in found.violations] == ["a v2 watch was told otherwise"]
 
 
 def test_a_caught_up_watch_rules_out_changes_that_it_did_not_receive() -> None:

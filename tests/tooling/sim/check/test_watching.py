@@ -22,14 +22,14 @@ def told(changes: Mapping[int, Sequence[Event]], request: Watch, seed: int) -> W
     chance = random.Random(seed)
     watcher = Watcher(1, 1, 1, 1, request)
     watcher.messages.append(Message("created", 0.0, 20))
-    tape = watching._Tape(watcher, changes)
+    sequence = watching._ExpectedEvents(watcher, changes)
     now_s, last = 0.0, 0
     batch: list[Event] = []
-    for place, event in enumerate(tape.events):
+    for place, event in enumerate(sequence.events):
         now_s += 0.01
         revision = event.kv.mod_revision
         batch.append(event if request.prev_kv else event._replace(prev=None))
-        is_last = place + 1 == len(tape.events) or tape.revisions[place + 1] != revision
+        is_last = place + 1 == len(sequence.events) or sequence.revisions[place + 1] != revision
         if is_last and chance.random() < 0.6:
             watcher.messages.append(Message("events", now_s, revision, tuple(batch)))
             batch, last = [], revision
@@ -66,12 +66,12 @@ def test_a_perfect_watcher_passes(
     assert not watching.check([watcher], None)
 
 
-def law_of(
+def invariant_of(
     watcher: Watcher, changes: Mapping[int, Sequence[Event]] | None, compacted: int = 0
 ) -> str:
     final = max(changes) if changes else 0
     found = watching.check([watcher], changes, compacted, {1}, final)
-    return found[0].law if found else ""
+    return found[0].invariant if found else ""
 
 
 def events_at(watcher: Watcher, number: int) -> int:
@@ -83,14 +83,14 @@ def test_a_left_out_message_is_found(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     del watcher.messages[events_at(watcher, 5)]
     watcher.messages = [m for m in watcher.messages if m.kind != "progress"]
-    assert law_of(watcher, changes) == "a watch left out an event"
+    assert invariant_of(watcher, changes) == "a watch left out an event"
 
 
 def test_a_repeated_message_is_found(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     place = events_at(watcher, 5)
     watcher.messages.insert(place, watcher.messages[place])
-    assert law_of(watcher, None) in ("a watch repeated an event", "a watch went back")
+    assert invariant_of(watcher, None) in ("a watch repeated an event", "a watch went back")
 
 
 def test_an_older_message_is_found(changes: dict[int, list[Event]]) -> None:
@@ -99,7 +99,7 @@ def test_an_older_message_is_found(changes: dict[int, list[Event]]) -> None:
     first, then = events_at(watcher, 5), events_at(watcher, 6)
     messages = watcher.messages
     messages[first], messages[then] = messages[then], messages[first]
-    assert law_of(watcher, None) == "a watch went back"
+    assert invariant_of(watcher, None) == "a watch went back"
 
 
 def split(watcher: Watcher, fragment: bool) -> None:
@@ -120,10 +120,10 @@ def test_a_split_revision_is_found_unless_it_is_a_fragment(
 ) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     split(watcher, fragment=False)
-    assert law_of(watcher, changes) == "a watch split a revision"
+    assert invariant_of(watcher, changes) == "a watch split a revision"
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     split(watcher, fragment=True)
-    assert not law_of(watcher, changes)
+    assert not invariant_of(watcher, changes)
 
 
 def test_progress_that_overtakes_events_is_found(changes: dict[int, list[Event]]) -> None:
@@ -132,13 +132,13 @@ def test_progress_that_overtakes_events_is_found(changes: dict[int, list[Event]]
         place = events_at(watcher, 5)
         revision = watcher.messages[place].events[-1].kv.mod_revision
         watcher.messages.insert(place, Message("progress", 0.0, revision))
-        assert law_of(watcher, truth) == "progress overtook an event"
+        assert invariant_of(watcher, truth) == "progress overtook an event"
 
 
 def test_an_event_from_before_the_start_is_found(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     watcher.request = watcher.request._replace(start_revision=50)
-    assert law_of(watcher, changes) == "a watch began too early"
+    assert invariant_of(watcher, changes) == "a watch began too early"
 
 
 def test_a_changed_event_is_found(changes: dict[int, list[Event]]) -> None:
@@ -148,13 +148,13 @@ def test_a_changed_event_is_found(changes: dict[int, list[Event]]) -> None:
     event = message.events[0]
     forged = event._replace(kv=event.kv._replace(value=b"forged"))
     watcher.messages[place] = message._replace(events=(forged, *message.events[1:]))
-    assert law_of(watcher, changes) == "an event of something that was not written"
+    assert invariant_of(watcher, changes) == "an event of something that was not written"
 
 
 def test_an_event_of_a_foreign_key_is_found(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     watcher.request = watcher.request._replace(key=b"b", end=b"c")
-    assert law_of(watcher, changes)
+    assert invariant_of(watcher, changes)
 
 
 def test_a_previous_value_may_only_be_missing_below_the_compaction(
@@ -165,16 +165,16 @@ def test_a_previous_value_may_only_be_missing_below_the_compaction(
     message = watcher.messages[place]
     bare = message.events[0]._replace(prev=None)
     watcher.messages[place] = message._replace(events=(bare, *message.events[1:]))
-    assert law_of(watcher, changes) == "a wrong previous key-value"
-    assert not law_of(watcher, changes, compacted=bare.kv.mod_revision)
+    assert invariant_of(watcher, changes) == "a wrong previous key-value"
+    assert not invariant_of(watcher, changes, compacted=bare.kv.mod_revision)
 
 
 def test_a_silent_watch_is_a_violation(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     del watcher.messages[events_at(watcher, -1) :]
-    assert law_of(watcher, changes) == "a watcher was left in silence"
+    assert invariant_of(watcher, changes) == "a watcher was left in silence"
     watcher.messages.append(Message("cancelled", 9.0, 0))
-    assert not law_of(watcher, changes)
+    assert not invariant_of(watcher, changes)
 
 
 def test_a_watch_may_be_canceled_only_below_the_compact_revision(
@@ -182,12 +182,12 @@ def test_a_watch_may_be_canceled_only_below_the_compact_revision(
 ) -> None:
     watcher = Watcher(1, 1, 1, 1, Watch(b"a", b"\0", 5))
     watcher.messages += [Message("created", 0, 20), Message("compacted", 0, 20, (), COMPACTED)]
-    assert not law_of(watcher, changes)
+    assert not invariant_of(watcher, changes)
     watcher.request = watcher.request._replace(start_revision=COMPACTED)
-    assert law_of(watcher, changes) == "a watch ended without need"
+    assert invariant_of(watcher, changes) == "a watch ended without need"
     watcher.messages.append(Message("progress", 1, 30))
     watcher.request = watcher.request._replace(start_revision=5)
-    assert law_of(watcher, changes) == "a watcher that has ended was told more"
+    assert invariant_of(watcher, changes) == "a watcher that has ended was told more"
 
 
 def test_watch_events_guide_the_replay() -> None:
@@ -224,17 +224,17 @@ def test_a_split_revision_requires_the_fragment_flag() -> None:
     good = in_fragments(part(b"a", 5, True), part(b"b", 5, False))
     assert watching.check([good], None) == []
     (found,) = watching.check([in_fragments(part(b"a", 5, False), part(b"b", 5, False))], None)
-    assert found.law == "a watch split a revision"
+    assert found.invariant == "a watch split a revision"
 
 
 def test_a_fragment_is_followed_by_the_rest() -> None:
     cut = in_fragments(part(b"a", 5, True), Message("progress", 2.0, 5))
     (found,) = watching.check([cut], None)
-    assert found.law == "a fragment without the rest"
+    assert found.invariant == "a fragment without the rest"
     truth = {5: [Event("put", KeyValue(b"a", b"v", 5, 5, 1))]}
     at_last = in_fragments(part(b"a", 5, True))
     (found,) = watching.check([at_last], truth, alive=[1], final_revision=5)
-    assert found.law == "a fragment without the rest"
+    assert found.invariant == "a fragment without the rest"
 
 
 @pytest.mark.parametrize("order", [1, -1])

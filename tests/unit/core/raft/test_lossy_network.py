@@ -12,7 +12,7 @@ from petcd.core.raft.core import Raft
 from petcd.core.raft.log import RaftLog
 from petcd.core.raft.read_only import ReadRequest
 from petcd.core.raft.roles import reads
-from sim.check.invariants import Broken
+from sim.check.invariants import InvariantViolation
 from sim.raft.group import Group, Node, Violation
 
 pytestmark = pytest.mark.slow
@@ -36,7 +36,7 @@ def find_violation(**options: Any) -> str:
         group = Group(seed, **options)
         try:
             group.run(STEPS)
-        except (Violation, Broken) as why:
+        except (Violation, InvariantViolation) as why:
             return str(why)
     return ""
 

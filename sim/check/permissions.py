@@ -67,17 +67,17 @@ def check(
     """
     if record is None:
         return []
-    judge = _Judge(record)
-    found = [judge.watch(watcher) for watcher in watchers]
-    found += [judge.call(op) for op in operations]
+    checker = _Checker(record)
+    found = [checker.watch(watcher) for watcher in watchers]
+    found += [checker.call(op) for op in operations]
     if changes is not None:
-        found += judge.writes(operations, changes)
+        found += checker.writes(operations, changes)
     asked = [op for op in operations if type(op.request) is UserChange]
     found += _unexplained(asked, record.moments())
     return [each for each in found if each is not None]
 
 
-class _Judge:
+class _Checker:
     def __init__(self, record: UsersRecord) -> None:
         self._record = record
         self._user_of = record.user_of
@@ -212,8 +212,8 @@ def _may_have_deleted(op: Operation, keys: Sequence[bytes], revoke: Operation) -
     return written is None or not written.isdisjoint(keys)
 
 
-def _broken(law: str, user: str, detail: str) -> Violation:
-    return Violation(law, f"{user or 'a stranger'}: {detail}")
+def _broken(invariant: str, user: str, detail: str) -> Violation:
+    return Violation(invariant, f"{user or 'a stranger'}: {detail}")
 
 
 # -- changes of users and roles --------------------------------------------------------------------

@@ -18,8 +18,8 @@ from petcd.wire.fast.hot import parse_signed
 from petcd.wire.kv import RequestOp, TxnRequest
 from petcd.wire.watch import WatchCreateRequest
 from sim import user_workload
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch
 
 _guard = AccessGate.guard
 _check_operation = AccessRules._check_operation
@@ -28,7 +28,7 @@ _apply = Applier.apply
 _load = AuthStore.load
 
 _WITH_USERS = {"features": "users"}
-_FAIR = {"features": "users", "faults": False, "duration_s": 12.0}
+_NO_FAULTS = {"features": "users", "faults": False, "duration_s": 12.0}
 _READ = ("somebody read what he may not",)
 _WROTE = ("somebody wrote what he may not",)
 _WATCHED = ("a watch went on without its right",)
@@ -86,7 +86,7 @@ def _keys_of_leases_shown_to_all() -> list[Patch]:
     return [Patch(LeaseService, "_must_check", must_check)]
 
 
-def _watches_outlive_rights() -> list[Patch]:
+def _watches_outlive_permissions() -> list[Patch]:
     def cancel_reason(self: WatchPermissions, call: Call, key: bytes, end: bytes) -> str:
         """Rights are asked for when a watch is created, and never again."""
         return ""
@@ -111,7 +111,7 @@ def _checked_before_the_log_only() -> list[Patch]:
     return [Patch(Applier, "apply", apply)]
 
 
-def _rights_remembered_over_a_snapshot() -> list[Patch]:
+def _permissions_survive_a_snapshot() -> list[Patch]:
     """A member that was sent a snapshot goes by the rights that it knew before."""
 
     def load(self: AuthStore) -> None:
@@ -122,63 +122,63 @@ def _rights_remembered_over_a_snapshot() -> list[Patch]:
     return [Patch(AuthStore, "load", load)]
 
 
-def _rights_change_seldom() -> list[Patch]:
+def _rare_permission_changes() -> list[Patch]:
     return [Patch(user_workload, "PAUSE_S", 3.0)]
 
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "methods without a check",
         "CVE-2026-33413",
         "Clients without a user clear alarms, compact and grant leases.",
         ("somebody did what he may not",),
         _gate_with_a_gap,
-        options=_FAIR,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "nested transactions unchecked",
         "CVE-2026-33343",
         "What is forbidden is done in a transaction within a transaction.",
         (*_WROTE, *_READ),
         _nested_transactions_unchecked,
-        options=_FAIR,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "previous pairs and leases unchecked in transactions",
         "CVE-2026-44283",
         "A put in a transaction shows what may not be read, and takes keys of others with a lease.",
         (*_WROTE, *_READ),
         _put_in_transaction_needs_the_key_only,
-        options=_FAIR,
+        options=_NO_FAULTS,
         first_seed=15,
     ),
-    Exhibit(
+    SeededBug(
         "endless watch checked as one key",
         "GHSA-xg4h-6gfc-h4m8",
         "With a right to one key somebody watches all keys behind it.",
         _WATCHED,
         _endless_watch_checked_as_one_key,
-        options=_FAIR,
+        options=_NO_FAULTS,
         first_seed=2,
     ),
-    Exhibit(
+    SeededBug(
         "keys of leases shown to all",
         "etcd-io/etcd#15814",
         "A lease tells the names of keys that may not be read.",
         ("somebody did what he may not",),
         _keys_of_leases_shown_to_all,
-        options=_FAIR,
+        options=_NO_FAULTS,
         first_seed=2,
     ),
-    Exhibit(
+    SeededBug(
         "watches outlive rights",
         "etcd's threat model, which allows it",
         "An open watch goes on for ever after its right was taken away.",
         _WATCHED,
-        _watches_outlive_rights,
-        options=_FAIR,
+        _watches_outlive_permissions,
+        options=_NO_FAULTS,
     ),
-    Exhibit(
+    SeededBug(
         "rights checked before the log only",
         "plausible of ours",
         "A write is done that was allowed when it was asked for, and no longer when it was done.",
@@ -186,12 +186,12 @@ EXHIBITS = (
         _checked_before_the_log_only,
         options=_WITH_USERS,
     ),
-    Exhibit(
+    SeededBug(
         "rights remembered over a snapshot",
         "plausible of ours",
         "Members decide by different rights whether a committed request is done.",
         (*DIVERGED, *_READ, *_WROTE),
-        _rights_remembered_over_a_snapshot,
+        _permissions_survive_a_snapshot,
         options={
             **_WITH_USERS,
             "snapshot_count": 50,
@@ -199,7 +199,7 @@ EXHIBITS = (
             "kinds": "split,leader-isolated",
             "interval_s": 3.0,
         },
-        stage=_rights_change_seldom,
+        stage=_rare_permission_changes,
         first_seed=42,
     ),
 )

@@ -25,7 +25,7 @@ from typing import NamedTuple
 from petcd.storage.backend import KEY
 from petcd.storage.checksums import CHECKSUM_BYTES, seal
 from petcd.storage.memory import MemoryStore
-from sim.disk import SECTOR_BYTES, Disk, Harm, RottenRow
+from sim.disk import SECTOR_BYTES, Corruption, Disk, FlippedRow
 
 FRAME_BYTES = 8
 ENTRY = 2
@@ -67,7 +67,7 @@ def is_proved(records: list[Record], place: int) -> bool:
     return STATE in behind[:-1]
 
 
-def rotten_bits(disk: Disk, directory: str, random: Random) -> list[Harm]:
+def flipped_bits(disk: Disk, directory: str, random: Random) -> list[Corruption]:
     """Choose one bit flip or a few nearby flips; none if no position is suitable."""
     path, data = _some_segment(disk, directory, random)
     records = records_of(data)
@@ -76,17 +76,17 @@ def rotten_bits(disk: Disk, directory: str, random: Random) -> list[Harm]:
     end = min(len(data), records[-1].last + BEHIND_BYTES)
     start = random.randrange(end)
     wanted = random.choice((1, 1, 3))
-    harms: dict[int, Harm] = {}
+    corruptions: dict[int, Corruption] = {}
     for _ in range(TRIES):
         place = random.randrange(start, min(end, start + SECTOR_BYTES))
         before = data[place]
         after = before ^ 1 << random.randrange(8)
-        if after and not _ends_in_zero(data, records, place) and len(harms) < wanted:
-            harms[place] = Harm(path, place, bytes((before,)), bytes((after,)))
-    return list(harms.values())
+        if after and not _ends_in_zero(data, records, place) and len(corruptions) < wanted:
+            corruptions[place] = Corruption(path, place, bytes((before,)), bytes((after,)))
+    return list(corruptions.values())
 
 
-def misplaced_write(disk: Disk, directory: str, random: Random) -> list[Harm]:
+def misplaced_write(disk: Disk, directory: str, random: Random) -> list[Corruption]:
     """Choose a lost sector write, and possibly a sector that it overwrites. May return []."""
     for _ in range(TRIES):
         path, data = _some_segment(disk, directory, random)
@@ -99,11 +99,11 @@ def misplaced_write(disk: Disk, directory: str, random: Random) -> list[Harm]:
         hit = _some_sector(disk, directory, path, data, random)
         if hit is not None and (hit.path, hit.offset) != (missed.path, missed.offset):
             written = missed.before[: len(hit.before)]
-            return [missed, Harm(hit.path, hit.offset, hit.before[: len(written)], written)]
+            return [missed, Corruption(hit.path, hit.offset, hit.before[: len(written)], written)]
     return []
 
 
-def rotten_row(store: MemoryStore, random: Random) -> RottenRow | None:
+def flipped_row(store: MemoryStore, random: Random) -> FlippedRow | None:
     """A changed row with a valid checksum, which only a hash reveals; None if there is no row."""
     rows = [row for row in store.buckets[KEY].items() if len(row[1]) > CHECKSUM_BYTES]
     if not rows:
@@ -112,7 +112,7 @@ def rotten_row(store: MemoryStore, random: Random) -> RottenRow | None:
     after = bytearray(before[:-CHECKSUM_BYTES])
     after[random.randrange(len(after))] ^= 1 << random.randrange(8)
     ((_, sealed),), _ = seal([(row, bytes(after))])
-    return RottenRow(row, before, sealed)
+    return FlippedRow(row, before, sealed)
 
 
 def corrupt_row(store: MemoryStore, random: Random) -> bool:
@@ -137,7 +137,9 @@ def _some_segment(disk: Disk, directory: str, random: Random) -> tuple[str, byte
     return path, disk.read(path)
 
 
-def _some_sector(disk: Disk, directory: str, path: str, data: bytes, random: Random) -> Harm | None:
+def _some_sector(
+    disk: Disk, directory: str, path: str, data: bytes, random: Random
+) -> Corruption | None:
     """Choose a change that reverts a non-empty sector to an earlier state, or return None."""
     records = records_of(data)
     if not records:
@@ -150,7 +152,7 @@ def _some_sector(disk: Disk, directory: str, path: str, data: bytes, random: Ran
     borders = [r.start - place for r in records if place < r.start < place + len(before)]
     kept = random.choice((0, *borders))
     after = before[:kept] + bytes(len(before) - kept)
-    return None if after == before else Harm(path, place, before, after)
+    return None if after == before else Corruption(path, place, before, after)
 
 
 def _segments(disk: Disk, directory: str) -> list[str]:

@@ -10,8 +10,8 @@ import pytest
 
 from petcd.core.raft.log import RaftLog
 from petcd.core.raft.roles import candidate, election
-from sim.bugs import EXHIBITS, expected, names, switched
-from sim.bugs.switch import Patch, Rotten, applied, everywhere
+from sim.bugs import SEEDED_BUGS, expected, injected, names
+from sim.bugs.patching import Patch, StalePatch, applied, everywhere
 
 pytestmark = pytest.mark.slow
 
@@ -37,20 +37,20 @@ def owners() -> Iterator[tuple[str, Any]]:
 
 def test_there_are_enough_seeded_bugs_and_each_is_documented() -> None:
     assert len(names()) >= 40
-    for exhibit in EXHIBITS.values():
-        assert exhibit.source
-        assert exhibit.breaks.endswith(".")
-        assert expected(exhibit.name) == exhibit.laws
-        assert exhibit.laws
-        assert exhibit.seeds <= 200
+    for bug in SEEDED_BUGS.values():
+        assert bug.source
+        assert bug.breaks.endswith(".")
+        assert expected(bug.name) == bug.violated
+        assert bug.violated
+        assert bug.seeds <= 200
 
 
 @pytest.mark.parametrize("name", names())
 def test_a_seeded_bug_is_applied_and_fully_reverted(name: str) -> None:
-    """`Rotten` means that the code has changed, and that the seeded bug must be updated."""
-    switched(name)  # everything it needs is imported
+    """`StalePatch` means that the code has changed, and that the seeded bug must be updated."""
+    injected(name)  # everything it needs is imported
     before = state()
-    with switched(name):
+    with injected(name):
         inside = state()
     assert state() == before
     changed = {where for where, value in inside.items() if before[where] is not value}
@@ -62,7 +62,7 @@ def test_a_seeded_bug_is_applied_and_fully_reverted(name: str) -> None:
 
 def test_a_seeded_bug_is_reverted_after_an_error() -> None:
     before = state()
-    with pytest.raises(ZeroDivisionError), switched("torn tail accepted"):
+    with pytest.raises(ZeroDivisionError), injected("torn tail accepted"):
         assert state() != before
         raise ZeroDivisionError
     assert state() == before
@@ -89,5 +89,5 @@ def test_a_function_is_replaced_under_every_name() -> None:
     ],
 )
 def test_a_patch_that_does_not_match_its_target_is_rejected(patch: Patch) -> None:
-    with pytest.raises(Rotten):
+    with pytest.raises(StalePatch):
         applied([patch])

@@ -35,16 +35,16 @@ def kinds_of(opened: Sequence[Operation], unseen: frozenset[bytes]) -> list[Hash
     for index, op in enumerate(opened):
         # An acknowledged revoke has a deadline by which it must be placed.
         is_due = type(op.request) is Revoke and op.return_s is not None
-        kinds.append(index if is_due else _blind(op.request, unseen))
+        kinds.append(index if is_due else _observable_part(op.request, unseen))
     return kinds
 
 
-def _blind(request: Any, unseen: frozenset[bytes]) -> Any:
+def _observable_part(request: Any, unseen: frozenset[bytes]) -> Any:
     """The request without the details that no client can observe."""
     kind: Any = request
     if type(request) is Txn:
-        then = tuple([_blind(one, unseen) for one in request.then])
-        otherwise = tuple([_blind(one, unseen) for one in request.otherwise])
+        then = tuple([_observable_part(one, unseen) for one in request.then])
+        otherwise = tuple([_observable_part(one, unseen) for one in request.otherwise])
         return Txn(request.compares, then, otherwise)
     if type(request) is Put and request.value in unseen:
         kind = request._replace(value=b"", prev_kv=False)

@@ -5,7 +5,7 @@ from math import inf
 import pytest
 
 from sim.check import history as h
-from sim.check import linear, v2_judge
+from sim.check import linear, v2_checker
 from sim.check.model import Model
 from sim.check.v2_evidence import EVERYTHING, V2Evidence
 from sim.check.v2_records import (
@@ -134,7 +134,7 @@ def test_a_wrong_response_is_a_violation(place: int, response: object) -> None:
     history = both()
     history[place].response = response
     (found,) = linear.check(history).violations
-    assert "answered wrongly" in found.law
+    assert "answered wrongly" in found.invariant
 
 
 def heard(*events: V2Response) -> V2Evidence:
@@ -151,7 +151,7 @@ def test_a_gap_may_be_a_node_expiry_unless_a_watch_event_contradicts_it() -> Non
     (found,) = linear.check(
         history, v2=heard(V2Response("delete", node(b"", 3, 2), node(b"1", 2, 2)))
     ).violations
-    assert found.law == "nobody wrote a revision"
+    assert found.invariant == "nobody wrote a revision"
 
 
 def test_watch_events_distinguish_two_expired_nodes() -> None:
@@ -190,42 +190,42 @@ def stream(*events: V2Response, wait_index: int = 2, poll: bool = False) -> V2Wa
     return V2Watch(1, KEY, wait_index, not poll, 1, events)
 
 
-def laws(watch: V2Watch, compacted: int = 0) -> list[str]:
-    found = v2_judge.check_watches([watch], HAPPENED, compacted, [watch.id])
-    return [violation.law for violation in found]
+def violated(watch: V2Watch, compacted: int = 0) -> list[str]:
+    found = v2_checker.check_watches([watch], HAPPENED, compacted, [watch.id])
+    return [violation.invariant for violation in found]
 
 
 def test_a_watch_must_receive_exactly_the_matching_events() -> None:
-    assert laws(stream(*EVENTS)) == []
-    assert laws(stream(EVENTS[0], wait_index=0)) == ["a v2 watch was left in silence"]
-    assert laws(stream(EVENTS[1], poll=True, wait_index=3)) == []
-    assert laws(stream(*EVENTS[:2])) == ["a v2 watch was left in silence"]
-    assert laws(stream(EVENTS[0], EVENTS[2])) == ["a v2 watch left out an event"]
-    assert laws(stream(EVENTS[0], EVENTS[0])) == ["a v2 watch repeated an event"]
-    assert laws(stream(*EVENTS[:2], poll=True)) == ["a v2 watch was told too much"]
+    assert violated(stream(*EVENTS)) == []
+    assert violated(stream(EVENTS[0], wait_index=0)) == ["a v2 watch was left in silence"]
+    assert violated(stream(EVENTS[1], poll=True, wait_index=3)) == []
+    assert violated(stream(*EVENTS[:2])) == ["a v2 watch was left in silence"]
+    assert violated(stream(EVENTS[0], EVENTS[2])) == ["a v2 watch left out an event"]
+    assert violated(stream(EVENTS[0], EVENTS[0])) == ["a v2 watch repeated an event"]
+    assert violated(stream(*EVENTS[:2], poll=True)) == ["a v2 watch was told too much"]
     other = EVENTS[2]._replace(action="set")
-    assert laws(stream(*EVENTS[:2], other)) == ["a v2 watch was told otherwise"]
+    assert violated(stream(*EVENTS[:2], other)) == ["a v2 watch was told otherwise"]
     strange = V2Response("set", node(b"x", 9, 9))
-    assert laws(stream(EVENTS[0], strange)) == ["a v2 watch was told what did not happen"]
+    assert violated(stream(EVENTS[0], strange)) == ["a v2 watch was told what did not happen"]
 
 
 @pytest.mark.parametrize("compacted", [0, 4])
 def test_an_event_lacks_nothing_though_it_is_compacted(compacted: int) -> None:
     for bare in (EVENTS[2]._replace(prev=None), EVENTS[2]._replace(node=node(b"3", 4, 0))):
-        assert laws(stream(*EVENTS[:2], bare), compacted) == ["a v2 watch was told otherwise"]
+        assert violated(stream(*EVENTS[:2], bare), compacted) == ["a v2 watch was told otherwise"]
 
 
 def test_history_is_cleared_only_by_a_compaction() -> None:
     watch = V2Watch(1, KEY, 3, True, is_cleared=True)
-    assert laws(watch, compacted=2) == ["a v2 watch was cleared without need"]
-    assert laws(watch, compacted=3) == []
+    assert violated(watch, compacted=2) == ["a v2 watch was cleared without need"]
+    assert violated(watch, compacted=3) == []
 
 
 def test_watches_receive_v3_writes_but_not_refreshes() -> None:
     operations = both()
     verdict = linear.check(operations)
     verdict.v2[4] = (V2Set(KEY, b"", 5, refresh=True), verdict.v2[4][1])  # type: ignore[index]
-    happened = v2_judge.happenings(verdict.changes, verdict.v2)
+    happened = v2_checker.expected_events(verdict.changes, verdict.v2)
     assert happened == {2: [EVENTS[0]], 3: [EVENTS[1]], 4: []}
 
 
@@ -246,12 +246,17 @@ def of_times(
     put = h.Event("put", h.KeyValue(KEY, b"1", 2, 2, 1, LEASE_BASE | 2))
     delete = h.Event("delete", h.KeyValue(KEY, b"", 0, 3, 0), put.kv)
     expired = (V2Expire(KEY), V2Response("expire", node(b"", 3, 2), node(b"1", 2, 2)))
-    calm_since_s = 20.0 if last_get_s else inf
+    healed_since_s = 20.0 if last_get_s else inf
     changes = {2: [put], 3: [delete]}
-    found = v2_judge.check_times(
-        history, changes, {3: expired}, {3: gone_s}, {3: [delete]} if is_seen else {}, calm_since_s
+    found = v2_checker.check_times(
+        history,
+        changes,
+        {3: expired},
+        {3: gone_s},
+        {3: [delete]} if is_seen else {},
+        healed_since_s,
     )
-    return [violation.law for violation in found]
+    return [violation.invariant for violation in found]
 
 
 def test_a_node_does_not_expire_early_by_any_clock() -> None:
@@ -273,7 +278,7 @@ def test_a_node_that_outlives_its_ttl_without_faults_is_a_violation() -> None:
 def test_conflicting_expiry_times_are_a_violation() -> None:
     history = h.History()
     history.expirations = [V2Expiration(KEY, 2, 15.0), V2Expiration(KEY, 2, 15.0)]
-    assert v2_judge.check_times(history, {}, {}, {}, {}) == []
+    assert v2_checker.check_times(history, {}, {}, {}, {}) == []
     history.expirations.append(V2Expiration(KEY, 2, 16.0))
-    (found,) = v2_judge.check_times(history, {}, {}, {}, {})
-    assert found.law == "a node has two times to end"
+    (found,) = v2_checker.check_times(history, {}, {}, {}, {})
+    assert found.invariant == "a node has two times to end"

@@ -5,30 +5,30 @@ import pytest
 from petcd.core.mvcc.store import Store
 from sim.cluster import running
 from sim.options import Options
-from sim.witness import Witness
-from sim.world import World
+from sim.revision_observer import RevisionObserver
+from sim.simulation import Simulation
 
 pytestmark = pytest.mark.slow
 
 
-def ran() -> tuple[World, Store]:
+def ran() -> tuple[Simulation, Store]:
     """Return a run with two seconds of faults, and the store of one of its members."""
-    world = World(Options(seed=7, duration_s=2.0, members=3, features="none"))
-    world.run()
-    engine = running(world.slots)[0].engine
+    sim = Simulation(Options(seed=7, duration_s=2.0, members=3, features="none"))
+    sim.run()
+    engine = running(sim.slots)[0].engine
     assert engine is not None
-    return world, engine.member.store
+    return sim, engine.member.store
 
 
-def seen(witness: Witness) -> list[tuple[int, str, bytes]]:
-    messages = [message for watcher in witness.watchers for message in watcher.messages]
+def seen(observer: RevisionObserver) -> list[tuple[int, str, bytes]]:
+    messages = [message for watcher in observer.watchers for message in watcher.messages]
     events = [event for message in messages for event in message.events]
     return [(event.kv.mod_revision, event.kind, event.kv.key) for event in events]
 
 
 def test_the_witness_records_every_applied_revision() -> None:
-    world, store = ran()
-    told = seen(world.witness)
+    sim, store = ran()
+    told = seen(sim.revision_observer)
     assert told == sorted(told, key=lambda event: event[0])
     assert {revision for revision, _, _ in told} == set(range(2, store.revision + 1))
     assert {kind for _, kind, _ in told} == {"put", "delete"}
@@ -36,15 +36,15 @@ def test_the_witness_records_every_applied_revision() -> None:
 
 def test_the_witness_starts_a_new_watcher_after_a_compaction() -> None:
     _, store = ran()
-    witness = Witness()
+    observer = RevisionObserver()
     first = store.put_plain(b"a", b"1")
     store.compact(first - 1)
-    witness.look(store, 1.0)
+    observer.observe(store, 1.0)
     store.put_plain(b"a", b"2")
-    witness.look(store, 2.0)
+    observer.observe(store, 2.0)
     store.put_plain(b"a", b"3")
     store.compact(store.put_plain(b"a", b"4"))
     last = store.put_plain(b"a", b"5")
-    witness.look(store, 3.0)
-    assert [watcher.request.start_revision for watcher in witness.watchers] == [first, last]
-    assert [revision for revision, _, _ in seen(witness)] == [first, first + 1, last]
+    observer.observe(store, 3.0)
+    assert [watcher.request.start_revision for watcher in observer.watchers] == [first, last]
+    assert [revision for revision, _, _ in seen(observer)] == [first, first + 1, last]

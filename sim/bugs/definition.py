@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from sim.bugs.switch import Patch
+from sim.bugs.patching import Patch
 
 DIVERGED = (
     "members hold different data",
@@ -25,12 +25,12 @@ DIVERGED = (
 """How the checkers tell that members' data went different ways, or that writes got lost."""
 
 
-class Exhibit(NamedTuple):
+class SeededBug(NamedTuple):
     """One known defect.
 
-    `source`: where it was shipped. `breaks`: what is wrong with it, in a sentence. `laws`: parts of
-    the words by which the simulator tells it, any of them. `seeds`: in so many worlds it must be
-    found. `options`: of the worlds, where the usual ones would meet the defect too seldom.
+    `source`: where it was shipped. `breaks`: what is wrong with it, in a sentence. `violated`:
+    parts of the words by which the simulator tells it, any of them. `seeds`: in so many worlds it
+    must be found. `options`: of the worlds, where the usual ones would meet the defect too seldom.
     `stage`: further patches, of the simulator, that make its circumstances more frequent.
     `first_seed`: where the search starts. Set it to the seed that `./dev sim --bugs` reports, so
     that the suite needs only one run with the bug.
@@ -39,7 +39,7 @@ class Exhibit(NamedTuple):
     name: str
     source: str
     breaks: str
-    laws: tuple[str, ...]
+    violated: tuple[str, ...]
     defect: Callable[[], list[Patch]]
     seeds: int = 60
     options: dict[str, Any] = {}  # noqa: RUF012

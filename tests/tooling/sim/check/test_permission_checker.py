@@ -3,8 +3,8 @@
 import pytest
 
 from sim.check import history as h
-from sim.check.invariants import Broken
-from sim.check.rights import check
+from sim.check.invariants import InvariantViolation
+from sim.check.permissions import check
 from sim.check.user_model import NO_USERS, Need, Users, needs_of
 from sim.check.user_record import Moment, UsersRecord
 from sim.check.user_records import READ, READWRITE, WRITE, UserChange
@@ -41,10 +41,12 @@ def put_event(revision: int, client: int = ANN, key: bytes = b"a") -> h.Event:
     return h.Event("put", h.KeyValue(key, b"%d-1" % client, revision, revision, 1))
 
 
-def laws(operations=(), watchers=(), changes=None, record=None) -> list[str]:
+def violated(operations=(), watchers=(), changes=None, record=None) -> list[str]:
     """The violations, excluding those about the setup requests."""
     found = check(operations, watchers, changes, record or taken_away())
-    return [each.law for each in found if each.law != "users changed otherwise than asked"]
+    return [
+        each.invariant for each in found if each.invariant != "users changed otherwise than asked"
+    ]
 
 
 def test_adjacent_permissions_combine_but_gaps_are_denied() -> None:
@@ -73,8 +75,8 @@ def test_nested_requests_previous_pairs_and_leases_require_permissions() -> None
 
 def test_a_write_is_checked_against_the_permissions_at_its_revision() -> None:
     put = done(ANN, 4.9, h.Put(b"a", b"1-1"), h.PutResponse(), 10)
-    assert laws([put], changes={10: [put_event(10)]}) == []
-    assert "somebody wrote what he may not" in laws(changes={11: [put_event(11)]})
+    assert violated([put], changes={10: [put_event(10)]}) == []
+    assert "somebody wrote what he may not" in violated(changes={11: [put_event(11)]})
 
 
 def test_revoking_a_lease_requires_permission_for_its_keys() -> None:
@@ -83,33 +85,37 @@ def test_revoking_a_lease_requires_permission_for_its_keys() -> None:
     revoke = done(ANN, 1.0, h.Revoke(7), h.Done(), 3)
     roles = {**HOLDS_A.roles_of, "root": frozenset({"root"})}
     record = record_of(Moment(1, 0.0, HOLDS_A._replace(roles_of=roles)))
-    found = laws([revoke], changes={2: [hung], 3: [gone]}, record=record)
+    found = violated([revoke], changes={2: [hung], 3: [gone]}, record=record)
     assert found == ["somebody wrote what he may not"]
     by_root = done(ROOT, 0.5, h.Delete(b"x"), h.DeleteResponse(1), 3)
     unanswered = h.Operation(ROOT, 1, 1, 0.5, h.Delete(b"x"))
     for other in (by_root, unanswered):
-        assert laws([other, revoke], changes={2: [hung], 3: [gone]}, record=record) == []
+        assert violated([other, revoke], changes={2: [hung], 3: [gone]}, record=record) == []
 
 
 def test_a_read_is_checked_against_the_permissions_of_its_time() -> None:
     answer = h.RangeResponse((), 0)
-    assert laws([done(ANN, 4.9, h.Range(b"a"), answer, 10)]) == []
+    assert violated([done(ANN, 4.9, h.Range(b"a"), answer, 10)]) == []
     stale = h.Range(b"a", serializable=True)
-    assert laws([done(ANN, 6.0, stale, answer, 10)]) == []
-    assert laws([done(ANN, 6.0, h.Range(b"a"), answer, 10)]) == ["somebody read what he may not"]
-    assert laws([done(ANN, 6.0, stale, answer, 11)]) == ["somebody read what he may not"]
+    assert violated([done(ANN, 6.0, stale, answer, 10)]) == []
+    assert violated([done(ANN, 6.0, h.Range(b"a"), answer, 10)]) == [
+        "somebody read what he may not"
+    ]
+    assert violated([done(ANN, 6.0, stale, answer, 11)]) == ["somebody read what he may not"]
 
 
 def test_unauthorized_lease_and_alarm_requests_are_violations() -> None:
     grant = done(STRANGER, 1.0, h.Grant(0, 5), h.LeaseResponse(1, 5), 2)
     disarm = done(ANN, 1.0, h.Disarm(1), h.AlarmsResponse(()), 2)
-    assert laws([grant, disarm]) == ["somebody did what he may not"] * 2
+    assert violated([grant, disarm]) == ["somebody did what he may not"] * 2
 
 
 def test_denying_a_permitted_request_is_a_violation() -> None:
     refused = h.Refused(h.DENIED)
-    assert laws([done(ANN, 1.0, h.Range(b"a"), refused, 0)]) == ["somebody was refused what he may"]
-    assert laws([done(ANN, 4.95, h.Range(b"a"), refused, 0)]) == []
+    assert violated([done(ANN, 1.0, h.Range(b"a"), refused, 0)]) == [
+        "somebody was refused what he may"
+    ]
+    assert violated([done(ANN, 4.95, h.Range(b"a"), refused, 0)]) == []
 
 
 @pytest.mark.parametrize(
@@ -120,7 +126,7 @@ def test_a_watch_may_continue_for_a_second_after_losing_permission(
 ) -> None:
     watcher = h.Watcher(1, ANN, 1, 1, h.Watch(b"a"))
     watcher.messages = [h.Message("events", 9.0, 11, (put_event(11),), sent_s=sent_s)]
-    assert laws(watchers=[watcher]) == found
+    assert violated(watchers=[watcher]) == found
 
 
 def test_users_change_as_they_were_asked_to() -> None:
@@ -131,10 +137,10 @@ def test_users_change_as_they_were_asked_to() -> None:
     add = done(ROOT, 0.95, role, h.Done(), 1)
     grant = done(ROOT, 2.0, GRANT, h.Done(), 1)
     assert check([add], (), None, record) == []
-    assert [each.law for each in check([], (), None, record)] == [
+    assert [each.invariant for each in check([], (), None, record)] == [
         "users changed otherwise than asked"
     ]
-    assert [each.law for each in check([add, grant], (), None, record)] == [
+    assert [each.invariant for each in check([add, grant], (), None, record)] == [
         "a change of users was lost"
     ]
 
@@ -176,7 +182,7 @@ def test_members_must_agree_on_users() -> None:
     record = UsersRecord()
     record.changed(1, 1.0, Store("ann"), 5)
     record.changed(2, 1.1, Store("ann"), 5)
-    with pytest.raises(Broken, match="members have different users"):
+    with pytest.raises(InvariantViolation, match="members have different users"):
         record.changed(3, 1.2, Store("ann"), 6)
-    with pytest.raises(Broken, match="members have different users"):
-        record.look(3, 1.2, Store("bob"))
+    with pytest.raises(InvariantViolation, match="members have different users"):
+        record.observe(3, 1.2, Store("bob"))

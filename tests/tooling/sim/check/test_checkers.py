@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from perfect_store import PerfectStore
 
+from sim.check.checkers import check_history
 from sim.check.history import (
     Delete,
     DeleteResponse,
@@ -22,7 +23,6 @@ from sim.check.history import (
     Watch,
     Watcher,
 )
-from sim.check.judge import judge
 from sim.check.v2_records import V2Node, V2Response, V2Set, V2Watch
 
 pytestmark = pytest.mark.slow
@@ -41,36 +41,39 @@ def watched(seed: int) -> History:
     return history
 
 
-def laws(history: History) -> list[str]:
+def violated(history: History) -> list[str]:
     final = history.watchers[0].messages[-1].revision
-    return [each.law for each in judge(history, alive={1}, final_revision=final).violations]
+    return [
+        each.invariant
+        for each in check_history(history, alive={1}, final_revision=final).violations
+    ]
 
 
 def test_a_correct_history_has_no_violations() -> None:
     history = watched(1)
-    judgement = judge(history)
-    assert not judgement.violations
-    assert not judgement.undecided
-    assert judgement.revisions > 50
+    check_result = check_history(history)
+    assert not check_result.violations
+    assert not check_result.undecided
+    assert check_result.revisions > 50
     again = History.from_lines(history.lines())
-    assert judge(again) == judgement
+    assert check_history(again) == check_result
 
 
 def test_each_checker_contributes_its_violations() -> None:
     history = watched(2)
     last = history.watchers[0].messages.pop()
     history.watchers[0].messages.append(last._replace(kind="progress", events=()))
-    assert laws(history) == ["progress overtook an event"]
+    assert violated(history) == ["progress overtook an event"]
 
     history = watched(2)
     history.hashes += [HashSample(1, 1.0, 9, 0, 1), HashSample(2, 1.0, 9, 0, 2)]
     history.members.append(MemberSample(1, 1, 2.0, 1, 100, 50))
-    assert laws(history) == ["members hold different data", "a member goes back"]
+    assert violated(history) == ["members hold different data", "a member goes back"]
 
     history = watched(2)
     writes = [op for op in history.operations if isinstance(op.response, PutResponse)]
     writes[-1].revision = writes[0].revision
-    assert "two writes have one revision" in laws(history)
+    assert "two writes have one revision" in violated(history)
 
 
 def test_a_watcher_that_saw_nothing_rules_out_a_guess() -> None:
@@ -87,10 +90,12 @@ def test_a_watcher_that_saw_nothing_rules_out_a_guess() -> None:
     watcher.messages.append(
         Message("events", 4.0, 4, (Event("delete", KeyValue(b"a", b"", 0, 4, 0, 0)),))
     )
-    assert not judge(history).violations
+    assert not check_history(history).violations
 
     assert history.operations.pop(2).request.key == b"b"
-    assert [each.law for each in judge(history).violations] == ["a watch left out an event"]
+    assert [each.invariant for each in check_history(history).violations] == [
+        "a watch left out an event"
+    ]
 
 
 def test_a_live_watcher_without_further_events_rules_out_a_guess() -> None:
@@ -105,10 +110,10 @@ def test_a_live_watcher_without_further_events_rules_out_a_guess() -> None:
         history.operations.append(read)
         watcher = history.watch(99, 99, 1, Watch(b"a", b"", 3))
         watcher.messages.append(Message("created", 1.0, 2))
-        assert not judge(history, alive={1}, final_revision=3).violations
+        assert not check_history(history, alive={1}, final_revision=3).violations
     del history.operations[1]
-    found = judge(history, alive={1}, final_revision=3).violations
-    assert [each.law for each in found] == ["a watcher was left in silence"]
+    found = check_history(history, alive={1}, final_revision=3).violations
+    assert [each.invariant for each in found] == ["a watcher was left in silence"]
 
 
 def test_the_previous_value_in_a_watch_event_rules_out_a_guess() -> None:
@@ -125,9 +130,11 @@ def test_the_previous_value_in_a_watch_event_rules_out_a_guess() -> None:
         history.operations.append(delete)
         watcher = history.watch(99, 99, 1, Watch(b"a", b"", 4, prev_kv=True))
         watcher.messages.append(Message("events", 4.0, 4, (deleted,)))
-        assert not judge(history).violations
+        assert not check_history(history).violations
     del history.operations[1]
-    assert [each.law for each in judge(history).violations] == ["a wrong previous key-value"]
+    assert [each.invariant for each in check_history(history).violations] == [
+        "a wrong previous key-value"
+    ]
 
 
 def test_the_previous_node_in_a_v2_event_identifies_its_writer() -> None:
@@ -147,7 +154,7 @@ def test_the_previous_node_in_a_v2_event_identifies_its_writer() -> None:
         history.operations.append(one)
     watch = V2Watch(1, a, 5, False, 5, (V2Response("set", new, old),))
     history.v2_watches.append(watch)
-    assert not judge(history).violations
+    assert not check_history(history).violations
 
 
 def test_a_witness_reveals_changes_that_no_client_saw() -> None:
@@ -161,10 +168,10 @@ def test_a_witness_reveals_changes_that_no_client_saw() -> None:
     history.operations.append(Operation(2, 2, 1, 3.0, Delete(b"a")))
     read = Operation(1, 1, 1, 9.0, Range(b"c"), 9.5, RangeResponse((), 0), 4)
     history.operations.append(read)
-    assert not judge(history).violations
-    for key, laws in ((b"a", []), (b"b", ["nobody wrote a revision"])):
-        witness = Watcher(-1, 0, 0, 0, Watch(b"\0", b"\0", 2))
+    assert not check_history(history).violations
+    for key, violated in ((b"a", []), (b"b", ["nobody wrote a revision"])):
+        observer = Watcher(-1, 0, 0, 0, Watch(b"\0", b"\0", 2))
         gone = Event("delete", KeyValue(key, b"", 0, 4, 0))
-        witness.messages.append(Message("events", 5.0, 4, (gone,)))
-        found = judge(history, witnesses=[witness]).violations
-        assert [violation.law for violation in found] == laws
+        observer.messages.append(Message("events", 5.0, 4, (gone,)))
+        found = check_history(history, observers=[observer]).violations
+        assert [violation.invariant for violation in found] == violated

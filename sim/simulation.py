@@ -18,31 +18,31 @@ from petcd.storage.errors import BackendCorrupt
 from sim.admin import NUMBER as ADMIN
 from sim.admin import Admin
 from sim.check import history as h
-from sim.check.judge import Judgement, judge
+from sim.check.checkers import CheckResult, check_history
 from sim.check.user_model import ROOT
 from sim.check.v2_records import LEASE_BASE
 from sim.cluster import Slot, leader_of, running, state_of
 from sim.faults import Nemesis
 from sim.faults.injector import RESTART_S
-from sim.keeper import Keeper
 from sim.leadership import DegradingDisks
 from sim.lease_holders import HOLDERS, TTLS_S, LeaseHolder
 from sim.loop import Process
 from sim.options import Options
-from sim.state import WorldState
-from sim.user_workload import UserClient, Warden
-from sim.users import CAST, WATCHING_CAST, Users
-from sim.v2_watchers import V2Watching
+from sim.quota_operator import QuotaOperator
+from sim.state import SimulationState
+from sim.user_workload import AuthAdmin, UserClient
+from sim.users import CLIENT_USERS, WATCHER_USERS, Users
+from sim.v2_watchers import V2WatchClient
 from sim.v2_workload import V2Client
 from sim.versions import VersionOperator
-from sim.watchers import SlowWatching, Watching
+from sim.watchers import SlowWatchClient, WatchClient
 from sim.workload import Client
 
 # A generous limit on the time to recover after all faults have healed.
 LIVENESS_S = 30.0
 # The fault-free periods before and during the throughput measurement.
-CALM_S = 5.0
-FAIR_S = 5.0
+SETTLE_S = 5.0
+MEASURE_S = 5.0
 V2_WATCHERS = 2
 # The interval between samples of member state. One in HASH_ONE_IN samples includes hashes.
 SAMPLE_S = 5.0
@@ -59,23 +59,23 @@ class Failed(Exception):
     """The run violated the guarantee that the message names."""
 
 
-class World(WorldState):
+class Simulation(SimulationState):
     """A simulated cluster and its clients. Call `run` only once."""
 
     def __init__(self, options: Options) -> None:
         super().__init__(options)
         self.clients: list[Client] = []
         self.holders: list[LeaseHolder] = []
-        self.keeper: Keeper | None = None
-        self.warden: Warden | None = None
+        self.quota_operator: QuotaOperator | None = None
+        self.auth_admin: AuthAdmin | None = None
         self.version_operator: VersionOperator | None = None
         self.degrading_disks: DegradingDisks | None = None
-        self.watchings: list[Watching] = []
-        self.v2_watchings: list[V2Watching] = []
+        self.watch_clients: list[WatchClient] = []
+        self.v2_watch_clients: list[V2WatchClient] = []
         self.nemesis: Nemesis | None = None
         self.admin: Admin | None = None
-        self.fair_per_s = 0.0
-        self.judgement: Judgement | None = None
+        self.healed_per_s = 0.0
+        self.check_result: CheckResult | None = None
         self._samples = 0
         self.schedule.killed = self._killed
 
@@ -112,11 +112,11 @@ class World(WorldState):
             self.nemesis.heal()
         try:
             self._settle()
-        except Failed as complaint:
+        except Failed as problem:
             # An earlier safety violation is the best explanation for a failure to converge.
-            self._judge_what_was(complaint)
+            self._check_partial_history(problem)
             raise
-        self._judge()
+        self._check_history()
 
     def _start(self) -> None:
         """Start the members, clients and watchers."""
@@ -139,15 +139,17 @@ class World(WorldState):
             randoms = [Random(f"holder {number} {options.seed}") for number in range(HOLDERS)]
             self.holders = [LeaseHolder(self, random) for random in randoms]
         if self.features.quota_bytes:
-            self.keeper = Keeper(self, options.clients + 1, Random(f"keeper {options.seed}"))
+            self.quota_operator = QuotaOperator(
+                self, options.clients + 1, Random(f"keeper {options.seed}")
+            )
         if self.users is not None:
             random = Random(f"warden {options.seed}")
-            self.warden = Warden(self, options.clients + 2, random, self.users)
+            self.auth_admin = AuthAdmin(self, options.clients + 2, random, self.users)
         if self.features.has("v2"):
             numbers = range(2001, 2001 + V2_WATCHERS)
-            self.v2_watchings = [V2Watching(self, number) for number in numbers]
-        watching = SlowWatching if self.features.has("slow-watchers") else Watching
-        self.watchings = [
+            self.v2_watch_clients = [V2WatchClient(self, number) for number in numbers]
+        watching = SlowWatchClient if self.features.has("slow-watchers") else WatchClient
+        self.watch_clients = [
             watching(self, 1000 + number, Random(f"watching {number} {options.seed}"))
             for number in range(1, options.watchers + 1)
         ]
@@ -156,11 +158,11 @@ class World(WorldState):
         """Assign users to the clients, watchers, operator and administrators."""
         clients, watchers = self.options.clients, self.options.watchers
         for number in range(1, clients + 1):
-            users.name(number, CAST[number % len(CAST)])
+            users.name(number, CLIENT_USERS[number % len(CLIENT_USERS)])
         for number in (ADMIN, clients + 1, clients + 2):
             users.name(number, ROOT)
         for number in range(1001, 1001 + watchers):
-            users.name(number, WATCHING_CAST[number % len(WATCHING_CAST)])
+            users.name(number, WATCHER_USERS[number % len(WATCHER_USERS)])
 
     def _settle(self) -> None:
         """Check that the healed cluster serves at full rate and then converges."""
@@ -175,15 +177,15 @@ class World(WorldState):
             elif slot.run.process.held_until_s > schedule.now_s:
                 slot.run.process.resume()
         self.healed_s = schedule.now_s
-        for watching in self.watchings:
-            watching.hurry()
+        for watching in self.watch_clients:
+            watching.begin_liveness_phase()
         self._until(self.healed_s + LIVENESS_S, "no leader after healing", self._has_leader)
         self.healed_s = schedule.now_s  # leases expire only under a leader, which restarts them
-        if self.keeper is not None:
-            self.keeper.hurry()
-            self._until(schedule.now_s + LIVENESS_S, "there is no room again", self._has_room)
+        if self.quota_operator is not None:
+            self.quota_operator.begin_liveness_phase()
+            self._until(schedule.now_s + LIVENESS_S, "there is no room again", self._has_space)
         # Wait until all earlier requests have completed or timed out.
-        schedule.run(schedule.now_s + CALM_S)
+        schedule.run(schedule.now_s + SETTLE_S)
         self._check_rate()
         self._until(schedule.now_s + LIVENESS_S, "members are not placed", self._is_placed)
         if self.version_operator is not None:
@@ -193,16 +195,16 @@ class World(WorldState):
             if failure := self.degrading_disks.settle():
                 raise Failed(failure)
             self.healed_s = schedule.now_s  # each leader change until now has extended the leases
-        for client in self._everybody():
+        for client in self._all_clients():
             client.stop()
         self._until(schedule.now_s + LIVENESS_S, "members do not agree in time", self._agree)
-        schedule.run(schedule.now_s + CALM_S)
+        schedule.run(schedule.now_s + SETTLE_S)
 
-    def _until(self, limit_s: float, complaint: str, done: Callable[[], bool]) -> None:
+    def _until(self, limit_s: float, problem: str, done: Callable[[], bool]) -> None:
         schedule = self.schedule
         while not done():
             if schedule.now_s >= limit_s:
-                raise Failed(complaint)
+                raise Failed(problem)
             schedule.run(schedule.now_s + 0.25)
 
     def _has_leader(self) -> bool:
@@ -218,17 +220,17 @@ class World(WorldState):
         A small quota can fill up again during the measurement, so such a run gets more attempts.
         """
         schedule = self.schedule
-        for _ in range(1 if self.keeper is None else 4):
+        for _ in range(1 if self.quota_operator is None else 4):
             answered = self.answered
-            schedule.run(schedule.now_s + FAIR_S)
-            self.fair_per_s = (self.answered - answered) / FAIR_S
-            if self.fair_per_s >= min(COMMITTED_PER_S_MIN, self.options.operations_per_s / 4):
+            schedule.run(schedule.now_s + MEASURE_S)
+            self.healed_per_s = (self.answered - answered) / MEASURE_S
+            if self.healed_per_s >= min(COMMITTED_PER_S_MIN, self.options.operations_per_s / 4):
                 return
-        raise Failed(f"void: only {self.fair_per_s:.0f} responses per second without faults")
+        raise Failed(f"void: only {self.healed_per_s:.0f} responses per second without faults")
 
-    def _has_room(self) -> bool:
+    def _has_space(self) -> bool:
         """Whether the operator has freed space, and no alarm remains."""
-        return self.keeper is None or self.keeper.has_room
+        return self.quota_operator is None or self.quota_operator.has_space
 
     def _is_placed(self) -> bool:
         return self.admin is None or self.admin.is_idle
@@ -290,44 +292,44 @@ class World(WorldState):
                 )
             )
 
-    def _judge_what_was(self, complaint: Failed) -> None:
+    def _check_partial_history(self, problem: Failed) -> None:
         """Check the history of a run that failed in the liveness phase."""
         self._sample_hashes()
         drift = 0.0 if self.nemesis is None else self.nemesis.drift
-        found = judge(
+        found = check_history(
             self.history,
             first_revision=self.origin.revision,
             drift=drift,
             alarm_record=self.alarm_record,
             lease_ends=self.lease_ends.wanted,
-            witnesses=self.witness.watchers,
+            observers=self.revision_observer.watchers,
             users=None if self.users is None else self.users.record,
         )
         violations = found.violations
         if violations:
-            raise Failed(f"{violations[0]}; {complaint}") from complaint
+            raise Failed(f"{violations[0]}; {problem}") from problem
 
-    def _judge(self) -> None:
+    def _check_history(self) -> None:
         """Check that the history violates no guarantee, and that all members have equal data."""
         self._sample_hashes()
         stores = [slot.engine.member.store for slot in self.slots if slot.engine is not None]
         drift = 0.0 if self.nemesis is None else self.nemesis.drift
-        self.judgement = judge(
+        self.check_result = check_history(
             self.history,
             first_revision=self.origin.revision,
             drift=drift,
-            calm_since_s=CALM_S if self.nemesis is None else self.healed_s,
-            alive={watching.watcher_id for watching in self.watchings},
+            healed_since_s=SETTLE_S if self.nemesis is None else self.healed_s,
+            alive={watching.watcher_id for watching in self.watch_clients},
             final_revision=stores[0].revision,
             alarm_record=self.alarm_record,
-            v2_resting={watching.resting_id for watching in self.v2_watchings},
-            patience=self.options.patience,
+            v2_resting={watching.resting_id for watching in self.v2_watch_clients},
+            search_factor=self.options.search_factor,
             lease_ends=self.lease_ends.wanted,
-            witnesses=self.witness.watchers,
+            observers=self.revision_observer.watchers,
             users=None if self.users is None else self.users.record,
         )
-        if self.judgement.violations:
-            raise Failed("; ".join(str(each) for each in self.judgement.violations[:3]))
+        if self.check_result.violations:
+            raise Failed("; ".join(str(each) for each in self.check_result.violations[:3]))
         self._compare_buckets()
 
     def _compare_buckets(self) -> None:
@@ -340,8 +342,8 @@ class World(WorldState):
             if any(other != rows[0] for other in rows):
                 raise Failed(f"bucket {bucket.decode()} differs: {rows}")
 
-    def _everybody(self) -> list[Client | LeaseHolder]:
-        others = (self.keeper, self.warden)
+    def _all_clients(self) -> list[Client | LeaseHolder]:
+        others = (self.quota_operator, self.auth_admin)
         return [*self.clients, *self.holders, *(client for client in others if client is not None)]
 
     @property

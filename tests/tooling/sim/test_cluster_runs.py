@@ -18,7 +18,7 @@ from sim.cluster_suite import run_seed, saved_regressions
 from sim.disk import Disk, Inode
 from sim.features import CHANCES, features_of
 from sim.options import Options
-from sim.world import World
+from sim.simulation import Simulation
 
 pytestmark = pytest.mark.slow
 
@@ -61,15 +61,15 @@ def test_a_run_passes_and_reports_its_statistics() -> None:
 
 
 def test_a_term_that_is_not_yet_durable_is_not_sampled() -> None:
-    world = World(SHORT._replace(seed=7, duration_s=2.0))
-    world.run()
-    members, slots = world.history.members, running(world.slots)
+    sim = Simulation(SHORT._replace(seed=7, duration_s=2.0))
+    sim.run()
+    members, slots = sim.history.members, running(sim.slots)
     assert len(slots) > 1
     members.clear()
     engine = slots[0].engine
     assert engine is not None
     engine.wal_writer._state = WRITING
-    world._sample()
+    sim._sample()
     assert {sample.member for sample in members} == {slot.number for slot in slots[1:]}
 
 
@@ -80,10 +80,10 @@ def test_clusters_may_have_other_sizes(members: int) -> None:
 
 def test_members_pause_and_crash_in_the_middle_of_entries() -> None:
     options = SHORT._replace(features="small-steps", kinds="crash-while-applying", interval_s=1.0)
-    world = World(options)
-    world.run()
-    assert world.small_steps.pauses > 100
-    assert any(slot.run is not None and slot.run.number > 1 for slot in world.slots)
+    sim = Simulation(options)
+    sim.run()
+    assert sim.small_steps.pauses > 100
+    assert any(slot.run is not None and slot.run.number > 1 for slot in sim.slots)
 
 
 @pytest.mark.parametrize("clients", ["v2", "users"])
@@ -97,17 +97,17 @@ def test_backups_match_the_cluster_across_crashes_and_snapshots(clients: str) ->
         catchup_entries=2,
         duration_s=20.0,
     )
-    world = World(options)
-    world.run()
-    assert world.backups is not None and world.backups.snapshots > 5
-    assert any(slot.runs > 1 for slot in world.slots)
+    sim = Simulation(options)
+    sim.run()
+    assert sim.backups is not None and sim.backups.snapshots > 5
+    assert any(slot.runs > 1 for slot in sim.slots)
 
 
 def test_the_cluster_version_rises_and_falls_under_faults() -> None:
     for seed in range(1, 6):  # not every seed completes a downgrade
-        world = World(SHORT._replace(seed=seed, features="versions", duration_s=40.0))
-        world.run()
-        operator = world.version_operator
+        sim = Simulation(SHORT._replace(seed=seed, features="versions", duration_s=40.0))
+        sim.run()
+        operator = sim.version_operator
         assert operator is not None
         if operator.accepted and operator.seen >= {"3.6.0", "3.7.0"}:
             return
@@ -126,10 +126,10 @@ def test_snapshots_are_sent_and_received_in_the_middle_of_entries() -> None:
     )
     sending = receiving = 0
     for seed in range(1, 11):  # not every seed reaches both cases
-        world = World(options._replace(seed=seed))
-        world.run()
-        sending += world.small_steps.pauses_while_sending
-        receiving += world.small_steps.pauses_while_receiving
+        sim = Simulation(options._replace(seed=seed))
+        sim.run()
+        sending += sim.small_steps.pauses_while_sending
+        receiving += sim.small_steps.pauses_while_receiving
         if sending and receiving:
             break
     assert sending and receiving
@@ -151,11 +151,11 @@ def test_the_seed_draws_members_and_features() -> None:
 
 
 def test_a_run_with_authentication_passes_and_rejects_some_requests() -> None:
-    world = World(SHORT._replace(seed=9, members=3, features="quota,slow-watchers,users"))
-    world.run()
-    reasons = {getattr(op.response, "reason", "") for op in world.history.operations}
+    sim = Simulation(SHORT._replace(seed=9, members=3, features="quota,slow-watchers,users"))
+    sim.run()
+    reasons = {getattr(op.response, "reason", "") for op in sim.history.operations}
     assert {"permission denied", "user name is empty"} <= reasons
-    assert world.users is not None and len(world.users.record.moments()) > 15
+    assert sim.users is not None and len(sim.users.record.moments()) > 15
 
 
 def test_a_run_with_a_quota_slow_watchers_and_v2_passes() -> None:
@@ -170,11 +170,11 @@ def test_a_disk_that_ignores_syncs_causes_a_reproducible_failure(
         """Report success without syncing."""
 
     monkeypatch.setattr(Disk, "sync", lie)
-    worlds = [
+    runs = [
         Options(seed=seed, duration_s=30.0, kinds="power-cut-of-all", interval_s=3.0)
         for seed in range(1, 11)
     ]
-    outcomes = (run_seed(options) for options in worlds)
+    outcomes = (run_seed(options) for options in runs)
     failed = next(outcome for outcome in outcomes if outcome.failure)
     words = command_of(failed.options).split()[2:]
     again = run_seed(Options.parse(words))
@@ -185,14 +185,14 @@ def test_a_disk_that_ignores_syncs_causes_a_reproducible_failure(
 def test_no_disk_fault_is_injected_until_all_members_have_applied_a_promotion(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    world = World(SHORT._replace(seed=7, members=3, duration_s=2.0, kinds="disk-lost"))
-    world.run()
-    admin, behind = world.admin, world.slots[0].engine
+    sim = Simulation(SHORT._replace(seed=7, members=3, duration_s=2.0, kinds="disk-lost"))
+    sim.run()
+    admin, behind = sim.admin, sim.slots[0].engine
     assert admin is not None and behind is not None and admin.can_spare_a_disk()
     known = behind.member.membership.members()
     not_promoted = [replace(known[0], is_learner=True), *known[1:]]
     monkeypatch.setattr(behind.member.membership, "members", lambda: not_promoted)
-    monkeypatch.setattr(admin, "membership", lambda: world.slots[1].engine.member.membership)
+    monkeypatch.setattr(admin, "membership", lambda: sim.slots[1].engine.member.membership)
     assert not admin.can_spare_a_disk()
 
 
@@ -201,8 +201,8 @@ def test_an_undecided_run_is_reported(capsys: pytest.CaptureFixture[str]) -> Non
     for each in (outcome, outcome._replace(undecided=True)):
         Reporter(runs=9).add(each)
     told = capsys.readouterr().out
-    assert told.startswith("UNDECIDED") and told.endswith(f"{SHORT.text()} --patience 20\n")
-    assert Options.parse(told.split("./dev sim ")[1].split()) == SHORT._replace(patience=20)
+    assert told.startswith("UNDECIDED") and told.endswith(f"{SHORT.text()} --search-factor 20\n")
+    assert Options.parse(told.split("./dev sim ")[1].split()) == SHORT._replace(search_factor=20)
 
 
 def test_a_run_without_traffic_is_invalid() -> None:

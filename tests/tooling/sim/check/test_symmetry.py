@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from sim.check import linear
-from sim.check.case import NOBODY, Case
+from sim.check.case import NO_WRITER, Case
 from sim.check.history import (
     Compare,
     Delete,
@@ -43,7 +43,7 @@ def case_of(*requests: Any) -> Case:
 def kinds_of(*requests: Any) -> list[Any]:
     case = case_of(*requests)
     pairs = zip(case.open, case.kinds, strict=True)
-    return [kind for op, kind in pairs if op.client != NOBODY]
+    return [kind for op, kind in pairs if op.client != NO_WRITER]
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_many_equivalent_operations_are_one_candidate(monkeypatch: pytest.Monkey
     last = Operation(1, 1, 1, 2.0, Put(b"end", b""), 3.0, PutResponse(), 23)
     verdict = linear.check([*lost, last])
     assert not verdict.undecided
-    assert [violation.law for violation in verdict.violations] == ["nobody wrote a revision"]
+    assert [violation.invariant for violation in verdict.violations] == ["nobody wrote a revision"]
 
 
 def test_a_change_that_no_open_write_can_have_made_is_found_without_a_search(

@@ -13,25 +13,25 @@ from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay, read_wal
 from sim.cluster import Slot
 from sim.cluster_suite import run_seed
-from sim.damage import (
+from sim.corruption import (
     ENTRY,
     STATE,
+    flipped_bits,
+    flipped_row,
     is_proved,
     misplaced_write,
     records_of,
-    rotten_bits,
-    rotten_row,
 )
-from sim.disk import Disk, Harm
+from sim.disk import Corruption, Disk
 from sim.faults import FAULTS, draw_kinds
 from sim.options import Options
-from sim.world import World
+from sim.simulation import Simulation
 
 pytestmark = pytest.mark.slow
 
 DIRECTORY = "/wal"
 VOTE = 0x8E9E05C52164694D
-Choose = Callable[[Disk, str, Random], list[Harm]]
+Choose = Callable[[Disk, str, Random], list[Corruption]]
 
 
 def disk_with_a_log(seed: int) -> Disk:
@@ -57,22 +57,22 @@ def what(replay: Replay) -> tuple[object, ...]:
     return replay.metadata, replay.hard_state, replay.entries, replay.snapshots
 
 
-@pytest.mark.parametrize("choose", [rotten_bits, misplaced_write])
+@pytest.mark.parametrize("choose", [flipped_bits, misplaced_write])
 def test_injected_corruption_is_detected_or_has_no_effect(choose: Choose) -> None:
     found = harmless = 0
     for seed in range(300):
         disk = disk_with_a_log(seed)
         whole = what(read_wal(DIRECTORY, files=disk))
-        harms = choose(disk, DIRECTORY, Random(seed))
-        disk.hurt(harms)
+        corruptions = choose(disk, DIRECTORY, Random(seed))
+        disk.corrupt(corruptions)
         try:
-            assert what(read_wal(DIRECTORY, files=disk)) == whole, (seed, harms)
-            harmless += bool(harms)
+            assert what(read_wal(DIRECTORY, files=disk)) == whole, (seed, corruptions)
+            harmless += bool(corruptions)
         except StorageError as error:
             assert isinstance(error, WalCorrupt), (seed, error)
             assert "\n" not in str(error) and str(error).startswith(f"WAL is corrupt: {DIRECTORY}/")
             found += 1
-        disk.mend()
+        disk.undo_corruption()
         assert what(read_wal(DIRECTORY, files=disk)) == whole
     assert found > 150
     assert harmless < 60
@@ -101,54 +101,54 @@ def test_overwritten_corruption_is_not_undone() -> None:
     disk = disk_with_a_log(1)
     path = f"{DIRECTORY}/{disk.names(DIRECTORY)[-1]}"
     before = disk.read(path)
-    disk.hurt([Harm(path, 0, before[:8], b"12345678")])
+    disk.corrupt([Corruption(path, 0, before[:8], b"12345678")])
     assert disk.read(path)[:8] == b"12345678"
     disk.open(path).write(0, b"news")
-    disk.mend()
+    disk.undo_corruption()
     assert disk.read(path)[:8] == b"news5678"
-    assert not disk.harms
+    assert not disk.corruptions
 
 
 def test_a_corrupt_row_is_restored_unless_overwritten() -> None:
     disk = Disk(Random(1))
-    disk.rot(rotten_row(disk.store, Random(1)))
-    assert not disk.is_harmed
+    disk.corrupt_row(flipped_row(disk.store, Random(1)))
+    assert not disk.is_corrupt
     rows = disk.store.buckets[KEY]
     for is_there in (True, False):
         rows[b"row"] = b"value"
-        rotten = rotten_row(disk.store, Random(1))
-        assert rotten is not None
-        disk.rot(rotten)
-        assert disk.is_harmed
-        assert rows[b"row"] == rotten.after != b"value"
+        flipped = flipped_row(disk.store, Random(1))
+        assert flipped is not None
+        disk.corrupt_row(flipped)
+        assert disk.is_corrupt
+        assert rows[b"row"] == flipped.after != b"value"
         if not is_there:
             rows[b"row"] = b"other"
-        disk.mend_row(rotten)
+        disk.restore_row(flipped)
         assert rows[b"row"] == (b"value" if is_there else b"other")
 
 
-def slot_of(world: World) -> Slot:
-    return world.slots[0]
+def slot_of(sim: Simulation) -> Slot:
+    return sim.slots[0]
 
 
 def test_a_wal_corruption_error_is_accepted_only_after_injected_corruption() -> None:
-    slot = slot_of(World(Options(members=3)))
-    slot.died_of(WalCorrupt("/wal/x", 0, "crc"))
+    slot = slot_of(Simulation(Options(members=3)))
+    slot.record_fatal_error(WalCorrupt("/wal/x", 0, "crc"))
     assert slot.deaths and not slot.is_lost
-    slot = slot_of(World(Options(members=3)))
-    slot.disk.harms = [Harm("/wal/x", 0, b"a", b"b")]
-    slot.died_of(AssertionError("something else"))
+    slot = slot_of(Simulation(Options(members=3)))
+    slot.disk.corruptions = [Corruption("/wal/x", 0, b"a", b"b")]
+    slot.record_fatal_error(AssertionError("something else"))
     assert slot.deaths and not slot.is_lost
 
 
 @pytest.mark.parametrize("kind", ["bit-rot", "misplaced-write", "rotten-row", "corrupt-row"])
 def test_a_member_with_a_corrupt_disk_is_replaced(kind: str) -> None:
-    world = World(
+    sim = Simulation(
         Options(seed=1, members=3, features="none", duration_s=20.0, kinds=kind, interval_s=1.0)
     )
-    world.run()
-    assert max(slot.number for slot in world.slots) > 3
-    assert len(world.slots) == 3
+    sim.run()
+    assert max(slot.number for slot in sim.slots) > 3
+    assert len(sim.slots) == 3
 
 
 def test_no_corruption_is_injected_in_a_single_member_cluster() -> None:

@@ -37,7 +37,7 @@ V2Done = tuple[Any, V2Response]
 LATE_S = 8.0
 
 
-def happenings(
+def expected_events(
     changes: Mapping[int, Sequence[Event]], v2: Mapping[int, V2Done]
 ) -> dict[int, list[V2Response]]:
     """The events that v2 watches must receive for each revision."""
@@ -101,17 +101,19 @@ def _look_at(
         due = due[:1]
     if len(watch.events) > len(due):
         extra = watch.events[len(due)]
-        return _told(watch, "a v2 watch was told too much", f"{extra} at the end")
+        return _violation(watch, "a v2 watch was told too much", f"{extra} at the end")
     for got, expected in zip(watch.events, due, strict=False):
         if got != expected:
-            return _told(watch, _law_of(got, expected, events), f"{got} instead of {expected}")
+            return _violation(
+                watch, _invariant_of(got, expected, events), f"{got} instead of {expected}"
+            )
     if is_resting and len(watch.events) < len(due):
         missing = due[len(watch.events)]
-        return _told(watch, "a v2 watch was left in silence", f"never told of {missing}")
+        return _violation(watch, "a v2 watch was left in silence", f"never told of {missing}")
     return None
 
 
-def _law_of(got: V2Response, expected: V2Response, events: Sequence[V2Response]) -> str:
+def _invariant_of(got: V2Response, expected: V2Response, events: Sequence[V2Response]) -> str:
     if got.node.modified == expected.node.modified:
         return "a v2 watch was told otherwise"
     if got not in events:
@@ -120,8 +122,8 @@ def _law_of(got: V2Response, expected: V2Response, events: Sequence[V2Response])
     return "a v2 watch left out an event" if is_later else "a v2 watch repeated an event"
 
 
-def _told(watch: V2Watch, law: str, detail: str) -> Violation:
-    return Violation(law, f"{watch._replace(events=watch.events[-2:])}: {detail}")
+def _violation(watch: V2Watch, invariant: str, detail: str) -> Violation:
+    return Violation(invariant, f"{watch._replace(events=watch.events[-2:])}: {detail}")
 
 
 # ---- times to live -------------------------------------------------------------------------------
@@ -155,20 +157,20 @@ def check_times(
     v2: Mapping[int, V2Done],
     seen_s: Mapping[int, float],
     seen: Mapping[int, Iterable[Event]],
-    calm_since_s: float = inf,
+    healed_since_s: float = inf,
 ) -> list[Violation]:
     """Check the expiry times of v2 nodes.
 
     `seen_s` has the time at which each revision was first seen, and `seen` its observed events.
-    After `calm_since_s` there are no faults, and all clocks are correct.
+    After `healed_since_s` there are no faults, and all clocks are correct.
     """
     ends: dict[tuple[bytes, int], V2Expiration] = {}
-    for told in history.expirations:
-        known = ends.setdefault((told.key, told.modified), told)
-        if known != told:
-            return [Violation("a node has two times to end", f"{known} and {told}")]
+    for violation in history.expirations:
+        known = ends.setdefault((violation.key, violation.modified), violation)
+        if known != violation:
+            return [Violation("a node has two times to end", f"{known} and {violation}")]
     violations = _early(history, ends, changes or {}, v2, seen_s, seen)
-    return violations + _late(history.operations, ends, calm_since_s)
+    return violations + _late(history.operations, ends, healed_since_s)
 
 
 def _early(
@@ -221,11 +223,11 @@ def _deletes(request: Any, key: bytes) -> bool:
 def _late(
     operations: Iterable[Operation],
     ends: Mapping[tuple[bytes, int], V2Expiration],
-    calm_since_s: float,
+    healed_since_s: float,
 ) -> list[Violation]:
     """Find linearizable reads after the faults that return nodes which must have expired."""
     for op in operations:
-        if op.call_s < calm_since_s + LATE_S:
+        if op.call_s < healed_since_s + LATE_S:
             continue
         for key, modified in _shown(op):
             end = ends.get((key, modified))

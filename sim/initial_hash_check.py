@@ -18,7 +18,7 @@ from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import BackendCorrupt
 from petcd.wire.codec import DecodeError
-from sim.disk import RottenRow
+from sim.disk import FlippedRow
 from sim.network import Port
 
 
@@ -35,9 +35,9 @@ def hash_of(store: Store, revision: int) -> PeerHash | None:
     return PeerHash(current, found.hash, found.compact_revision)
 
 
-def counts(rotten: RottenRow, store: Store) -> bool:
+def counts(flipped: FlippedRow, store: Store) -> bool:
     """Whether every hash of the store covers the row."""
-    main: int = unpack_row(rotten.row)[0]
+    main: int = unpack_row(flipped.row)[0]
     return main > store.compact_revision
 
 

@@ -8,10 +8,10 @@ from typing import Protocol
 
 from sim.client_io import SimClient
 from sim.options import Options
-from sim.world import World
+from sim.simulation import Simulation
 
 TTL_S = 3
-PLAYERS = 3
+WORKERS = 3
 PAUSES_S = (1.0, 5.0)
 
 
@@ -25,28 +25,28 @@ class Scenario(Protocol):
         """Return statistics that show how much the workload did."""
 
 
-class RecipeWorld(World):
-    """The simulation state. The `players` are paused at random; the `observer` never is."""
+class RecipeSimulation(Simulation):
+    """The simulation state. The `workers` are paused at random; the `observer` never is."""
 
     def __init__(self, options: Options) -> None:
         super().__init__(options._replace(members=3, features="none", clients=0, watchers=0))
-        self.chance = Random(f"recipes {options.seed}")
+        self.rng = Random(f"recipes {options.seed}")
         self.is_over = False
         """Whether the fault phase has ended. Clients start no new work afterwards."""
         self.is_closing = False
         """Whether the clients are being closed, possibly in the middle of a request."""
-        self.players = [SimClient(self, f"player {number}") for number in range(PLAYERS)]
+        self.workers = [SimClient(self, f"player {number}") for number in range(WORKERS)]
         self.observer = SimClient(self, "observer")
 
     def until(self, duration_s: float, failure_message: str, done: Callable[[], bool]) -> None:
         """Run the simulation until `done()` is true. Raises Failed after `duration_s`."""
         self._until(self.schedule.now_s + duration_s, failure_message, done)
 
-    def pause_players(self) -> None:
+    def pause_workers(self) -> None:
         """Pause a random client, and repeat until the fault phase ends."""
         if not self.is_over:
-            self.chance.choice(self.players).io.process.pause(self.chance.choice(PAUSES_S))
-            self.clients_process.call_later(self.chance.uniform(1, 3), self.pause_players)
+            self.rng.choice(self.workers).io.process.pause(self.rng.choice(PAUSES_S))
+            self.clients_process.call_later(self.rng.uniform(1, 3), self.pause_workers)
 
     def revision(self) -> int:
         """Return the highest revision of any running member, or a huge number if none runs."""

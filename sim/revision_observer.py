@@ -20,14 +20,14 @@ from sim.requests import key_value
 EVERYTHING = b"\0"
 
 
-class Witness:
+class RevisionObserver:
     """Records all revisions in `watchers`. A new watcher starts after each compacted gap."""
 
     def __init__(self, first_revision: int = 1) -> None:
         self.watchers: list[h.Watcher] = []
         self._newest = first_revision
 
-    def look(self, store: Store, now_s: float) -> None:
+    def observe(self, store: Store, now_s: float) -> None:
         """Record the new revisions after a member's step."""
         if store.revision > self._newest:
             self._read(store, now_s)

@@ -18,16 +18,16 @@ from petcd.storage.wal import reader as wal_reader
 from petcd.storage.wal import segment as wal_segment
 from petcd.storage.wal import tail as wal_tail
 from petcd.storage.wal.record import RECORD_BYTES_MAX
-from sim import comparing
-from sim.bugs.exhibit import DIVERGED, Exhibit
-from sim.bugs.switch import Patch, everywhere
+from sim import initial_hash_check
+from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.patching import Patch, everywhere
 from sim.cluster import Run
 
 _open = Run._open
 _frame_is_sound = wal_segment.frame_is_sound
 
 
-def _log_cut_at_the_damage() -> list[Patch]:
+def _wal_truncated_at_corruption() -> list[Patch]:
     """Whatever cannot be read is the tail of a write that did not get through."""
 
     def corruption_at(
@@ -47,7 +47,7 @@ def _lost_sector_taken_for_a_torn_write() -> list[Patch]:
     return [Patch(wal_tail, "_proof_of_sync", synced_behind)]
 
 
-def _damaged_log_begun_anew() -> list[Patch]:
+def _corrupt_wal_recreated() -> list[Patch]:
     """A start that fails is tried again with an empty directory, under the old id."""
 
     def begin(self: Run) -> Opened:
@@ -77,7 +77,10 @@ def _history_not_compared() -> list[Patch]:
     def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:
         return [], []
 
-    return [*everywhere(corruption_check, "compare", compare), Patch(comparing, "compare", compare)]
+    return [
+        *everywhere(corruption_check, "compare", compare),
+        Patch(initial_hash_check, "compare", compare),
+    ]
 
 
 def _checksum_ignored() -> list[Patch]:
@@ -91,8 +94,8 @@ def _checksum_ignored() -> list[Patch]:
 
 _FORGOTTEN = ("what was synced is forgotten", "a term went back", "a vote was changed")
 
-EXHIBITS = (
-    Exhibit(
+SEEDED_BUGS = (
+    SeededBug(
         "row checksum ignored",
         "petcd 0.2.0",
         "A member serves a value with a flipped bit.",
@@ -101,15 +104,15 @@ EXHIBITS = (
         options={"kinds": "corrupt-row", "interval_s": 1.0, "duration_s": 8.0},
         first_seed=10,
     ),
-    Exhibit(
+    SeededBug(
         "log cut where it is damaged",
         "Truncate of Protocol-Aware Recovery, FAST '18",
         "Damage in the middle is taken for a torn tail: what was acknowledged behind it is gone.",
         _FORGOTTEN,
-        _log_cut_at_the_damage,
+        _wal_truncated_at_corruption,
         options={"kinds": "bit-rot", "interval_s": 1.0},
     ),
-    Exhibit(
+    SeededBug(
         "lost sector taken for a torn write",
         "etcd's isTornEntry",
         "Zeros in a sector end the log, though what stands behind was written later.",
@@ -118,16 +121,16 @@ EXHIBITS = (
         options={"kinds": "misplaced-write,slow-apply", "interval_s": 0.3, "segment_bytes": 4096},
         first_seed=15,
     ),
-    Exhibit(
+    SeededBug(
         "damaged log begun anew",
         "DeleteRebuild of Protocol-Aware Recovery, FAST '18",
         "A member with an empty log and its old id has forgotten its votes.",
         _FORGOTTEN,
-        _damaged_log_begun_anew,
+        _corrupt_wal_recreated,
         options={"kinds": "bit-rot,misplaced-write", "interval_s": 1.0},
         first_seed=25,
     ),
-    Exhibit(
+    SeededBug(
         "size of a record believed",
         "CVE-2020-15106",
         "A damaged size ends the process with a trace instead of a word on what is damaged.",
@@ -136,7 +139,7 @@ EXHIBITS = (
         options={"kinds": "bit-rot", "interval_s": 1.0, "duration_s": 60.0},
         first_seed=11,
     ),
-    Exhibit(
+    SeededBug(
         "history not compared at the start",
         "etcd's default, --experimental-initial-corrupt-check=false",
         "A value that rotted in the backend is served.",

@@ -13,7 +13,7 @@ from types import TracebackType
 from typing import Any, NamedTuple
 
 
-class Rotten(Exception):
+class StalePatch(Exception):
     """What an exhibit patches is not there any more, or is something else."""
 
 
@@ -63,7 +63,7 @@ def _target(owner: Any, name: str) -> Any:
     try:
         return vars(owner)[name]
     except KeyError:
-        raise Rotten(f"{owner.__name__} has no {name}") from None
+        raise StalePatch(f"{owner.__name__} has no {name}") from None
 
 
 def _compare(patch: Patch) -> None:
@@ -72,11 +72,11 @@ def _compare(patch: Patch) -> None:
     if isinstance(old, property) and isinstance(new, property):
         old, new = old.fget, new.fget
     if callable(old) != callable(new):
-        raise Rotten(f"{where} is {type(old).__name__}")
+        raise StalePatch(f"{where} is {type(old).__name__}")
     if callable(old) and not isinstance(old, type):
         before, after = _parameters(old), _parameters(new)
         if before != after:
-            raise Rotten(f"{where} takes {before}, its replacement {after}")
+            raise StalePatch(f"{where} takes {before}, its replacement {after}")
 
 
 def _parameters(function: Any) -> list[str]:
