@@ -1,4 +1,4 @@
-"""Compiled copies of petcd and of the simulator, and wheels.
+"""A compiled copy of petcd, and wheels.
 
 A compiled copy is stored in `.cache` with a hash of its sources, and is used only while that hash
 matches. Compiling never changes the sources in the checkout.
@@ -17,7 +17,6 @@ from devtools.environment import CACHE, PYTHON, ROOT, activated, ensure, pip
 from devtools.output import DevError, progress
 
 COMPILED = CACHE / "compiled"  # petcd with its hot modules compiled
-COMPILED_SIM = CACHE / "compiled-sim"  # the simulator and its own copy of petcd: sim/setup.py
 WHEEL_CACHE = CACHE / "wheel"
 WHEEL_SOURCES = ("src/petcd", "pyproject.toml", "README.md", "LICENSE")
 DIST = ROOT / "dist"
@@ -45,10 +44,6 @@ def has_compiled_petcd() -> bool:
     return is_current(COMPILED, "src/petcd")
 
 
-def has_compiled_sim() -> bool:
-    return is_current(COMPILED_SIM, "src/petcd", "sim", "testkit")
-
-
 def has_c_compiler() -> bool:
     compilers = [os.environ.get("CC", ""), "cc", "gcc", "clang"]
     return any(name and shutil.which(name) for name in compilers)
@@ -74,26 +69,6 @@ def compile_petcd() -> None:
     if done.returncode:
         raise SystemExit(done.returncode)  # the command has printed the reason
     (COMPILED / "stamp").write_text(stamp)
-
-
-def compile_sim() -> None:
-    """Builds the compiled copy of the simulator, unless it is current."""
-    ensure_build_tools()
-    if has_compiled_sim():
-        return
-    shutil.rmtree(COMPILED_SIM, ignore_errors=True)
-    stamp = sources_stamp("src/petcd", "sim", "testkit")
-    for source in (ROOT / "sim", ROOT / "testkit", ROOT / "src" / "petcd"):
-        shutil.copytree(source, COMPILED_SIM / source.name)
-    command = [str(PYTHON), "sim/setup.py", "build_ext", "--inplace"]
-    log_path = COMPILED_SIM / "log"
-    with progress("compiling the simulator (up to 15 minutes)"), open(log_path, "w") as log:
-        done = subprocess.run(
-            command, cwd=COMPILED_SIM, env=activated(), stdout=log, stderr=log, check=False
-        )
-        if done.returncode:
-            raise DevError(f"cannot compile the simulator; see {log_path}")
-    (COMPILED_SIM / "stamp").write_text(stamp)
 
 
 def build_wheels(directory: Path, *, only_plain: bool) -> Path:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from devtools import builds, testing
-from devtools.builds import COMPILED, COMPILED_SIM, DIST
+from devtools.builds import COMPILED, DIST
 from devtools.environment import (
     CACHE,
     PYTHON,
@@ -72,14 +72,10 @@ def bench(arguments: list[str]) -> int:
 
 
 def compile_copy(arguments: list[str]) -> int:
-    if arguments not in ([], ["--sim"]):
-        raise DevError(f"compile accepts only --sim, got {' '.join(arguments)!r}")
     if arguments:
-        builds.compile_sim()
-        print("dev: ./dev sim uses the compiled simulator until a source file changes")
-    else:
-        builds.compile_petcd()
-        print("dev: ./dev run and ./dev bench use the compiled petcd until a source file changes")
+        raise DevError(f"compile accepts no arguments, got {' '.join(arguments)!r}")
+    builds.compile_petcd()
+    print("dev: ./dev run and ./dev bench use the compiled petcd until a source file changes")
     return 0
 
 
@@ -126,15 +122,10 @@ def sim(arguments: list[str]) -> int:
     """Uses compiled code if there is any, unless petcd must be patched or traced."""
     ensure("runtime", *(["dev"] if "--reach" in arguments else []))
     env = with_checkout_on_path()
-    if not any(word.startswith(("--bug", "--reach")) for word in arguments):
-        # The other suites subclass the simulator's classes, which compiled classes do not allow.
-        is_cluster_suite = not arguments or arguments[0].startswith(("-", "cluster"))
-        if is_cluster_suite and builds.has_compiled_sim():
-            env["PYTHONPATH"] = f"{COMPILED_SIM}{os.pathsep}{env['PYTHONPATH']}"
-        elif builds.has_compiled_petcd():
-            env["PYTHONPATH"] = f"{COMPILED}{os.pathsep}{env['PYTHONPATH']}"
-    # -P keeps the working directory from shadowing the compiled simulator.
-    exec_command([str(PYTHON), "-P", "-m", "sim", *arguments], env)
+    needs_source = any(word.startswith(("--bug", "--reach")) for word in arguments)
+    if not needs_source and builds.has_compiled_petcd():
+        env["PYTHONPATH"] = f"{COMPILED}{os.pathsep}{env['PYTHONPATH']}"
+    exec_command([str(PYTHON), "-m", "sim", *arguments], env)
 
 
 def mutate(arguments: list[str]) -> int:
@@ -209,7 +200,7 @@ COMMANDS = {
     "lint": Command(lint, "lint", "run ruff and mypy (strict)"),
     "docs": Command(docs, "docs [--serve]", "build or preview the documentation", "mkdocs.yml"),
     "bench": Command(bench, "bench [OPTIONS]", "benchmark petcd and etcd", "bench/__main__.py"),
-    "compile": Command(compile_copy, "compile [--sim]", "compile petcd or the simulator to C"),
+    "compile": Command(compile_copy, "compile", "compile petcd to C"),
     "wheel": Command(wheel, "wheel [--plain]", "build pure-Python and compiled wheels in dist/"),
     "package": Command(
         package, "package [--try]", "build a .deb and an .rpm in dist/", "package/__main__.py"

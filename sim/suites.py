@@ -23,8 +23,7 @@ class Suite(NamedTuple):
     """One kind of simulation.
 
     Attributes:
-        module: The name of its `SuiteModule`. It is imported on demand, because other suites
-            subclass classes that `./dev compile --sim` compiles.
+        module: The name of its `SuiteModule`. It is imported on demand.
         description: One line for `--help`.
         ci: CI's runs. `./dev sim all` repeats them with other seeds.
         options: The fields of `Options` that it reads besides the seed, and `history` if it
