@@ -83,6 +83,7 @@ Modules, in layers. No module imports from a later line:
     tracking/* changer                                 quorums and replication progress
     storage unstable log                               the Raft log
     config read_only core                              node state
+    two_voters                                         the removal of one of two voters
     roles/{replication,reads,election} membership      node operations
     roles/{leader,follower,candidate}                  message handlers
     storage_acks step                                  message dispatch

@@ -19,6 +19,7 @@ from petcd.server.cycle.effects import Effects
 def performed(ready):
     effects, mocks = isolated(Effects, election_timeout_s=1)
     mocks.member.take_ready.side_effect = [ready, None]
+    mocks.member.must_sync_commit = False
     mocks.wal_writer.take_hard_state.return_value = HardState(2, 3, 6)
     effects.perform()
     return mocks

@@ -266,7 +266,6 @@ def test_a_member_of_unknown_kind_gets_v2_writes_through_a_snapshot(trio):
 
 
 def test_a_leader_that_removed_itself_from_two_serves_no_stale_read(in_memory_cluster):
-    """One voter is left, but that is not the one who leads still."""
     cluster = in_memory_cluster("a", "b")
     cluster.run(8.0)
     old = cluster.leader()
@@ -275,8 +274,10 @@ def test_a_leader_that_removed_itself_from_two_serves_no_stale_read(in_memory_cl
     cluster.net.dropped_kinds |= transfers
     cluster[old].engine.member_changes._strict = False
     do(cluster, old, "remove", cluster[old].id)
-    cluster.run(0.5)  # the other one has heard of it
-    assert cluster[old].member.is_leader
+    assert cluster[old].member.is_leader and not cluster[old].member.is_removed
+    cluster.net.dropped_kinds -= transfers
+    cluster.run_until(lambda: cluster[old].member.is_removed)
+    assert not cluster[old].member.is_sole_voter
     cluster.net.cut(old)
     cluster.run_until(lambda: cluster.leader(besides=old), 10.0)
     done = cluster.put(other, b"k", b"new")

@@ -31,6 +31,7 @@ from petcd.core.raft.roles.replication import (
     send_timeout_now,
 )
 from petcd.core.raft.tracking.progress import Progress, ProgressState
+from petcd.core.raft.two_voters import must_transfer
 from petcd.core.raft.types import ConfChangeV2, Entry, Message
 
 _APP_RESP: Final = MessageType.APP_RESP
@@ -319,6 +320,13 @@ def check_quorum(r: Raft) -> None:
 
 
 # ---- leadership transfer -------------------------------------------------------------------------
+
+
+def transfer_before_removal(r: Raft) -> None:
+    """Let the other of two voters commit this leader's removal. `two_voters` has the reason."""
+    if must_transfer(r):
+        (other,) = r.tracker.config.voters.incoming - {r.id}
+        _start_transfer(r, other, r.tracker.progress[other])
 
 
 def _start_transfer(r: Raft, to: int, progress: Progress) -> None:

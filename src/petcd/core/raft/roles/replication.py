@@ -17,6 +17,7 @@ from petcd.core.raft.kinds import NO_LIMIT, MessageType
 from petcd.core.raft.logger import DEBUG
 from petcd.core.raft.sizes import payloads_size
 from petcd.core.raft.tracking.progress import Progress, ProgressState
+from petcd.core.raft.two_voters import must_transfer
 from petcd.core.raft.types import Entry, Message
 
 _APP: Final = MessageType.APP
@@ -130,6 +131,8 @@ def maybe_commit(r: Raft) -> bool:
 
     Returns whether the commit index advanced.
     """
+    if must_transfer(r):
+        return False
     return r.log.maybe_commit(r.tracker.committed(), r.term)
 
 
