@@ -27,6 +27,7 @@ from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import BackupError, KeyRejected
 from petcd.storage.backup.hook import Hook
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.wire.doctor import BackupFacts
 
 RETRY_S_MIN = 0.5
 RETRY_S_MAX = 15.0
@@ -230,6 +231,23 @@ class BackupService:
     def _age_s(self) -> float:
         return max(0.0, time.monotonic() - self._restorable_s)
 
+    def _snapshot_unix_s(self) -> float:
+        return 0 if self._stream is None else self._stream.snapshot_ms / 1000
+
+    def _has_key_mismatch(self) -> bool:
+        return self._is_key_rejected or self._housekeeper.has_key_mismatch
+
+    def facts(self) -> BackupFacts:
+        """Return the backup's state, for `petcd doctor`."""
+        self._note_progress()
+        return BackupFacts(
+            age_ms=round(self._age_s() * 1000),
+            snapshot_unix_s=round(self._snapshot_unix_s()),
+            failures=self._failures,
+            is_verification_failing=self._verifier is not None and self._verifier.is_failing,
+            has_key_mismatch=self._has_key_mismatch(),
+        )
+
     def families(self) -> list[Family]:
         """Return the backup's metrics."""
         self._note_progress()
@@ -243,14 +261,14 @@ class BackupService:
             _family(
                 "last_snapshot_timestamp_seconds",
                 "The Unix time of the newest backup snapshot, or 0 if it is unknown.",
-                0 if self._stream is None else self._stream.snapshot_ms / 1000,
+                self._snapshot_unix_s(),
             ),
             _family("failures_total", "The total number of failed backup writes.", self._failures),
             _family(
                 "key_mismatch",
                 "1 if the member's key file cannot decrypt the backup, or the files that another "
                 "member is adding to the backup, and 0 otherwise.",
-                int(self._is_key_rejected or self._housekeeper.has_key_mismatch),
+                int(self._has_key_mismatch()),
             ),
         ]
         if (hook := self._hook) is not None:

@@ -8,9 +8,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from petcd.api.doctor.pages import Metrics, backup_of
 from petcd.api.v3.maintenance import status_message
-from petcd.base.prometheus import Family, text_of
+from petcd.base.prometheus import Family
 from petcd.core.cluster import format_id
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
@@ -95,7 +94,6 @@ class OwnFacts:
     def message(self) -> MemberFacts:
         """Return the current facts."""
         engine, backup = self._engine, self._backup()
-        backup_text = "" if backup is None else text_of(backup.families()).decode()
         status, sync_s = status_message(engine.runtime), engine.leadership.measure_sync_s()
         ids = [each.id for each in engine.member.membership.members()]
         connected = [each for each in ids if self._network.active_since_s(each) is not None]
@@ -111,7 +109,7 @@ class OwnFacts:
                 for peer_id, time_s in self._network.round_trips_s().items()
             ],
             certificates=self._certificates(),
-            backup=backup_of(Metrics(backup_text)),
+            backup=None if backup is None else backup.facts(),
             has_auth=engine.member.applier.users.enabled,
             is_complete=True,
             scrub=ScrubFacts(
