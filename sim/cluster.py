@@ -192,6 +192,7 @@ class Run:
             config=replace(self.config, scrub_interval_s=SCRUB_S if slot.checks_integrity else 0),
             log=self.log,
             die=self._die,
+            removed=self._removed,
             calls=self.port,
             ask_versions=self.port.ask_versions if slot.asks_versions else assume_same_version,
             ask_hash=self.port.ask_hash if slot.checks_integrity else None,
@@ -217,7 +218,6 @@ class Run:
             listings=change_listeners.listings,
             clock_ns=self._wall_ns,
         )
-        engine.removed = self._removed
         if slot.backups is not None:
             start_backup(engine, environment, slot.backups, slot.random)
         engine.start(self._published, slot.hosts)

@@ -298,11 +298,11 @@ class Node:
             config=self.config,
             log=cluster.log,
             die=self.deaths.append,
+            removed=self._removed,
             calls=self.port,
         )
         self.running, self.published = True, False
         self.started_s = cluster.loop.now_s
-        self.engine.removed = self._removed
         self.engine.start(self._publish, hosts)
 
     def _removed(self):

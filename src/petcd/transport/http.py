@@ -183,11 +183,8 @@ class BodySink(Protocol):
     def full(self) -> bool:
         """Whether the connection should stop reading the request body for now.
 
-        The sink calls `more_wanted` when it can accept more data.
+        The sink calls `more_wanted` (see `SinkOpener`) when it can accept more data.
         """
-
-    more_wanted: Callable[[], None]
-    """A callback, set by the connection, that the sink calls when it can accept more input."""
 
     def write(self, piece: bytes) -> None:
         """Consume the next chunk of the body."""
@@ -196,6 +193,7 @@ class BodySink(Protocol):
         """Called when the body is complete."""
 
 
-SinkOpener = Callable[[HttpRequest, HttpResponder], BodySink | None]
+SinkOpener = Callable[[HttpRequest, HttpResponder, Callable[[], None]], BodySink | None]
 """A function that is called when a request's headers have arrived, so `request.body` is still
-empty. It returns a sink for the body, or None to buffer the whole body for the normal handler."""
+empty. It returns a sink for the body, or None to buffer the whole body for the normal handler.
+The third argument is `more_wanted`, which makes the connection resume reading the body."""

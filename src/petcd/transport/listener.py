@@ -48,8 +48,8 @@ class Listener(ConnectionGroup):
     * `on_rejected(why, peer, count)` reports, once a second for each reason, the connections
       rejected before their first request. `peer` is the first such client's address.
     * `on_evicted(why, peer)` reports a stalled connection that was closed to free memory.
-    * `open_sink(request, responder)` may return a `BodySink`, which then receives the body of an
-      HTTP/1.1 request in chunks as it arrives.
+    * `open_sink(request, responder, more_wanted)` may return a `BodySink`, which then receives the
+      body of an HTTP/1.1 request in chunks as it arrives.
     """
 
     def __init__(

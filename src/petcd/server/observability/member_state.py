@@ -8,8 +8,9 @@ is enabled, as its metrics do.
 """
 
 import secrets
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
+from typing import Protocol
 
 from petcd.base.prometheus import Family
 from petcd.core.cluster import MemberInfo, format_id
@@ -30,17 +31,23 @@ class Phase(StrEnum):
     READY = "ready"
 
 
+class Connectivity(Protocol):
+    """The part of the peer network that reports which peers are connected."""
+
+    def active_since_s(self, member_id: int) -> float | None:
+        """Return since when the peer has been connected, or None if it is not connected."""
+        ...
+
+
 class MemberState:
     """The state of one member. `core.cluster.startup.Report` explains the public attributes.
 
     Attributes:
         member: Set once the data is loaded.
-        is_connected: Set once Raft runs. Whether the peer with the given ID is connected.
     """
 
     def __init__(self) -> None:
         self.member: Member | None = None
-        self.is_connected: Callable[[int], bool] | None = None
         self.is_empty = False
         self.candidate: Candidate | None = None
         self.sees: tuple[str, ...] = ()
@@ -48,10 +55,15 @@ class MemberState:
         # 128 random bits, so that two processes differ even if their data, flags and clocks do not.
         self.process_id = secrets.token_hex(16)
         self._phase, self._reason = Phase.LOADING, ""
+        self._network: Connectivity | None = None
 
     def enter(self, phase: Phase, reason: str = "") -> None:
         """Record the current step, and why that step has not finished."""
         self._phase, self._reason = phase, reason
+
+    def raft_started(self, network: Connectivity) -> None:
+        """Record that the member runs Raft over `network`."""
+        self._network = network
 
     def why_not_ready(self) -> str:
         """Return the step and its reason, or "" if the member serves clients."""
@@ -61,13 +73,14 @@ class MemberState:
 
     def reason(self) -> str:
         """Return what the member is waiting for, or ""."""
-        member, is_connected = self.member, self.is_connected
-        if member is None or is_connected is None or member.leader_id:
+        member, network = self.member, self._network
+        if member is None or network is None or member.leader_id:
             return self._reason
         missing = [
             format_id(peer.id) if member.applier.users.enabled else _label(peer)
             for peer in member.membership.members()
-            if not (peer.is_learner or peer.id == member.id or is_connected(peer.id))
+            if not (peer.is_learner or peer.id == member.id)
+            if network.active_since_s(peer.id) is None
         ]
         return "no leader" + (f"; not connected to {', '.join(missing)}" if missing else "")
 
@@ -87,7 +100,7 @@ class MemberState:
         body.update(
             cluster_id=format_id(member.membership.cluster_id),
             member_id=format_id(member.id),
-            raft_running=self.is_connected is not None,
+            raft_running=self._network is not None,
             has_leader=bool(member.leader_id),
             last_term=log.last_term(),
             last_index=log.last_index(),

@@ -298,7 +298,7 @@ class Http1ServerEngine(Http1Output):
         request = self._request(line, section, b"")
         self._responder = responder
         try:
-            sink = self.open_sink(request, responder)
+            sink = self.open_sink(request, responder, self._more_wanted)
         except Exception as error:
             self.on_failure(f"{line.method} {line.target}", error)
             self.abort_response(responder)
@@ -310,7 +310,6 @@ class Http1ServerEngine(Http1Output):
         if self.closed:
             self.lingers = True
         else:
-            sink.more_wanted = self._more_wanted
             self._sink = sink
         return True
 

@@ -23,12 +23,12 @@ OK = b"HTTP/1.1 200 OK\r\nDate: DATE\r\nContent-Length: 0\r\n\r\n"
 class Sink:
     """Keeps what it gets; `room` is how many chunks it takes before it is full."""
 
-    def __init__(self, respond: HttpResponder) -> None:
+    def __init__(self, respond: HttpResponder, more_wanted: Callable[[], None]) -> None:
         self.respond = respond
         self.pieces: list[bytes] = []
         self.ended = False
         self.room = 1000
-        self.more_wanted: Callable[[], None] = lambda: None
+        self.more_wanted = more_wanted
         self.on_write: Callable[[], None] = lambda: None
 
     @property
@@ -66,11 +66,13 @@ class Site:
         self.handled.append(request.body)
         respond.send(200, [], b"")
 
-    def _open(self, request: HttpRequest, respond: HttpResponder) -> BodySink | None:
+    def _open(
+        self, request: HttpRequest, respond: HttpResponder, more_wanted: Callable[[], None]
+    ) -> BodySink | None:
         if request.target != "/big":
             return None
         respond.on_close = lambda: self.lost.append(request.target)
-        sink = Sink(respond)
+        sink = Sink(respond, more_wanted)
         self.sinks.append(sink)
         self.prepare(sink)
         return sink

@@ -144,7 +144,9 @@ class PortHandler:
             headers = self._stream_headers() if handler == self._stream else [self._cluster]
             send_error(respond, *rejection, headers)
 
-    def open_sink(self, request: HttpRequest, respond: HttpResponder) -> BodySink | None:
+    def open_sink(
+        self, request: HttpRequest, respond: HttpResponder, more_wanted: Callable[[], None]
+    ) -> BodySink | None:
         """Return a body sink for a snapshot request, or None for any other request. This method is
         the listener's `open_sink` callback."""
         if request.method != "POST" or path_of(request) != _SNAPSHOT:
@@ -156,6 +158,7 @@ class PortHandler:
             respond=respond,
             headers=[self._cluster],
             announced_bytes=int(request.header(b"content-length") or 0),
+            more_wanted=more_wanted,
             on_end=self._snapshot_ended,
         )
         self._snapshots += 1

@@ -46,10 +46,12 @@ class SnapshotSink:
         respond: HttpResponder,
         headers: list[Header],
         announced_bytes: int,
+        more_wanted: Callable[[], None],
         on_end: Callable[[], None],
     ) -> None:
         """`headers` are added to every response. `announced_bytes` is the Content-Length, or 0 if
-        unknown. `on_end` is called once, when the transfer succeeds or fails."""
+        unknown. `more_wanted` is called when the buffer has shrunk. `on_end` is called once, when
+        the transfer succeeds or fails."""
         self._context = context
         self._directory = directory
         self._executor = executor
@@ -57,7 +59,7 @@ class SnapshotSink:
         self._headers = headers
         self._announced_bytes = announced_bytes
         self._on_end = on_end
-        self.more_wanted: Callable[[], None] = lambda: None
+        self._more_wanted = more_wanted
         self._head = bytearray()
         self._message: Message | None = None
         self._chunks: list[bytes] = []
@@ -190,7 +192,7 @@ class SnapshotSink:
                 await loop.run_in_executor(self._executor, file.write, data)
                 size += len(data)
                 self._waiting_bytes -= len(data)
-                self.more_wanted()
+                self._more_wanted()
             name = f"{index:016x}.snap.db"
             path = await loop.run_in_executor(self._executor, file.commit, name)
         # Catch BaseException so that the file is also deleted if this task is cancelled. That

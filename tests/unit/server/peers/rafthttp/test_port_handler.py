@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 from peer_endpoints import CLUSTER_ID
@@ -51,6 +52,7 @@ class FakeNetwork:
 class Rig:
     def __init__(self, bench: Bench, directory: Path) -> None:
         self.bench = bench
+        self.more_wanted = Mock()
         self.directory = directory
         self.network = FakeNetwork(bench)
         self.port_handler = PortHandler(
@@ -85,7 +87,7 @@ class Rig:
     def open(self, **more: Any) -> tuple[SnapshotSink, FakeResponder]:
         respond = FakeResponder()
         request = self.request("POST", "/raft/snapshot", **more)
-        sink = self.port_handler.open_sink(request, respond)
+        sink = self.port_handler.open_sink(request, respond, self.more_wanted)
         assert isinstance(sink, SnapshotSink)
         return sink, respond
 
@@ -272,19 +274,12 @@ def test_a_sender_is_held_back_while_the_disk_is_slow(
 
     async def scenario() -> None:
         sink, respond = rig.open()
-        wanted = 0
-
-        def more_wanted() -> None:
-            nonlocal wanted
-            wanted += 1
-
-        sink.more_wanted = more_wanted
         sink.write(snapshot())
         assert not sink.full
         sink.write(b"x" * 1000)
         assert sink.full
         await until(lambda: not sink.full)
-        assert wanted
+        assert rig.more_wanted.called
         sink.end()
         await until(lambda: respond.closed)
 
