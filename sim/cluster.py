@@ -243,7 +243,11 @@ class Run:
 
     def observe(self) -> None:
         """Check the step that the process has just taken. Raises InvariantViolation."""
-        assert self.checks is not None
+        assert self.engine is not None and self.checks is not None
+        member, invariants = self.engine.member, self.slot.invariants
+        raft = member.node.raft
+        invariants.observe(raft.id, raft)
+        invariants.compare(raft.id, raft, member.membership)
         if self._lease_checks is not None:
             self._lease_checks.observe()
         self.checks.observe()
@@ -508,9 +512,6 @@ class Slot:
         """Check the invariants after a step. Raises InvariantViolation."""
         run = self.run
         if run is not None and run.engine is not None:
-            member = run.engine.member
-            self.invariants.observe(self.info.id, member.node.raft)
-            self.invariants.compare(self.info.id, member.node.raft, member.membership)
             run.observe()
 
     def check_users(self, record: UsersRecord) -> None:

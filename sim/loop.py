@@ -70,12 +70,10 @@ class Schedule:
         self.ran: Callable[[Process], None] = lambda process: None
         self.killed: Callable[[Process], None] = lambda process: None
         self._ready: deque[Handle] = deque()
+        # Schedules an event for the current time, after the events that are already queued.
+        self.soon = self._ready.append
         self._timers: list[tuple[float, int, Handle]] = []
         self._sequence = 0
-
-    def soon(self, handle: Handle) -> None:
-        """Schedule an event for the current time, after the events that are already queued."""
-        self._ready.append(handle)
 
     def at(self, due_s: float, handle: Handle) -> None:
         """Schedule an event for `due_s`, or for the current time if `due_s` has passed."""
@@ -86,38 +84,38 @@ class Schedule:
         """Run all events that are due before `until_s`, and advance the time to `until_s`."""
         ready, timers = self._ready, self._timers
         while True:
-            limit = self.steps + STEPS_AT_ONCE_MAX
-            while ready:
-                assert self.steps < limit, f"simulated time is stuck at {self.now_s}"
-                handle = ready.popleft()
-                if handle.callback is not None:
-                    self._step(handle)
-            if not timers or timers[0][0] >= until_s:
+            if ready:
+                self._run_ready()
+            if not timers or (due_s := timers[0][0]) >= until_s:
                 break
-            self.now_s = due_s = max(self.now_s, timers[0][0])
+            if due_s > self.now_s:
+                self.now_s = due_s
             # All timers that are due at one instant run before the events that they schedule.
-            while timers and timers[0][0] <= due_s:
+            while timers and timers[0][0] <= self.now_s:
                 ready.append(heappop(timers)[2])
         self.now_s = max(self.now_s, until_s)
 
-    def _step(self, handle: Handle) -> None:
-        process = handle.process
-        if process.held_until_s > self.now_s:
-            process.hold(handle)
-            return
-        if process.ended:
-            return
-        self.steps += 1
-        self.digest = hash((self.digest, self.now_s, process.number))
-        callback = handle.callback
-        assert callback is not None
-        try:
-            callback(*handle.args)
-        except ProcessKilled:
-            assert process.ended, "killed, but still alive"
-            self.killed(process)
-        else:
-            self.ran(process)
+    def _run_ready(self) -> None:
+        """Run the events of the current instant."""
+        ready, now_s, limit = self._ready, self.now_s, self.steps + STEPS_AT_ONCE_MAX
+        while ready:
+            handle = ready.popleft()
+            process, callback = handle.process, handle.callback
+            if callback is None or process.ended:
+                continue
+            if process.held_until_s > now_s:
+                process.hold(handle)
+                continue
+            assert self.steps < limit, f"simulated time is stuck at {now_s}"
+            self.steps += 1
+            self.digest = hash((self.digest, now_s, process.number))
+            try:
+                callback(*handle.args)
+            except ProcessKilled:
+                assert process.ended, "killed, but still alive"
+                self.killed(process)
+            else:
+                self.ran(process)
 
 
 class Process:
@@ -190,7 +188,8 @@ class Process:
 
     def now_s(self) -> float:
         """Return the global time that this process has reached, which is ahead while it blocks."""
-        return max(self.schedule.now_s, self.held_until_s)
+        now_s = self.schedule.now_s
+        return now_s if now_s > self.held_until_s else self.held_until_s  # faster than `max`
 
     def local_s(self, global_s: float) -> float:
         """Convert a global time to this process's clock."""
@@ -214,9 +213,9 @@ class Process:
         """Defer an event until this process resumes."""
         if handle is self._wake:
             self._wake = None
-        elif not self.ended:
+        else:
             self._held.append(handle)
-        if self._wake is None and not self.ended:
+        if self._wake is None:
             self._wake = self.call_at_global(self.held_until_s, self._release_held)
 
     def _release_held(self) -> None:
@@ -250,7 +249,7 @@ class Executor:
     def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]:
         """See `concurrent.futures.Executor`."""
         process = self._process
-        thread = min(range(len(self._free_at_s)), key=self._free_at_s.__getitem__)
+        thread = self._free_at_s.index(min(self._free_at_s))
         start_s = max(process.now_s(), self._free_at_s[thread])
         due_s = start_s + self._duration_s()
         self._free_at_s[thread] = due_s

@@ -41,7 +41,7 @@ class SmallSteps:
         if run is None or run.engine is None:
             return
         applier = run.engine.member.applier
-        if applier.step_work > max(STEP_WORK) and not applier.is_unfinished:  # a new process
+        if applier.step_work not in STEP_WORK and not applier.is_unfinished:  # a new process
             applier.step_work = self._random.choice(STEP_WORK)
             run.engine.cycles.hooks.append(partial(self._take_time, run.process, applier))
         if applier.store.is_writing:

@@ -168,23 +168,26 @@ class SimulationState:
     def _ran(self, process: Process) -> None:
         if process.is_unchanged:
             process.is_unchanged = False
-        elif process.number:
-            slot = self._by_number[process.number]
-            self._observed = process
-            slot.observe()
-            if slot.engine is not None:
-                self.revision_observer.observe(slot.engine.member.store, self.schedule.now_s)
+            return
+        if not process.number:
+            return
+        slot = self._by_number[process.number]
+        self._observed = process
+        run = slot.run
+        if run is not None and run.engine is not None:
+            member = run.engine.member
+            run.observe()
+            self.revision_observer.observe(member.store, self.schedule.now_s)
             # An entry may still have cleanup steps left after it has completed its revision.
-            is_applying = slot.engine is not None and slot.engine.member.is_entry_unfinished
-            if self.alarm_record is not None and not is_applying:
+            if self.alarm_record is not None and not member.is_entry_unfinished:
                 slot.check_alarms(self.alarm_record)
             if self.users is not None:
                 slot.check_users(self.users.record)
-            if self.features.has("small-steps"):
+            if "small-steps" in self.features.names:
                 self.small_steps.observe(slot)
-            for trigger in tuple(self.triggers):
-                if trigger(slot):
-                    self.triggers.remove(trigger)
+        for trigger in tuple(self.triggers):
+            if trigger(slot):
+                self.triggers.remove(trigger)
 
     def _step(self) -> Step:
         return Step(self.schedule.now_s, self._observed.now_s())

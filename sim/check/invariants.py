@@ -98,7 +98,6 @@ class Invariants:
         # An initial member's Raft knows all initial members before it applies their entries, so
         # configurations are comparable only from the last of those entries on.
         self._bootstrap_index = initial_members
-        self.looks = 0
         self._lease_ends = lease_ends
         self._found: InvariantViolation | None = None
         self._views: dict[int, _View] = {}
@@ -154,7 +153,6 @@ class Invariants:
 
     def observe(self, member: int, raft: Raft) -> None:
         """Check a member that has taken a step or has just started."""
-        self.looks += 1
         if self._found is not None:
             raise self._found
         view = self._views.get(member)
@@ -421,7 +419,7 @@ class Invariants:
 
         The check runs after a configuration change, unless a snapshot is being installed.
         """
-        view, config = self._view(member), raft.tracker.config
+        view, config = self._views.get(member) or self._view(member), raft.tracker.config
         if config is view.compared or raft.log.unstable.snapshot is not None:
             return
         if raft.log.applied < self._bootstrap_index:

@@ -177,7 +177,8 @@ class LeaseChecks:
     def observe(self) -> None:
         """Check the step that the member has just taken. Raises InvariantViolation."""
         member, now_s = self._member, self._process.schedule.now_s
-        if member.is_leader and member.term != self._led_term:
+        raft = member.node.raft
+        if raft.lead == raft.id and raft.term != self._led_term:
             self._led_term, self._elected_s, self._renewed_s = member.term, now_s, {}
         self._record.follow(self._process, self._check_expiry)
         if member.applied_index != self._compared_index and not member.is_entry_unfinished:

@@ -66,14 +66,16 @@ class MemberChecks:
 
     def observe(self) -> None:
         """Check the step that the member has just taken. Raises InvariantViolation."""
-        self._confirmations.follow(self._raft, self._process.now_s())
+        raft, applied = self._raft, self._member.applied_index
+        if raft.lead == raft.id:
+            self._confirmations.follow(raft, self._process.now_s())
         if self._forwarded:
             self._check_forwarded()
-        if self._raft.log.applied > self._member.applied_index:
-            self.report("Raft counts an entry as applied too early", f"{self._raft.log.applied}")
-        if self._member.applied_index != self._applied:
+        if raft.log.applied > applied:
+            self.report("Raft counts an entry as applied too early", f"{raft.log.applied}")
+        if applied != self._applied:
             self._check_applied()
-        if self._raft.tracker.config is not self._config and not self._raft.log.unstable.snapshot:
+        if raft.tracker.config is not self._config and not raft.log.unstable.snapshot:
             self._check_membership()
         while self._due:
             self._due.pop(0)()

@@ -60,6 +60,7 @@ class Node:
     def __init__(self, group: Group, node: int) -> None:
         self.group = group
         self.id = node
+        group.unchecked.add(node)
         self.disk = MemoryStorage()
         meta = SnapshotMetadata(ConfState(list(group.initial_voters)), 1, 1)
         self.disk.apply_snapshot(Snapshot(b"", meta))
@@ -79,7 +80,7 @@ class Node:
                 election_tick=10,
                 heartbeat_tick=2,
                 storage=self.disk,
-                random=group.chance.randrange,
+                random=group.rng.randrange,
                 applied=self.applied_index,
                 max_size_per_msg=group.options["max_size_per_msg"],
                 max_uncommitted_size=UNCOMMITTED_BYTES_MAX,
@@ -145,7 +146,7 @@ class Node:
         if is_async:
             group.post(self, ready.messages)
             return
-        if group.chance.random() < group.options["crash_in_ready"]:
+        if group.rng.random() < group.options["crash_in_ready"]:
             self.crash()
             return
         self.write(ready.hard_state, ready.entries, ready.snapshot)
@@ -178,30 +179,31 @@ class Group:
     """All nodes, the network, and the invariants."""
 
     def __init__(self, seed: int, **fixed: Any) -> None:
-        self.chance = chance = random.Random(seed)
+        self.rng = rng = random.Random(seed)
         self.options: dict[str, Any] = {
-            "pre_vote": chance.random() < 0.7,
-            "check_quorum": chance.random() < 0.7,
-            "step_down_on_removal": chance.random() < 0.5,
-            "async_storage_writes": chance.random() < 0.5,
-            "max_size_per_msg": chance.choice([0, 30, 1 << 20, NO_LIMIT]),
-            "max_inflight_msgs": chance.choice([1, 4, 256]),
-            "read_only_option": chance.choice([ReadOnlyOption.SAFE_LEAN, ReadOnlyOption.SAFE]),
-            "late": chance.choice([0.0, 0.02]),
-            "loss": chance.choice([0.0, 0.05, 0.2]),
-            "crash": chance.choice([0.0, 0.002, 0.01]),
-            "crash_in_ready": chance.choice([0.0, 0.01]),
-            "conf_changes": chance.random() < 0.5,
+            "pre_vote": rng.random() < 0.7,
+            "check_quorum": rng.random() < 0.7,
+            "step_down_on_removal": rng.random() < 0.5,
+            "async_storage_writes": rng.random() < 0.5,
+            "max_size_per_msg": rng.choice([0, 30, 1 << 20, NO_LIMIT]),
+            "max_inflight_msgs": rng.choice([1, 4, 256]),
+            "read_only_option": rng.choice([ReadOnlyOption.SAFE_LEAN, ReadOnlyOption.SAFE]),
+            "late": rng.choice([0.0, 0.02]),
+            "loss": rng.choice([0.0, 0.05, 0.2]),
+            "crash": rng.choice([0.0, 0.002, 0.01]),
+            "crash_in_ready": rng.choice([0.0, 0.01]),
+            "conf_changes": rng.random() < 0.5,
             "messages_max": 60,
-            "hurry": chance.choice([0.0, 0.0, 0.02, 0.1]),
+            "early_campaign": rng.choice([0.0, 0.0, 0.02, 0.1]),
             **fixed,
         }
-        self.initial_voters = list(range(1, chance.choice([1, 2, 3, 3, 4, 5]) + 1))
+        self.initial_voters = list(range(1, rng.choice([1, 2, 3, 3, 4, 5]) + 1))
         self.network: list[Message] = []
         self.delayed: list[Message] = []  # copies that arrive much later
         self.cut: set[tuple[int, int]] = set()
         self.invariants = Invariants()
         self.committed: dict[int, tuple[int, bytes]] = {}
+        self.unchecked: set[int] = set()  # the nodes that have acted since the last check
         self.counter = 0
         self.reads_answered = 0
         self.nodes = {node: Node(self, node) for node in self.initial_voters}
@@ -217,30 +219,31 @@ class Group:
                 sender.apply_work.append(m)
             elif m.to == sender.id:
                 self.deliver(m)
-            elif (sender.id, m.to) in self.cut or self.chance.random() < self.options["loss"]:
+            elif (sender.id, m.to) in self.cut or self.rng.random() < self.options["loss"]:
                 self.report_lost(m)
             else:
                 self.network.append(m)
                 self.maybe_delay_copy(m)
         while len(self.network) > self.options["messages_max"]:
-            self.report_lost(self.network.pop(self.chance.randrange(len(self.network))))
+            self.report_lost(self.network.pop(self.rng.randrange(len(self.network))))
 
     def maybe_delay_copy(self, m: Message) -> None:
         """Hold back a copy of a message, and release an older one in its place."""
-        if m.type != MessageType.PROP and self.chance.random() < self.options["late"]:
+        if m.type != MessageType.PROP and self.rng.random() < self.options["late"]:
             self.delayed.append(m)
             if len(self.delayed) > DELAYED_MAX:
-                self.network.append(self.delayed.pop(self.chance.randrange(DELAYED_MAX)))
+                self.network.append(self.delayed.pop(self.rng.randrange(DELAYED_MAX)))
 
     def report_lost(self, m: Message) -> None:
         """Report a lost message to its sender: always for a snapshot, otherwise sometimes."""
         if m.type == MessageType.SNAP:
             self.nodes[m.from_].raw.report_snapshot(m.to, SnapshotStatus.FAILURE)
-        elif self.chance.random() < 0.5:
+        elif self.rng.random() < 0.5:
             self.nodes[m.from_].raw.report_unreachable(m.to)
 
     def deliver(self, m: Message) -> None:
         node = self.nodes.get(m.to)
+        self.unchecked.add(m.to)
         if node is not None:
             queued = len(node.raw.raft.msgs_after_append)
             try:
@@ -254,8 +257,8 @@ class Group:
 
     def deliver_one(self) -> None:
         if self.network:
-            at = self.chance.randrange(min(len(self.network), 4))
-            m = self.network[at] if self.chance.random() < 0.03 else self.network.pop(at)
+            at = self.rng.randrange(min(len(self.network), 4))
+            m = self.network[at] if self.rng.random() < 0.03 else self.network.pop(at)
             if (m.from_, m.to) in self.cut:
                 self.report_lost(m)
             else:
@@ -264,9 +267,10 @@ class Group:
     # ---- one step ----
 
     def step(self) -> None:
-        chance = self.chance
-        node = chance.choice(list(self.nodes.values()))
-        what = chance.random()
+        rng = self.rng
+        node = rng.choice(list(self.nodes.values()))
+        self.unchecked.add(node.id)
+        what = rng.random()
         if what < 0.40:
             self.deliver_one()
         elif what < 0.62:
@@ -276,7 +280,7 @@ class Group:
         elif what < 0.76:
             node.finish_apply()
         elif what < 0.86:
-            if chance.random() < self.options["hurry"]:
+            if rng.random() < self.options["early_campaign"]:
                 node.raw.campaign()
             else:
                 node.raw.tick()
@@ -291,18 +295,18 @@ class Group:
         elif what < 0.98 and self.options["conf_changes"]:
             self.change_membership(node)
         elif what < 0.985:
-            node.raw.transfer_leader(chance.choice(list(self.nodes)))
+            node.raw.transfer_leader(rng.choice(list(self.nodes)))
         elif what < 0.986:
             node.raw.forget_leader()
-        elif chance.random() < self.options["crash"] * 50:
+        elif rng.random() < self.options["crash"] * 50:
             node.crash()
         self.check()
 
     def request(self, node: Node) -> None:
         self.counter += 1
-        if self.chance.random() < 0.6:
+        if self.rng.random() < 0.6:
             try:
-                node.raw.propose_batch([b"%d" % self.counter] * self.chance.choice([1, 1, 3]))
+                node.raw.propose_batch([b"%d" % self.counter] * self.rng.choice([1, 1, 3]))
             except ProposalDropped:
                 pass
         else:
@@ -313,32 +317,31 @@ class Group:
 
     def repeat_old_data(self, node: Node) -> None:
         """Make a leader send a snapshot or an early append, which Raft permits at any time."""
-        raft, to = node.raw.raft, self.chance.choice(list(self.nodes))
+        raft, to = node.raw.raft, self.rng.choice(list(self.nodes))
         if raft.state != StateType.LEADER or to == node.id or to not in raft.tracker.progress:
             return
         log = raft.log
-        if self.chance.random() < 0.5:
+        if self.rng.random() < 0.5:
             raft.send(Message(MessageType.SNAP, to, snapshot=log.snapshot()))
         else:
-            index = self.chance.randint(log.first_index() - 1, log.last_index())
+            index = self.rng.randint(log.first_index() - 1, log.last_index())
             raft.send(Message(MessageType.APP, to, 0, 0, log.term(index), index, [], log.committed))
 
     def change_links(self) -> None:
         self.cut = set()
-        if self.chance.random() < 0.6:
+        if self.rng.random() < 0.6:
             for a in self.nodes:
                 for b in self.nodes:
-                    if a != b and self.chance.random() < 0.3:
+                    if a != b and self.rng.random() < 0.3:
                         self.cut.add((a, b))
 
     def change_membership(self, node: Node) -> None:
         pool = list(range(1, 7))
-        count = self.chance.choice([0, 1, 1, 2, 3])  # an empty change leaves a joint configuration
+        count = self.rng.choice([0, 1, 1, 2, 3])  # an empty change leaves a joint configuration
         parts = [
-            ConfChangeSingle(self.chance.choice(CHANGES), self.chance.choice(pool))
-            for _ in range(count)
+            ConfChangeSingle(self.rng.choice(CHANGES), self.rng.choice(pool)) for _ in range(count)
         ]
-        transition = self.chance.choice(TRANSITIONS) if parts else ConfChangeTransition.AUTO
+        transition = self.rng.choice(TRANSITIONS) if parts else ConfChangeTransition.AUTO
         try:
             node.raw.propose_conf_change(ConfChangeV2(transition, parts))
         except ProposalDropped:
@@ -351,7 +354,9 @@ class Group:
 
     def check(self) -> None:
         for node in self.nodes.values():
-            self.invariants.observe(node.id, node.raw.raft)
+            if node.id in self.unchecked:
+                self.invariants.observe(node.id, node.raw.raft)
+        self.unchecked.clear()
 
     def check_applied(self, node: int, entry: Entry) -> None:
         value = (entry.term, entry.data)
@@ -375,7 +380,7 @@ class Group:
         for _ in range(steps):
             self.step()
 
-    def heal(self, turns: int = 1000) -> None:
+    def heal(self, rounds: int = 1000) -> None:
         """End all faults; a leader must emerge and commit something new.
 
         A leader that has removed itself, and may stay (an option), is stopped by its application.
@@ -383,7 +388,7 @@ class Group:
         self.cut = set()
         self.options.update(loss=0.0, crash_in_ready=0.0, messages_max=10_000)
         before = max(self.committed, default=0)
-        for _ in range(turns):
+        for _ in range(rounds):
             for node in self.nodes.values():
                 node.raw.tick()
                 for _ in range(4):
@@ -397,6 +402,7 @@ class Group:
                         node.crash()
             for _ in range(len(self.network)):
                 self.deliver_one()
+            self.unchecked.update(self.nodes)
             self.check()
             if max(self.committed, default=0) > before + 3:
                 return

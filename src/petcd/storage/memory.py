@@ -50,31 +50,42 @@ class MemoryStore:
         if value is not None:
             self.row_bytes -= len(value) - CHECKSUM_BYTES + ROW_BYTES
 
-    def rows(
-        self, verifier: Verifier, bucket: bytes, start: bytes, end: bytes | None, limit: int
-    ) -> RowBatch:
-        """Return up to `limit` rows with ``start <= key < end``, and the `start` for the next call.
 
-        The second result is None if the end of the range was reached.
-        """
-        rows, manifest = self.buckets[bucket], self.manifests[bucket]
-        keys = rows.irange(start, end, (True, False))
-        sealed, is_full = take_rows(((key, rows[key]) for key in keys), limit)
-        listed = islice(manifest.irange(start, end, (True, False)), len(sealed) + (not is_full))
-        found = verifier.rows(bucket, sealed, [(key, manifest[key]) for key in listed])
-        return found, found[-1][0] + b"\0" if is_full else None
+def _verified_rows(
+    rows: SortedDict,
+    manifest: SortedDict,
+    verifier: Verifier,
+    bucket: bytes,
+    start: bytes,
+    end: bytes | None,
+    limit: int,
+) -> RowBatch:
+    """Return up to `limit` rows with ``start <= key < end``, and the `start` for the next call.
+
+    The second result is None if the end of the range was reached.
+    """
+    keys = rows.irange(start, end, (True, False))
+    sealed, is_full = take_rows(((key, rows[key]) for key in keys), limit)
+    listed = islice(manifest.irange(start, end, (True, False)), len(sealed) + (not is_full))
+    found = verifier.rows(bucket, sealed, [(key, manifest[key]) for key in listed])
+    return found, found[-1][0] + b"\0" if is_full else None
 
 
 class MemoryView:
-    """A ``backend.View`` that holds a copy of the committed rows."""
+    """A ``backend.View`` that holds a copy of the committed rows.
 
-    __slots__ = ("_store", "_verifier")
+    Many views read only one bucket, so the copy of a bucket is sorted when it is first scanned.
+    """
+
+    __slots__ = ("_copies", "_sorted", "_verifier")
 
     def __init__(self, store: MemoryStore, verifier: Verifier) -> None:
         self._verifier = verifier
-        self._store = MemoryStore()
-        self._store.manifests = {name: rows.copy() for name, rows in store.manifests.items()}
-        self._store.buckets = {name: rows.copy() for name, rows in store.buckets.items()}
+        self._copies: dict[bytes, tuple[dict[bytes, bytes], dict[bytes, bytes]]] = {
+            name: (dict(dict.items(rows)), dict(dict.items(store.manifests[name])))
+            for name, rows in store.buckets.items()
+        }
+        self._sorted: dict[bytes, list[SortedDict]] = {}
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
         """Yield the rows with ``start <= key < end``, in key order."""
@@ -84,9 +95,14 @@ class MemoryView:
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int = CHUNK_ROWS
     ) -> Iterator[list[Row]]:
         """Yield the rows with ``start <= key < end``, in chunks of up to `rows` rows."""
+        if bucket not in self._sorted:
+            self._sorted[bucket] = [SortedDict(each) for each in self._copies[bucket]]
+        sealed, manifest = self._sorted[bucket]
         follows: bytes | None = start
         while follows is not None:
-            chunk, follows = self._store.rows(self._verifier, bucket, follows, end, rows)
+            chunk, follows = _verified_rows(
+                sealed, manifest, self._verifier, bucket, follows, end, rows
+            )
             if chunk:
                 yield chunk
 
@@ -168,4 +184,5 @@ class MemoryBackend(PendingWrites):
 
     def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowBatch:
         """Return up to `limit` committed rows of a range."""
-        return self.store.rows(self.verifier, bucket, start, end, limit)
+        rows, manifest = self.store.buckets[bucket], self.store.manifests[bucket]
+        return _verified_rows(rows, manifest, self.verifier, bucket, start, end, limit)

@@ -78,7 +78,7 @@ def test_a_leader_that_commits_old_terms_by_counting_is_noticed(
         return False
 
     monkeypatch.setattr(RaftLog, "maybe_commit", commit)
-    often = {"hurry": 0.1, "max_size_per_msg": 0, "max_inflight_msgs": 1, "loss": 0.05}
+    often = {"early_campaign": 0.1, "max_size_per_msg": 0, "max_inflight_msgs": 1, "loss": 0.05}
     assert find_violation(check_quorum=False, pre_vote=False, crash=0.0, **often)
 
 
