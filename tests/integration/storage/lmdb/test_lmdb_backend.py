@@ -177,8 +177,7 @@ def test_a_copy_that_fails_leaves_everything_as_it_was(backend: LmdbBackend, pat
             backend.begin_defragment()
             backend.write_defragment()
         finally:
-            os.rmdir(path + ".defrag.tmp")
-            backend.cancel_defragment()
+            backend.cancel_defragment()  # cannot remove the directory
     fill(backend, 100, 200)
     assert len(list(backend.scan(b"key", b"", None))) == 199
 
