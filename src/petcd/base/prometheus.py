@@ -21,6 +21,15 @@ from math import inf
 _EXACT_FLOAT_MAX = 1e15
 
 
+def doubling(first: float, count: int) -> list[float]:
+    """Return `count` exponential bucket bounds, starting at `first` and doubling."""
+    return [first * 2**n for n in range(count)]
+
+
+# From 1 ms to about 8 s, as in most of etcd's latency histograms.
+LATENCY_BOUNDS_S = doubling(0.001, 14)
+
+
 class Histogram:
     """Counts observed values, usually durations in seconds, in buckets.
 

@@ -147,7 +147,6 @@ class ClientServices:
         ChartSampler(
             samples=samples,
             engine=self._engine,
-            metrics=self._metrics,
             peers=self._port.network.counters,
             router=self.router,
             loop=self._loop,

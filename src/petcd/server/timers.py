@@ -25,6 +25,7 @@ from collections.abc import Callable
 from itertools import islice
 from typing import NamedTuple
 
+from petcd.base.prometheus import LATENCY_BOUNDS_S, Histogram
 from petcd.base.steps import STEP_ROWS
 from petcd.core.cluster import format_id, kinds
 from petcd.core.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
@@ -96,7 +97,7 @@ class Timers:
     ) -> None:
         self.leases_expired = 0
         self.latest_s = 0.0  # The longest time by which a Raft tick has run late since startup.
-        self.delays_s: Callable[[float], None] = lambda delay_s: None
+        self.delays_s = Histogram(LATENCY_BOUNDS_S)
         self._loop = environment.loop
         self._wall_ns = environment.wall_ns
         self._runtime = runtime
@@ -182,7 +183,7 @@ class Timers:
         """
         delay_s = max(0.0, delay_s)
         self.latest_s = max(self.latest_s, delay_s)
-        self.delays_s(delay_s)
+        self.delays_s.observe(delay_s)
 
     def _run_periodic_checks(self) -> None:
         self._revokes_left = REVOKES_MAX

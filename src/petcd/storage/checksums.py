@@ -58,7 +58,7 @@ class Verifier:
 
     def __init__(self, path: str) -> None:
         self.path = path
-        self.observers: list[Callable[[BackendCorrupt], None]] = []
+        self.observers: list[Callable[[BackendCorrupt], object]] = []
 
     def corrupt(self, why: str) -> BackendCorrupt:
         """Report corruption to the observers, and return the error to raise."""

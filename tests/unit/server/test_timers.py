@@ -65,7 +65,7 @@ def timers(loop):
 
 def test_each_heartbeat_reports_its_delay(loop, timers):
     told = []
-    timers.delays_s = told.append
+    timers.delays_s = SimpleNamespace(observe=told.append)
     for late_s in (0.0, 0.25, 0.01):
         loop.beat(late_s)
     assert told == pytest.approx([0.0, 0.25, 0.01])

@@ -132,7 +132,12 @@ class Stream:
 
     def start(self) -> None:
         """Start writing."""
-        self._thread.start()
+        try:
+            self._thread.start()
+        except RuntimeError as error:  # The process has reached its thread or memory limit.
+            self._fail("cannot start the backup thread", error)
+            assert self._base is not None
+            self._base.view.close()
 
     def add(self, item: Item) -> bool:
         """Queue an item. Return False if the queue is now full, which has ended the stream."""

@@ -1,1 +1,1 @@
-"""Writes the WAL, commits the backend, and runs compaction and defragmentation."""
+"""Writes the WAL, commits the backend, and runs compaction, defragmentation and downloads."""

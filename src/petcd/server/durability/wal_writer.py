@@ -15,6 +15,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from petcd.base.prometheus import LATENCY_BOUNDS_S, Histogram
 from petcd.core.raft.types import Entry, HardState
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.opening import WriteAheadLog
@@ -39,21 +40,29 @@ class WalWriter:
             commit index need not be durable, because Raft learns the index again after a restart.
             Such a change is therefore written with the next job instead of separately.
         is_probe_due: Whether `probe` should run as soon as Raft has nothing to write.
-        observers: Called with the duration of the write and of the fsync of each batch of entries.
     """
 
     def __init__(
-        self, environment: Environment, wal: WriteAheadLog, written: Callable[[], None]
+        self,
+        environment: Environment,
+        wal: WriteAheadLog,
+        written: Callable[[], None],
+        synced: Callable[[float], None],
     ) -> None:
-        """`written` is called when a job has ended in the background, and must call `finish`."""
+        """`written` is called when a job has ended in the background, and must call `finish`.
+
+        `synced` is called with the duration of each batch's fsync, in seconds.
+        """
         self.wal = wal
         self.hard_state: HardState | None = None
         self.is_probe_due = False
-        self.observers: list[Callable[[float, float], None]] = []
+        self.write_durations_s = Histogram(LATENCY_BOUNDS_S)
+        self.sync_durations_s = Histogram(LATENCY_BOUNDS_S)
         self._loop = environment.loop
         self._worker = environment.wal_worker
         self._stopwatch_s = environment.stopwatch_s
         self._written = written
+        self._synced = synced
         self._state = FREE
         self._then: Callable[[], None] | None = None
         self._error: Exception | None = None
@@ -145,8 +154,9 @@ class WalWriter:
             self._average_s += (min(write_s + sync_s, 4 * WAIT_S) - self._average_s) / 16
             self._batches += 1
             self._batches_s += self._synced_s - self._submitted_s
-            for observer in self.observers:
-                observer(write_s, sync_s)
+            self.write_durations_s.observe(write_s)
+            self.sync_durations_s.observe(sync_s)
+            self._synced(sync_s)
 
     def append(self, hard_state: HardState | None, entries: list[Entry]) -> None:
         """Write one batch to the WAL and sync it. Runs in a job."""

@@ -6,6 +6,7 @@ still win an election. If the message is lost, the followers replace the leader 
 """
 
 from collections.abc import Callable
+from functools import partial
 
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.member import Member
@@ -29,10 +30,7 @@ def fatal_errors(opened: Opened, network: Network, loop: Loop, die: Die) -> Die:
         finally:
             die(error)
 
-    def report(error: BackendCorrupt) -> None:
-        loop.call_soon_threadsafe(handle, error)
-
-    opened.backend.verifier.observers.append(report)
+    opened.backend.verifier.observers.append(partial(loop.call_soon_threadsafe, handle))
     return handle
 
 

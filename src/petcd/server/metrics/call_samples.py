@@ -7,8 +7,7 @@ series would have no earlier sample.
 
 from collections.abc import Callable
 
-from petcd.base.prometheus import Family, Histogram
-from petcd.server.metrics.registry import doubling
+from petcd.base.prometheus import Family, Histogram, doubling
 from petcd.transport.grpc_status import CODE_NAMES
 from petcd.transport.router import BIDI, CLIENT_STREAM, SERVER_STREAM, UNARY, Method, Router
 

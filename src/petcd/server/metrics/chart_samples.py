@@ -10,7 +10,6 @@ from typing import NamedTuple
 from petcd.api.console.samples import INTERVAL_S, Samples
 from petcd.base.prometheus import Histogram
 from petcd.server.engine import Engine
-from petcd.server.metrics.registry import Metrics
 from petcd.server.metrics.store_samples import range_count
 from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.server.process.loop_and_clocks import Loop
@@ -51,14 +50,12 @@ class ChartSampler:
         *,
         samples: Samples,
         engine: Engine,
-        metrics: Metrics,
         peers: NetworkCounters,
         router: Router,
         loop: Loop,
     ) -> None:
         self._samples = samples
         self._engine = engine
-        self._metrics = metrics
         self._peers = peers
         self._router = router
         self._loop = loop
@@ -73,7 +70,7 @@ class ChartSampler:
             time_ms=round(self._loop.time() * 1000),
             writes=counts.puts + counts.deletes,
             reads=range_count(self._engine, self._router),
-            wal_syncs=_Durations.of([self._metrics.wal_fsync.histogram]),
+            wal_syncs=_Durations.of([self._engine.wal_writer.sync_durations_s]),
             round_trips=_Durations.of(self._peers.round_trips()),
         )
 

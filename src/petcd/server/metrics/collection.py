@@ -8,7 +8,14 @@ from petcd.api.http import HttpEndpoints
 from petcd.base.prometheus import Family, text_of
 from petcd.server.engine import Engine
 from petcd.server.metrics.call_samples import CallTimes, call_families
-from petcd.server.metrics.member_samples import HAS_LEADER, counters, disk_gauges, facts, gauges
+from petcd.server.metrics.member_samples import (
+    HAS_LEADER,
+    counters,
+    disk_gauges,
+    durations,
+    facts,
+    gauges,
+)
 from petcd.server.metrics.registry import Metrics
 from petcd.server.metrics.store_samples import (
     lease_times,
@@ -31,29 +38,12 @@ def render_without_member(state: MemberState) -> bytes:
 
 
 def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:
-    """Create the registry and attach it to a member that is about to start."""
+    """Create the registry, which reads the member's counters and histograms at each scrape."""
     metrics = Metrics(
         gauges=[*gauges(engine), *disk_gauges(engine), *store_gauges(engine)],
         counters=[*counters(engine), *store_counters(engine)],
     )
-
-    def appended(write_s: float, sync_s: float) -> None:
-        metrics.wal_write.observe(write_s)
-        metrics.wal_fsync.observe(sync_s)
-        engine.slow_requests.synced(sync_s)
-
-    engine.wal_writer.observers.append(appended)
-    engine.committer.observers.append(metrics.backend_commit.observe)
-    engine.timers.delays_s = metrics.loop_delay.observe
-    engine.wal_truncation.durations_s = metrics.snap_save.observe
-    engine.wal_truncation.sync_durations_s = metrics.snap_fsync.observe
-    maintenance = engine.maintenance
-    maintenance.defrag_durations_s = metrics.defrag.observe
-    maintenance.export_durations_s = metrics.export.observe
-    maintenance.hash_durations_s = metrics.hash.observe
-    maintenance.hash_kv_durations_s = metrics.hash_kv.observe
-    maintenance.compaction_pauses_ms = metrics.compaction_pause_ms.observe
-    maintenance.compaction_durations_ms = metrics.compaction_ms.observe
+    metrics.add(lambda: durations(engine))
     metrics.add(peers.samples)
     metrics.add(engine.actions.families)
     metrics.add(lambda: _automatic_operations(engine))

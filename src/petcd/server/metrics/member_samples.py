@@ -189,3 +189,70 @@ def facts(engine: Engine) -> list[Family]:
             [((reason,), count) for reason, count in sorted(failed.items())],
         ),
     ]
+
+
+def durations(engine: Engine) -> list[Family]:
+    """Return the histograms in which the member's components record their durations."""
+    histograms = (
+        (
+            "etcd_disk_wal_fsync_duration_seconds",
+            "The latency distributions of fsync called by WAL.",
+            engine.wal_writer.sync_durations_s,
+        ),
+        (
+            "etcd_disk_wal_write_duration_seconds",
+            "The latency distributions of write called by WAL.",
+            engine.wal_writer.write_durations_s,
+        ),
+        (
+            "etcd_disk_backend_commit_duration_seconds",
+            "The latency distributions of commit called by backend.",
+            engine.committer.durations_s,
+        ),
+        (
+            "etcd_disk_backend_defrag_duration_seconds",
+            "The latency distribution of backend defragmentation.",
+            engine.maintenance.defrag_durations_s,
+        ),
+        (
+            "etcd_disk_backend_snapshot_duration_seconds",
+            "The latency distribution of backend snapshots.",
+            engine.maintenance.export_durations_s,
+        ),
+        (
+            "etcd_mvcc_hash_duration_seconds",
+            "The latency distribution of storage hash operation.",
+            engine.maintenance.hash_durations_s,
+        ),
+        (
+            "etcd_mvcc_hash_rev_duration_seconds",
+            "The latency distribution of storage hash by revision operation.",
+            engine.maintenance.hash_kv_durations_s,
+        ),
+        (
+            "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
+            "Bucketed histogram of db compaction pause duration.",
+            engine.maintenance.compaction_pauses_ms,
+        ),
+        (
+            "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
+            "Bucketed histogram of db compaction total duration.",
+            engine.maintenance.compaction_durations_ms,
+        ),
+        (
+            "etcd_debugging_snap_save_total_duration_seconds",
+            "The total latency distributions of save called by snapshot.",
+            engine.wal_truncation.durations_s,
+        ),
+        (
+            "etcd_snap_fsync_duration_seconds",
+            "The latency distributions of fsync called by snap.",
+            engine.wal_truncation.sync_durations_s,
+        ),
+        (
+            "petcd_loop_delay_seconds",
+            "The distribution of event loop delay, sampled once per heartbeat interval.",
+            engine.timers.delays_s,
+        ),
+    )
+    return [Family(name, text, "histogram", (), [((), each)]) for name, text, each in histograms]

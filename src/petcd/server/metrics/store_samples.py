@@ -4,10 +4,10 @@ As in etcd, the counters cover the operations that this member has applied or se
 started. In petcd both APIs share one store, so the mvcc counters include v2 operations.
 """
 
-from petcd.base.prometheus import Family, Histogram
+from petcd.base.prometheus import Family, Histogram, doubling
 from petcd.core.member.v2.stats import OPERATIONS
 from petcd.server.engine import Engine
-from petcd.server.metrics.registry import Sample, doubling
+from petcd.server.metrics.registry import Sample
 from petcd.transport.router import Router
 
 _RANGE = b"/etcdserverpb.KV/Range"

@@ -1,5 +1,1 @@
-"""Transfers snapshots of the database.
-
-`sender` sends them to lagging members, `receiver` installs the snapshots that the leader sends, and
-`downloads` serves them to clients.
-"""
+"""Sends snapshots of the database to lagging members, and installs the leader's snapshots."""

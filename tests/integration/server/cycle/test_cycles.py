@@ -23,7 +23,7 @@ def lone(in_memory_cluster):
     cluster = in_memory_cluster("a")
     cluster.run(1.05)
     cluster.syncs = []
-    cluster["a"].engine.wal_writer.observers.append(lambda *took_s: cluster.syncs.append(took_s))
+    cluster["a"].engine.wal_writer._synced = cluster.syncs.append
     return cluster
 
 

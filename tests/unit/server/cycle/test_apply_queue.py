@@ -76,7 +76,12 @@ def test_the_leader_keeps_leading_and_committing_but_its_database_does_not_commi
     term, entry = trio[leader].member.term, LongEntry(trio, leader)
     trio.run(0.1)
     synced, applied = entry.node.engine.committer.synced_index, entry.node.member.applied_index
-    entry.node.engine.committer.when_synced(lambda: entry.outcome.append("synced"))
+
+    async def sync():
+        await entry.node.engine.committer.synced()
+        entry.outcome.append("synced")
+
+    entry.node.engine.tasks.start(sync())
     put, read = trio.put(follower, b"k", b"v"), trio.read(leader, b"long")
     trio.run(4.0)
     assert type(put[0]) is int and not read and not entry.outcome

@@ -1,6 +1,7 @@
 """The text that Prometheus reads."""
 
 from petcd.server.metrics.call_samples import CallTimes, call_families
+from petcd.server.metrics.collection import observe_member
 from petcd.server.metrics.registry import Metrics
 from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.transport.grpc_status import CODE_NAMES
@@ -38,11 +39,12 @@ def test_a_sole_member_exports_no_peer_metrics() -> None:
     assert not any("etcd_network" in line for line in lines(metrics))
 
 
-def test_a_histogram_is_cumulative() -> None:
-    metrics = Metrics(gauges=[], counters=[])
+def test_a_histogram_is_cumulative(in_memory_cluster) -> None:
+    engine = in_memory_cluster("a")["a"].engine
+    metrics = observe_member(engine, NetworkCounters(0xA))
     for duration_s in (0.0005, 0.003, 99.0):
-        metrics.wal_fsync.observe(duration_s)
-    name = "etcd_disk_wal_fsync_duration_seconds"
+        engine.wal_truncation.sync_durations_s.observe(duration_s)
+    name = "etcd_snap_fsync_duration_seconds"
     found = lines(metrics)
     assert f'{name}_bucket{{le="0.001"}} 1' in found
     assert f'{name}_bucket{{le="0.004"}} 2' in found

@@ -107,9 +107,7 @@ def test_a_member_that_lags_beyond_the_log_gets_a_snapshot(trio: Any) -> None:
 
 def test_one_snapshot_is_enough_however_long_it_takes_to_get_it_ready(trio: Any) -> None:
     name = lose_one(trio)
-    receiver = trio[name].engine._receiver
-    plain = receiver._read
-    receiver._read = lambda *arguments: trio.loop.call_later(5.0, plain, *arguments)
+    delay_loading(trio[name], 5.0)
     sent: list[int] = []
     post = trio.net.post_snapshot
 
@@ -147,9 +145,7 @@ def test_a_member_published_in_a_snapshot_does_not_wait_for_its_entry(trio: Any)
     trio.net.heal()
     trio.start(name)
     node = trio[name]
-    receiver = node.engine._receiver
-    plain = receiver._read
-    receiver._read = lambda *arguments: trio.loop.call_later(0.5, plain, *arguments)
+    delay_loading(node, 0.5)
     trio.run_until(lambda: node.member.applied_index > 50)
     assert node.published
 
@@ -179,12 +175,24 @@ def test_the_log_is_not_truncated_until_a_snapshot_receiver_has_caught_up(trio: 
     assert trio[name].member.applied_index > first
 
 
+def delay_loading(node: Any, delay_s: float) -> list[Any]:
+    """Delay each snapshot after it is loaded. Return a list that receives the loaded snapshots."""
+    plain, loaded = node.engine._receiver._load, []
+
+    async def load(*arguments: Any) -> Any:
+        loaded.append(await plain(*arguments))
+        await node.engine.tasks.sleep(delay_s)
+        return loaded[-1]
+
+    node.engine._receiver._load = load
+    return loaded
+
+
 def test_under_load_one_snapshot_is_enough(trio: Any) -> None:
     """To read it takes longer than the leader keeps entries otherwise."""
     name = lose_one(trio)
     node, leader = trio[name], trio.leader()
-    plain = node.engine._receiver._read
-    node.engine._receiver._read = lambda *arguments: trio.loop.call_later(2.0, plain, *arguments)
+    delay_loading(node, 2.0)
     seen = installs(trio)
     trio.net.heal()
     until_s = trio.loop.now_s + 10.0
@@ -213,8 +221,7 @@ def test_under_load_one_snapshot_is_enough_even_if_it_takes_long_to_install(
     report_size(monkeypatch, 2 * CATCH_UP_S)
     name = lose_one(trio)
     node, leader = trio[name], trio.leader()
-    plain, delay_s = node.engine._receiver._read, 1.5 * CATCH_UP_S
-    node.engine._receiver._read = lambda *given: trio.loop.call_later(delay_s, plain, *given)
+    delay_loading(node, 1.5 * CATCH_UP_S)
     seen = installs(trio)
     trio.net.heal()
     while not seen:
@@ -230,8 +237,7 @@ def test_the_log_is_not_retained_indefinitely_for_a_large_snapshot(
 ) -> None:
     report_size(monkeypatch, 1.5 * CATCH_UP_S)
     name = lose_one(trio)
-    leader, prepared = trio[trio.leader()], []
-    trio[name].engine._receiver._read = lambda *given: prepared.append(given)
+    leader, prepared = trio[trio.leader()], delay_loading(trio[name], 100 * CATCH_UP_S)
     trio.net.heal()
     trio.run_until(lambda: prepared)
     if not is_connected:
@@ -338,8 +344,7 @@ def test_entries_that_arrive_while_it_is_prepared_make_a_snapshot_superfluous(tr
     ((message, body),) = taken
     assert message.snapshot.metadata.index > node.member.applied_index
     receiver = node.engine._receiver
-    plain = receiver._read
-    receiver._read = lambda *arguments: trio.loop.call_later(3.0, plain, *arguments)
+    delay_loading(node, 3.0)
     receiver.is_coming = lambda index: False
     seen = installs(trio)
     node.engine.mailbox.snapshot_received(message, body)
