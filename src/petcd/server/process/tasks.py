@@ -45,8 +45,9 @@ class Promise(Generic[ResultT]):
             if wake is not None:
                 wake()
 
-    def __await__(self) -> Generator["Promise[ResultT]", ResultT, ResultT]:
-        return (yield self)
+    def __await__(self) -> Generator[Any, Any, ResultT]:
+        result: ResultT = yield self
+        return result
 
 
 class Tasks:
