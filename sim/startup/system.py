@@ -115,10 +115,10 @@ def _rare_ids(random: Random) -> Callable[..., int]:
 
 
 def _observers() -> dict[str, object]:
-    plain_connect, plain_repair = PeerPort.connect, Repair.run
+    plain_connect, plain_repair = PeerPort._deliver_to, Repair.run
 
-    def connect(port: PeerPort, engine: Engine, removed: Callable[[int], None]) -> None:
-        plain_connect(port, engine, removed)
+    def connect(port: PeerPort, engine: Engine) -> None:
+        plain_connect(port, engine)
         process, context = _process(), port.network.context
         if not process.life.facts.is_foreign:
             context.events = process.evidence.automatic.tap(engine.member, context.events)
@@ -135,7 +135,7 @@ def _observers() -> dict[str, object]:
         process.forget_member()
 
     return {
-        "petcd.server.hosting.peer_port.PeerPort.connect": connect,
+        "petcd.server.hosting.peer_port.PeerPort._deliver_to": connect,
         "petcd.server.start.repair.Repair.run": repair,
         "petcd.server.start.data_on_disk.begin_setting_aside": set_aside,
     }

@@ -10,12 +10,14 @@ from typing import Any
 
 from petcd.core.cluster.membership import MemberInfo
 from petcd.core.raft.types import Message
-from petcd.server.hosting.peer_port import version_handler
+from petcd.server.hosting.peer_routes import send_versions
 from petcd.server.peers.rafthttp.identity import Identity
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.peers.rafthttp.port_handler import PortHandler, members_handler, peer_limits
+from petcd.transport.http1.client import HttpClient
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
+from petcd.version import ETCD_VERSION
 
 CLUSTER_ID = 0xCDF818194E3A8C32
 
@@ -88,6 +90,7 @@ class Endpoint:
         self.log = Lines()
         self.url = ""
         self.told_removed = 0
+        self.flushes = True
         self._directory = directory
         self._executor = ThreadPoolExecutor(1)
 
@@ -101,16 +104,24 @@ class Endpoint:
             events=self.news,
             log=self.log,
             executor=self._executor,
+            client=HttpClient(2.0),
+            flush_writes=self._flush,
+            on_removed=self._removed,
+            audit_snapshot=lambda url, error: None,
         )
-        self.network.on_removed = self._removed
         self.port_handler = PortHandler(self.network, self._directory)
         self.port_handler.routes["/members"] = members_handler(
             self.cluster_id, lambda: [MemberInfo(self.id, (self.url,), "one")]
         )
-        self.port_handler.routes["/version"] = version_handler(lambda: "3.5.0")
+        self.port_handler.routes["/version"] = lambda request, respond: send_versions(
+            respond, server=ETCD_VERSION, cluster="3.5.0"
+        )
         self.listener.open_sink = self.port_handler.open_sink
-        self.network.flush_writes = self.listener.flush
         return self
+
+    def _flush(self) -> None:
+        if self.flushes:
+            self.listener.flush()
 
     def _handle(self, request: Any, respond: Any) -> None:
         self.port_handler.handle(request, respond)

@@ -174,6 +174,7 @@ class Bench:
             self.log,
             self.counters,
             self._removed,
+            lambda url, error: None,
         )
 
     def _removed(self, peer_id: int) -> None:

@@ -71,7 +71,7 @@ class ServerCluster:
         self.run(self.servers.pop(name).stop())
 
     def engine(self, name):
-        return self.servers[name]._engine
+        return self.servers[name].engine
 
     def log_of(self, name):
         with open(f"{self._directory}/{name}.log") as file:

@@ -1,6 +1,8 @@
 """The I/O layer around a member: configuration, startup, Raft cycles, timers and metrics.
 
     server           starts and stops a member in this process, and wires everything together
+    client_ports     the listeners of the client and metrics ports
+    client_services  the handlers and interceptors behind those listeners
     engine           the components of one member, shared by the real process and the simulator
     runtime          the interface that the services use
     timers           periodic work

@@ -4,6 +4,7 @@ gRPC, JSON gateway and console calls all pass the same interceptors. `wire.rpcs`
 interceptor treats each method.
 """
 
+import asyncio
 import os
 from collections.abc import Callable
 from functools import partial
@@ -11,11 +12,15 @@ from functools import partial
 from petcd.api.console.audit_page import AuditPage
 from petcd.api.console.lookups import Lookups
 from petcd.api.console.members import OtherMembers, move_leader
+from petcd.api.console.routes import ConsoleRoutes
 from petcd.api.console.samples import Samples
 from petcd.api.http import Handler
 from petcd.api.interceptors import Interceptor, intercepted
 from petcd.api.interceptors.leader_gate import Gate
 from petcd.api.interceptors.request_gate import gated
+from petcd.api.json_gateway.endpoints import JsonGateway
+from petcd.api.json_gateway.origin_policy import OriginPolicy
+from petcd.api.json_gateway.plain_mode import PlainMode
 from petcd.api.tenants.gate import TenantGate
 from petcd.api.tenants.limits import TenantLimits, TenantSettings
 from petcd.api.usage.metering import V2Meter, sampled
@@ -36,10 +41,11 @@ from petcd.api.v3.observation import Observations
 from petcd.api.v3.watch import WatchService
 from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
+from petcd.server.audit.http_requests import audit_http
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
+from petcd.server.hosting.client_limits import transport_limits
 from petcd.server.hosting.doctor import Doctor
-from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.login.guest_access import GuestAccess
 from petcd.server.metrics.chart_samples import ChartSampler
 from petcd.server.metrics.overload_samples import tenant_families
@@ -47,6 +53,7 @@ from petcd.server.metrics.registry import Metrics
 from petcd.server.observability.log import Logger
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.peers.network import PeerCalls
+from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.loop_and_clocks import Loop
 from petcd.server.tracing import Tracing
 from petcd.server.tracing.calls import traced
@@ -61,7 +68,7 @@ REPORT_TIMEOUT_S = 2.0
 
 
 class ClientServices:
-    """The v3 API (`router`), the v2 API (`v2`, None if disabled) and the console's methods.
+    """gRPC (`router`), and the HTTP handlers `v2`, `json` and `console` (None if disabled).
 
     The server must call the functions in `after_cycle` at the end of each Raft cycle.
     """
@@ -73,7 +80,8 @@ class ClientServices:
         config: ServerConfig,
         loop: Loop,
         wall_ns: Callable[[], int],
-        port: PeerPort,
+        network: PeerNetwork,
+        doctor: Doctor,
         calls: PeerCalls,
         log: Logger,
         metrics: Metrics,
@@ -81,7 +89,7 @@ class ClientServices:
         tracing: Tracing | None,
     ) -> None:
         self._engine, self._config, self._loop = engine, config, loop
-        self._port, self._calls, self._metrics, self._audit = port, calls, metrics, audit
+        self._network, self._calls, self._metrics, self._audit = network, calls, metrics, audit
         host, slow_s = engine.runtime, config.warning_unary_request_s
         sampler = self._sampler = Sampler(slow_s) if config.request_accounting else None
         tenants = self._tenants = self._tenant_limits()
@@ -99,10 +107,9 @@ class ClientServices:
         self.queues = Queues(engine.hub, host)
         observations = Observations(self.queues)
         self._storage = StorageUsage(host, engine.opened.backend)
-        self._top = Top(
+        self.top = Top(
             host=host, sampler=sampler, hub=engine.hub, streams=watches.streams, ask=self._ask_top
         )
-        engine.peer_requests.report_traffic = self._top.serve_peer
         self.router = self._v3(watches, observations)
         self.after_cycle = [watches.refresh, observations.refresh, gate.refresh]
         self.v2: Handler | None = None
@@ -114,6 +121,18 @@ class ClientServices:
             self.meter_v2 = None if sampler is None else V2Meter(sampler).begin
             self.after_cycle += [v2.refresh, guests.log_change]
         self._tick()
+        self.audit_http = audit_http(audit)
+        self._gateway = gateway = self._json_gateway() if config.enable_grpc_gateway else None
+        pages = OriginPolicy(origins=config.pages.origins, hosts=config.pages.hosts)
+        self.json = None if gateway is None else PlainMode(gateway, self.router, pages).handle
+        self.console = self._console(doctor) if gateway is not None and config.console else None
+
+    def close(self, reason: str) -> None:
+        """End the v2 watches, the waits for locks and elections, and the JSON streams."""
+        self._engine.change_listeners.v2.close()
+        self.queues.close()
+        if self._gateway is not None:
+            self._gateway.close(reason)
 
     def _v3(self, watches: WatchService, observations: Observations) -> Router:
         router = Router()
@@ -123,7 +142,7 @@ class ClientServices:
         watches.register(router)
         LockService(self.queues).register(router)
         ElectionService(self.queues, observations).register(router)
-        router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self._top.handler)
+        router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self.top.handler)
         return intercepted(router, self._interceptors)
 
     def _v2_endpoints(self, wall_ns: Callable[[], int], guests: GuestAccess) -> V2Endpoints:
@@ -132,14 +151,24 @@ class ClientServices:
             watchers=self._engine.change_listeners.v2,
             listings=self._engine.change_listeners.listings,
             clock_ns=wall_ns,
-            appends=self._port.network,
+            appends=self._network,
             allows_guests=guests.is_allowed,
             tenants=self._tenants,
             with_certificates=self._config.client_tls.client_cert_auth,
         )
 
-    def start_console(self, doctor: Doctor) -> Router:
-        """Start taking samples for the charts, and return the router of the console's methods."""
+    def _json_gateway(self) -> JsonGateway:
+        member, limits = self._engine.member, transport_limits(self._config)
+        return JsonGateway(
+            self.router,
+            asyncio.get_running_loop(),
+            limits.max_message_bytes,
+            calls_max=limits.max_concurrent_streams,
+            has_short_errors=lambda: member.membership.etcd_version >= (3, 6),
+        )
+
+    def _console(self, doctor: Doctor) -> Handler:
+        """Start taking samples for the charts, and return the console's handler."""
         host, config = self._engine.runtime, self._config
         samples = Samples(
             host, self._loop.time, heartbeat_ms=config.heartbeat_ms, election_ms=config.election_ms
@@ -147,7 +176,7 @@ class ClientServices:
         ChartSampler(
             samples=samples,
             engine=self._engine,
-            peers=self._port.network.counters,
+            peers=self._network.counters,
             router=self.router,
             loop=self._loop,
         ).start()
@@ -160,11 +189,16 @@ class ClientServices:
             Members=OtherMembers(host, self._ask_status).show,
             MoveLeader=partial(move_leader, host),
             Samples=samples.show,
-            Top=self._top.handler,
+            Top=self.top.handler,
             AuditLog=AuditPage(host, None if self._audit is None else self._audit.read).show,
         )
         doctor.register(router)
-        return intercepted(router, self._interceptors)
+        return ConsoleRoutes(
+            intercepted(router, self._interceptors),
+            asyncio.get_running_loop(),
+            transport_limits(config).max_message_bytes,
+            OriginPolicy(hosts=config.pages.hosts),
+        ).handle
 
     def _tenant_limits(self) -> TenantLimits | None:
         config = self._config

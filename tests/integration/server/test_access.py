@@ -100,7 +100,7 @@ def secured(plain) -> Secured:
 
 
 def test_every_method_has_a_row_and_authenticates_the_caller(secured) -> None:
-    methods = secured.member.server._listener.router.methods()
+    methods = secured.member.server._resources.client_ports.listener.router.methods()
     console = {rpc.path for rpc in CONSOLE.values()}
     assert {method.path for method in methods} == RPCS.keys() - console
     for method in methods:
@@ -157,7 +157,7 @@ CASES = [
 
 def test_users_get_what_their_roles_allow(secured) -> None:
     secured.metadata("ann")
-    proposed = secured.member.server._engine.member.node.raft.log.last_index
+    proposed = secured.member.server.engine.member.node.raft.log.last_index
     for method, request, refusal in CASES:
         before = proposed()
         assert secured.refusal(method, request, "ann") == refusal, (method, request)
@@ -238,7 +238,7 @@ def test_streams_that_outlive_their_token_get_nothing_new(secured) -> None:
     keeping.send(LeaseKeepAliveRequest(ID=5).encode())
     assert LeaseKeepAliveResponse.decode(keeping.receive(5.0)).TTL == 600
     watch_id = created(watches).watch_id
-    secured.member.server._engine.member.applier.users.tokens.clear()
+    secured.member.server.engine.member.applier.users.tokens.clear()
     keeping.send(LeaseKeepAliveRequest(ID=5).encode())
     with pytest.raises(ClientError, match="invalid auth token"):
         keeping.receive(5.0)

@@ -63,7 +63,7 @@ class World:
             listen_metrics_urls=FREE_PORT,
             enable_v2=True,
         )
-        member = self.running.server._engine.member
+        member = self.running.server.engine.member
         self.users, self._store = member.applier.users, member.store
         plain, secure = (f"{host}:{port}" for host, port in self.running.server.client_addresses)
         tls = ClientTls("h2", ca_file=authority.ca, cert_file=client.cert, key_file=client.key)
@@ -183,7 +183,7 @@ class World:
         if not self.users.enabled:
             self.call("Auth/AuthEnable", a.AuthEnableRequest())
             self._tokens |= {name: self._log_in(name) for name in (READER, WRITER, ROOT)}
-        leases = self.running.server._engine.member.lessor
+        leases = self.running.server.engine.member.lessor
         for lease_id in {5, 6}.difference(leases.leases()):
             self.call("Lease/LeaseGrant", LeaseGrantRequest(ID=lease_id, TTL=600), ROOT)
         # A lock request without a lease creates a 60 s lease, which could expire in a later test.
@@ -202,7 +202,7 @@ class World:
 
     def state(self) -> object:
         """What grows with every change."""
-        leases = self.running.server._engine.member.lessor.leases()
+        leases = self.running.server.engine.member.lessor.leases()
         return self._store.revision, self.users.revision, self.users.enabled, leases
 
     def close(self) -> None:
@@ -220,7 +220,7 @@ def world(tmp_path_factory) -> Iterator[World]:
 
 def test_every_method_and_every_json_route_has_a_row(world) -> None:
     """What is new belongs into tests/support/access_table.py."""
-    methods = world.running.server._listener.router.methods()
+    methods = world.running.server._resources.client_ports.listener.router.methods()
     rows = {row.method for row in table.RPCS}
     assert {f"{one.service.rpartition('.')[2]}/{one.name}" for one in methods} == {
         method.replace("health/", "Health/") for method in rows

@@ -21,7 +21,7 @@ def test_a_method_without_a_row_is_rejected(start, monkeypatch) -> None:
 
 
 def test_renewals_and_health_checks_stay_urgent_behind_the_interceptors(start) -> None:
-    methods = start().server._listener.router.methods()
+    methods = start().server._resources.client_ports.listener.router.methods()
     assert {method.name for method in methods if method.is_urgent} == {"LeaseKeepAlive", "Check"}
 
 

@@ -13,7 +13,6 @@ from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.integrity.corruption_check import CorruptionCheck
 from petcd.server.server import MemberRemoved
 from petcd.server.start.restore import restore
 from petcd.storage import disk_space
@@ -123,7 +122,7 @@ def test_a_client_renews_its_leases_at_any_member(make):
         request = lease.LeaseGrantRequest(ID=lease_id, TTL=60)
         cluster.call("a", LEASE + b"LeaseGrant", request, lease.LeaseGrantResponse)
     for name in "abc":
-        client = cluster.servers[name]._peer_port.network.client
+        client = cluster.servers[name]._parts.peer_port.network.client
         connect, dialled = client.connect, []
 
         async def counted(address, connect=connect, dialled=dialled):
@@ -318,7 +317,7 @@ def test_metrics_show_the_leader_and_the_version(make):
     leader = cluster.leader()
     wait_for(lambda: all(cluster.engine(n).member.membership.version for n in "abc"))
     for name in "abc":
-        text = cluster.servers[name]._metrics.render().decode()
+        text = cluster.servers[name]._parts.metrics.render().decode()
         member_id = f"{cluster.engine(name).member.id:x}"
         for line in (
             "etcd_server_has_leader 1",
@@ -405,9 +404,7 @@ def test_a_new_cluster_takes_over_the_hosts_of_an_old_one(make, tmp_path):
     settings = {"initial_cluster_token": "new", "initial_corrupt_check": True}
     cluster.start("a", "b", **settings)
     leader = next(name for name in "ab" if cluster.engine(name).member.is_leader)
-    checks = cluster.servers[leader]._checks
-    (check,) = [one for one in checks if isinstance(one, CorruptionCheck)]
-    cluster.run(check.check())
+    cluster.run(cluster.servers[leader]._parts.corruption_check.check())
     put(cluster, leader, b"new")  # behind an alarm, if there was one
     status = maintenance.StatusRequest()
     answer = cluster.call(leader, MAINTENANCE + b"Status", status, maintenance.StatusResponse)

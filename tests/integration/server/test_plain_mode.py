@@ -94,7 +94,7 @@ def test_a_long_list_is_whole(curl) -> None:
 
 
 def test_a_key_can_have_a_ttl_or_a_lease(member, curl) -> None:
-    leases = member.server._engine.member.lessor.leases
+    leases = member.server.engine.member.lessor.leases
     lease = json.loads(curl("PUT", "/v3/keys/a?ttl=600", b"1").body)["lease"]
     assert [int(lease)] == list(leases())
     assert curl("PUT", f"/v3/keys/b?lease={int(lease):#x}", b"1").status == 200

@@ -183,7 +183,7 @@ def test_a_renewal_of_an_expired_lease_returns_after_its_keys_are_deleted(start)
     grant = lease.LeaseGrantRequest(TTL=2, ID=77)
     member.call(LEASE + b"LeaseGrant", grant, lease.LeaseGrantResponse)
     put(member, b"k", b"v", lease=77)
-    lessor = member.server._engine.member.lessor
+    lessor = member.server.engine.member.lessor
     lessor._leases[77].expiry_s = 0.0
     stream = member.connection.stream(LEASE + b"LeaseKeepAlive")
     stream.send(lease.LeaseKeepAliveRequest(ID=77).encode())
@@ -195,7 +195,7 @@ def test_a_renewal_clears_the_checkpoint_first(start):
     member = start()
     grant = lease.LeaseGrantRequest(TTL=600, ID=77)
     member.call(LEASE + b"LeaseGrant", grant, lease.LeaseGrantResponse)
-    lessor = member.server._engine.member.lessor
+    lessor = member.server.engine.member.lessor
     lessor._leases[77].remaining_s = 5
     stream = member.connection.stream(LEASE + b"LeaseKeepAlive")
     stream.send(lease.LeaseKeepAliveRequest(ID=77).encode())
@@ -286,11 +286,11 @@ def test_a_restart_after_log_truncation_has_the_same_data(start):
     for number in range(400):
         put(member, b"k%d" % (number % 7), b"%d" % number)
     before = hash_kv(member)
-    assert member.server._engine.member.raft_storage.first_index() > 200
+    assert member.server.engine.member.raft_storage.first_index() > 200
     member.stop()
     again = start(snapshot_count=50)
     assert hash_kv(again).hash == before.hash
-    assert len(again.server._engine.member.raft_storage._entries) < 200
+    assert len(again.server.engine.member.raft_storage._entries) < 200
     assert put(again, b"x").header.revision == 402
 
 

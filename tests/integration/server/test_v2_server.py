@@ -43,7 +43,7 @@ def test_a_put_of_v3_wakes_a_watch_of_v2(start):
         target=lambda: seen.append(ask(member, "GET", "/w?wait=true&recursive=true"))
     )
     thread.start()
-    watchers = member.server._engine.member.applier.v2.stats
+    watchers = member.server.engine.member.applier.v2.stats
     while not watchers.watchers:
         time.sleep(0.001)
     member.call(KV + b"Put", kv.PutRequest(key=b"/w/x", value=b"v3"), kv.PutResponse)
@@ -135,7 +135,7 @@ def test_compaction_removes_the_notes_and_old_watches_get_401(start):
         ask(member, "PUT", "/k?prevExist=true", f"value={value}")
     request = kv.CompactionRequest(revision=7, physical=True)
     member.call(KV + b"Compact", request, kv.CompactionResponse)
-    notes = member.server._engine.member.applier.v2.notes
+    notes = member.server.engine.member.applier.v2.notes
     assert [revision for revision, _ in notes.scan()] == [7]
     status, headers, body = ask(member, "GET", "/k?wait=true&waitIndex=3")
     assert (status, headers["X-Etcd-Index"], body["errorCode"]) == (400, "7", 401)
@@ -164,7 +164,7 @@ def test_long_polls_on_one_connection_get_all_events_of_a_transaction(start, is_
     poll = threading.Thread(target=lambda: seen.extend(polls(connection, "/w", 2, 4)))
     if is_waiting:
         poll.start()
-        while not member.server._engine.member.applier.v2.stats.watchers:
+        while not member.server.engine.member.applier.v2.stats.watchers:
             time.sleep(0.001)
     member.call(KV + b"Txn", request, kv.TxnResponse)
     member.call(KV + b"Put", kv.PutRequest(key=b"/w/4"), kv.PutResponse)

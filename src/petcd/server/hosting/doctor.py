@@ -22,12 +22,12 @@ from petcd.base.scheduler import BACKGROUND
 from petcd.base.task_start import created_later
 from petcd.core.cluster import MemberInfo
 from petcd.core.mvcc.errors import Compacted, FutureRevision
-from petcd.server.hosting.member_facts import OwnFacts
-from petcd.server.hosting.peer_port import PeerPort
+from petcd.server.hosting.member_facts import FACTS_PATH, OwnFacts
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.repair_donors import HASH_TIMEOUT_S
+from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.router import Router
 from petcd.wire import rpcs
@@ -35,21 +35,18 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import DoctorResponse, MemberFacts
 from petcd.wire.maintenance import StatusResponse
 
-FACTS_PATH = "/petcd/facts"
-
 
 class Doctor:
-    """Serves the console's Doctor method, and this member's facts on the peer port."""
+    """Serves the console's Doctor method."""
 
-    def __init__(self, host: Host, own: OwnFacts, port: PeerPort, calls: PeerCalls) -> None:
+    def __init__(self, host: Host, own: OwnFacts, client: HttpClient, calls: PeerCalls) -> None:
         self._host = host
         self._own = own
         self._calls = calls
         self._peers = ClusterMembers(
-            port.network.client, host.member.membership.cluster_id, host.member.applier.timeline
+            client, host.member.membership.cluster_id, host.member.applier.timeline
         )
         self._examinations = Examinations(self._examine)
-        port.reports[FACTS_PATH] = lambda: own.message().encode()
 
     def register(self, router: Router) -> None:
         """Add the method to the console's router."""

@@ -23,6 +23,8 @@ from petcd.wire.doctor import CertificateExpiry, ConnectedPeers, MemberFacts, Ro
 if TYPE_CHECKING:
     from petcd.server.backup.service import BackupService
 
+FACTS_PATH = "/petcd/facts"
+
 
 class _CertificateFile:
     """A certificate file in use. Like a TLS context, it is read again only after it changes, and

@@ -7,17 +7,13 @@ current term and the commit index, which do not show which member has the most r
 import json
 
 from petcd.core.member import Member
-from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder
+from petcd.transport.http import HttpRequest, HttpResponder
 
 LOG_POSITION_PATH = "/petcd/log-position"
 
 
-def log_position_handler(member: Member) -> HttpHandler:
-    """Return the handler, which responds with JSON such as `{"term": 7, "index": 5120}`."""
-
-    def handle(request: HttpRequest, respond: HttpResponder) -> None:
-        log = member.node.raft.log
-        body = json.dumps({"term": log.last_term(), "index": log.last_index()})
-        respond.send(200, [(b"content-type", b"application/json")], body.encode())
-
-    return handle
+def serve_log_position(member: Member, request: HttpRequest, respond: HttpResponder) -> None:
+    """Respond with JSON such as `{"term": 7, "index": 5120}`."""
+    log = member.node.raft.log
+    body = json.dumps({"term": log.last_term(), "index": log.last_index()})
+    respond.send(200, [(b"content-type", b"application/json")], body.encode())

@@ -242,7 +242,7 @@ def test_the_file_is_owner_only_and_is_reopened_after_it_was_moved(audited) -> N
 
 async def _flushed(server) -> None:
     """The lines so far are handed to the worker."""
-    server._audit._submit_batch()
+    server._resources.audit._submit_batch()
 
 
 def test_watches_renewals_and_snapshots_are_audited_once_each(audited) -> None:

@@ -82,7 +82,7 @@ def test_the_next_start_has_the_old_state_or_the_new_one(
         assert wanted in [pair.key for pair in found.kvs]
         assert (b"new" in [pair.key for pair in found.kvs]) == (wanted == b"new")
         member.call(PUT, PutRequest(key=b"other", value=b"v"), PutResponse)
-        applied = member.server._engine.member.applied_index
+        applied = member.server.engine.member.applied_index
         assert (applied > index) == (reached == "committed")
         member.stop()
     assert sorted(os.listdir(member_dir / "snap")) == ["db", "db-lock"]

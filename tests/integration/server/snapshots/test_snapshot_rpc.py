@@ -85,7 +85,7 @@ def test_a_snapshot_holds_everything_acknowledged_before_it(start: Any, tmp_path
 def test_concurrent_snapshots_are_limited(start: Any) -> None:
     """Stalled clients keep files on the disk, so the next client is asked to retry later."""
     member = start()
-    operations = member.server._engine.maintenance
+    operations = member.server.engine.maintenance
     held: list[Any] = []
 
     async def hold() -> None:
@@ -200,7 +200,7 @@ def test_a_stalled_download_is_aborted_when_disk_space_is_short(
     member = start()
     for number in range(300):
         put(member, b"key%d" % number, b"v" * 20_000)
-    backend = member.server._engine.opened.backend
+    backend = member.server.engine.opened.backend
     with socket.create_connection(member.address) as sock:
         sock.setblocking(False)
         stream = Connection(sock=sock, authority="test").stream(SNAPSHOT)

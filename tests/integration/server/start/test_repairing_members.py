@@ -270,7 +270,7 @@ def test_with_authentication_only_members_get_the_keys_of_recent_requests(make):
     ids, responses = {name: site.engine(name).member.id for name in "ab"}, queue.Queue()
 
     async def ask_as_member():
-        port = site.servers["b"]._peer_port
+        port = site.servers["b"]._parts.peer_port
         port.ask(ids["a"], "/petcd/top", b"", TIMEOUT_S, lambda status, _: responses.put(status))
 
     site.run(ask_as_member())

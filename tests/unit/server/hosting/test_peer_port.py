@@ -3,11 +3,13 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from peer_endpoints import Lines
 from peer_fakes import FakeClient, response
 
+from petcd.base.scheduler import Scheduler
 from petcd.core.cluster import MemberInfo, MemberNotFound
 from petcd.core.lease import LeaseNotFound
 from petcd.server.config.settings import default_config
@@ -15,8 +17,7 @@ from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
 from petcd.server.membership.member_changes import parse_promotion
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
-from petcd.server.process.certificates import peer_tls_for
-from petcd.wire.internal import Metadata
+from petcd.transport.http1.client import HttpClient
 
 OURS = (b"x-etcd-cluster-id", b"9")
 OTHER = (b"x-etcd-cluster-id", b"a")
@@ -36,19 +37,22 @@ def test_only_the_leader_of_this_cluster_can_report_a_lease_as_missing(
     async def ask():
         config = default_config(str(tmp_path))
         executor = ThreadPoolExecutor(1)
+        members = {2: MemberInfo(2, ("http://127.0.0.1:1",))}
+        membership = SimpleNamespace(local_id=1, cluster_id=9, get=members.get)
         port = PeerPort(
             config=config,
-            identity=Metadata(NodeID=1, ClusterID=9),
+            opened=Mock(member=Mock(membership=membership), restored_checksum=0),
+            client=HttpClient(1.0),
+            scheduler=Scheduler(asyncio.get_running_loop(), lambda: 0.0),
             log=Lines(),
             executor=executor,
             snap_directory=str(tmp_path),
-            tls=peer_tls_for(config, Lines()),
+            on_removed=pytest.fail,
+            audit=None,
         )
         client = FakeClient()
         client.answer = lambda *_: response(404, b"lease not found\n", *headers)
         port._members = ClusterMembers(client, 9)
-        membership = {2: MemberInfo(2, ("http://127.0.0.1:1",))}
-        port._engine = SimpleNamespace(member=SimpleNamespace(membership=membership))
         port.network.is_streaming_from = lambda member_id, url: hears
         port.ask(2, "/leases", b"x", 5.0, lambda *answer: told.append(answer[0]))
         await asyncio.gather(*port._tasks)

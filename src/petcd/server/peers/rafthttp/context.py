@@ -82,9 +82,9 @@ class Context:
     counters: NetworkCounters
     removed: Callable[[int], None]
     """Called with a peer's ID when that peer reports that this member was removed."""
-    timeouts: Timeouts = DEFAULT_TIMEOUTS
-    audit_snapshot: Callable[[str, str], None] = lambda url, error: None
+    audit_snapshot: Callable[[str, str], None]
     """Called after each snapshot upload with the peer URL, and with the error or ""."""
+    timeouts: Timeouts = DEFAULT_TIMEOUTS
     removal_is_logged: bool = False
     """Whether this member has already logged its own removal from the cluster. Every peer reports
     the removal on every connection attempt, but it is logged only once."""

@@ -5,17 +5,8 @@
   runtime <-- events ------------- Context <--- Peer, PortHandler <------ sockets
 ```
 
-Set it up inside a running event loop:
-
-    network = PeerNetwork(Identity(member_id, cluster_id, advertised_peer_urls), events, log,
-                          executor, dial_timeout_s=1 + election_timeout_s)
-    handler = PortHandler(network, snap_directory)  # serves the peer port (`port_handler`)
-    listener = Listener(Router(), handler.handle, peer_limits())
-    listener.open_sink = handler.open_sink
-    network.flush_writes = listener.flush            # flush messages in the same loop iteration
-    network.on_removed = ...                         # a peer reports that this member was removed
-    ...
-    await network.stop()                             # before the listener is closed
+Create it inside a running event loop, and stop it before the peer port's listener is closed.
+`server.hosting.peer_port` connects it to that listener and to a `PortHandler`.
 
 Everything runs on the event loop's thread, except file I/O, which runs on the executor. `send`
 never blocks: it encodes the messages and issues one write per open stream. A message to an unknown
@@ -24,8 +15,6 @@ member is ignored.
 A "remote" is a member that contacted this member before this member applied the configuration
 change that added it, or before this member has any Raft log. Messages to a remote are sent as
 individual POST requests.
-
-For TLS, pass `tls` for outgoing connections and give the listener its own TLS context.
 """
 
 from __future__ import annotations
@@ -53,7 +42,6 @@ from petcd.server.peers.rafthttp.peer import Peer
 from petcd.server.peers.rafthttp.pipeline import Pipeline
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http1.client import HttpClient, Unreachable, address_of
-from petcd.transport.tls.contexts import ClientTls
 
 TICKS_PER_TIMEOUT = 10
 """How many times per read timeout the streams are checked for inactivity."""
@@ -72,21 +60,25 @@ class PeerNetwork:
         events: PeerEvents,
         log: Log,
         executor: Executor,
-        dial_timeout_s: float = 2.0,
+        client: HttpClient,
+        flush_writes: Callable[[], None],
+        on_removed: Callable[[int], None],
+        audit_snapshot: Callable[[str, str], None],
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
-        tls: ClientTls | None = None,
         wall: Callable[[], float] = time.time,
     ) -> None:
+        """`client` opens the outgoing connections, and `stop` closes it.
+
+        `flush_writes` makes the peer port's listener write its buffered Raft messages immediately.
+        `on_removed` receives a peer's ID each time that the peer reports this member's removal.
+        `audit_snapshot` receives the peer URL of each snapshot upload, and its error or "".
+        """
         self._loop = asyncio.get_running_loop()
         self.executor = executor
         self._wall = wall
-        self.client = HttpClient(dial_timeout_s, tls)
+        self.client = client
         self.counters = NetworkCounters(identity.member_id)
-        self.flush_writes: Callable[[], None] | None = None
-        """Called at the end of `send`. It makes the peer port's HTTP listener write the buffered
-        Raft messages to its sockets immediately."""
-        self.on_removed: Callable[[int], None] = lambda peer_id: None
-        """Called with a peer's ID each time that the peer reports this member's removal."""
+        self._flush_writes = flush_writes
         self.context = Context(
             identity,
             self._loop,
@@ -94,7 +86,8 @@ class PeerNetwork:
             events,
             log,
             self.counters,
-            lambda peer_id: self.on_removed(peer_id),
+            on_removed,
+            audit_snapshot,
             timeouts,
         )
         self._peers: dict[int, Peer] = {}
@@ -118,8 +111,8 @@ class PeerNetwork:
                 self._remotes[to].send(message)
         for peer in touched.values():
             peer.flush()
-        if touched and self.flush_writes is not None:
-            self.flush_writes()
+        if touched:
+            self._flush_writes()
 
     def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
         """Send a snapshot message, followed by the first `size_bytes` of the file `snapshot`.
@@ -220,8 +213,7 @@ class PeerNetwork:
             peer.stop()
         for remote in self._remotes.values():
             remote.stop()
-        if self.flush_writes is not None:
-            self.flush_writes()  # end the streams cleanly, so that peers see no error
+        self._flush_writes()  # end the streams cleanly, so that peers see no error
         self._peers.clear()
         self._remotes.clear()
         await self.client.close()

@@ -238,7 +238,7 @@ def test_messages_for_a_stuck_peer_are_dropped_and_reported(tmp_path: Path) -> N
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         await connect(a, b)
         # Nothing is sent while the loop does not run, which simulates a stuck peer.
-        a.network.flush_writes = None
+        a.flushes = False
         big = [app(index, b"x" * (1 << 20)) for index in range(1, 40)]
         a.network.send(big)
         assert a.network.counters.of(B).sent_failures > 0

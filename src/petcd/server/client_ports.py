@@ -1,0 +1,116 @@
+"""The listeners of the client ports and of the metrics port.
+
+They start before the data is open, and serve health checks, metrics and the member's state. All
+other requests wait for `ClientPorts.serve`.
+"""
+
+import socket
+from collections.abc import Callable
+from dataclasses import replace
+
+from petcd.api.errors import status_of
+from petcd.api.http import HttpEndpoints, Origins
+from petcd.base.memory_budget import MemoryBudget
+from petcd.base.scheduler import URGENT, Scheduler
+from petcd.core.member.errors import Stopped
+from petcd.server.client_services import ClientServices
+from petcd.server.config.flag_values import is_secure
+from petcd.server.config.settings import ServerConfig
+from petcd.server.hosting.client_limits import transport_limits
+from petcd.server.observability.log import Logger, rejections
+from petcd.server.observability.member_state import MemberState
+from petcd.server.process.listen_sockets import ClientPort
+from petcd.transport.listener import Listener
+from petcd.transport.options import TransportLimits
+from petcd.transport.router import Router
+from petcd.transport.server_connection import Offer
+from petcd.transport.tls.contexts import ServerTls
+
+# How long in-flight calls may take to finish during a graceful shutdown.
+STOP_GRACE_S = 1.0
+
+
+class ClientPorts:
+    """`listener` serves the client URLs, and `metrics_listener` serves --listen-metrics-urls."""
+
+    def __init__(
+        self,
+        *,
+        config: ServerConfig,
+        state: MemberState,
+        metrics: Callable[[], bytes],
+        scheduler: Scheduler,
+        memory: MemoryBudget,
+        connections_max: int,
+        log: Logger,
+    ) -> None:
+        self._log = log
+        self._metrics_urls = config.listen_metrics_urls
+        self.endpoints = endpoints = HttpEndpoints(
+            state=state,
+            metrics=metrics,
+            origins=Origins(config.cors, config.pages.hosts),
+            hosts=config.host_whitelist,
+        )
+        connections_max = min(TransportLimits().max_connections, connections_max)
+        limits = replace(transport_limits(config), max_connections=connections_max)
+        self.listener = listener = Listener(
+            Router(), endpoints.handle, limits, scheduler=scheduler, memory=memory
+        )
+        self.metrics_listener = Listener(
+            Router(), endpoints.handle_non_client, scheduler=scheduler, priority=URGENT
+        )
+        listener.holds_http2 = True
+        listener.on_refused = self._log_refused_connections
+        listener.on_evicted = self._log_eviction
+        listener.on_rejected = self.metrics_listener.on_rejected = rejections(log)
+
+    async def start(
+        self,
+        tls: ServerTls | None,
+        *,
+        clients: list[ClientPort],
+        http: list[ClientPort],
+        metrics: list[socket.socket],
+    ) -> None:
+        """Listen on bound sockets. If there are `http` sockets, `clients` serve only gRPC."""
+        listener, endpoints = self.listener, self.endpoints
+        grpc_only = Offer(listener.router, None, endpoints.handle_grpc_port) if http else None
+        for ports, offer in ((clients, grpc_only), (http, Offer(Router(), endpoints.handle))):
+            for bound, has_tls, has_plaintext in ports:
+                port_tls = tls if has_tls else None
+                await listener.start_on(bound, port_tls, offer, allow_plaintext=has_plaintext)
+        for bound, url in zip(metrics, self._metrics_urls, strict=True):
+            await self.metrics_listener.start_on(bound, tls if is_secure(url) else None)
+
+    def serve(self, services: ClientServices) -> None:
+        """Serve all requests from now on, starting with the requests that have waited."""
+        listener, endpoints = self.listener, self.endpoints
+        for method in services.router.methods():
+            listener.router.add(method)
+        listener.serve_http2()
+        for request, respond in endpoints.serve_clients(
+            v2=services.v2,
+            v3=services.json,
+            console=services.console,
+            audit=services.audit_http,
+            meter=services.meter_v2,
+        ):
+            listener.loop.call_soon(endpoints.resume, request, respond)
+
+    async def drain(self, services: ClientServices) -> None:
+        """Reject new requests, end the streams, and give other calls `STOP_GRACE_S` to finish."""
+        reason = status_of(Stopped())[1]
+        services.close(reason)
+        await self.listener.stop(STOP_GRACE_S, reason)
+
+    def _log_eviction(self, why: str, peer: str) -> None:
+        self._log.warn("evicted a stalled client connection", remote_addr=peer, error=why)
+
+    def _log_refused_connections(self, count: int) -> None:
+        self._log.warn(
+            "refused client connections",
+            count=count,
+            connections_max=self.listener.limits.max_connections,
+            advice="raise the open file limit (ulimit -n) to accept more clients",
+        )

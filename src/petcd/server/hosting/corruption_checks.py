@@ -1,0 +1,54 @@
+"""Starts the hash comparisons of `server.integrity` that the configuration enables."""
+
+from contextlib import AsyncExitStack
+
+from petcd.server.config.settings import ServerConfig
+from petcd.server.engine import Engine
+from petcd.server.integrity.compaction_check import CompactionCheck
+from petcd.server.integrity.corrupt_alarm import CorruptAlarmHandler
+from petcd.server.integrity.corruption_check import CorruptionCheck
+from petcd.server.observability.log import Logger
+from petcd.server.start.opening import DataUnusable, Opened
+from petcd.server.start.repair import is_named_by_alarm
+from petcd.transport.http1.client import HttpClient
+
+
+async def check_before_serving(
+    check: CorruptionCheck, opened: Opened, config: ServerConfig
+) -> None:
+    """Raise DataUnusable if the peers' data differs from this member's."""
+    is_sound = await check.is_sound() if is_named_by_alarm(opened.member) else None
+    if is_sound is False:
+        why = f"; not repaired: {opened.unrepaired}" if opened.unrepaired else ""
+        raise DataUnusable(f"the database is corrupt: its hash differs from the majority's{why}")
+    if is_sound is None and config.initial_corrupt_check:
+        await check.before_serving()
+
+
+def start_checks(
+    check: CorruptionCheck,
+    *,
+    engine: Engine,
+    peers: HttpClient,
+    config: ServerConfig,
+    log: Logger,
+    cleanup: AsyncExitStack,
+) -> None:
+    """Run the CORRUPT alarm handler and the periodic checks until `cleanup` is closed."""
+    check.start(config.corrupt_check_time_s)
+    cleanup.callback(check.stop)
+    alarm = CorruptAlarmHandler(
+        host=engine.runtime,
+        check=check,
+        committer=engine.committer,
+        tasks=engine.tasks,
+        log=log,
+        is_repaired=engine.opened.is_repaired,
+    )
+    alarm.check()
+    engine.cycles.hooks.append(alarm.check)
+    cleanup.callback(alarm.stop)
+    if config.compact_hash_check_time_s:
+        compactions = CompactionCheck(engine.runtime, peers, log, config.request_timeout_s)
+        compactions.start(config.compact_hash_check_time_s)
+        cleanup.callback(compactions.stop)

@@ -1,0 +1,83 @@
+"""What a member that runs Raft waits for before it serves clients: a quorum, and its promotion."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from petcd.core.cluster import format_id
+from petcd.server.config.settings import ServerConfig
+from petcd.server.engine import Engine
+from petcd.server.observability.log import LogLines
+from petcd.server.observability.member_state import MemberState, Phase
+from petcd.server.start.identity import MemberRemoved
+from petcd.server.start.join_link import join_link
+from petcd.server.start.joining import Joining
+from petcd.transport.http1.client import HttpClient
+
+
+async def wait_for_quorum(
+    config: ServerConfig,
+    engine: Engine,
+    published: asyncio.Future[None],
+    removed: asyncio.Future[None],
+    state: MemberState,
+    log: LogLines,
+) -> None:
+    """Wait until the entry with this member's name and client URLs is applied (`published`).
+
+    Logs a warning once per request timeout. Raises MemberRemoved if `removed` is done first.
+    """
+    state.enter(Phase.WAITING, "catching up with the leader")
+    member_id = format_id(engine.member.id)
+    either = (published, removed)
+    while not published.done() and not removed.done():
+        done, _ = await asyncio.wait(
+            either, timeout=config.request_timeout_s, return_when=asyncio.FIRST_COMPLETED
+        )
+        if not done:
+            log.warn(
+                "failed to publish local member to cluster through raft",
+                local_member_id=member_id,
+                error="etcdserver: request timed out",
+                reason=state.reason(),
+                advice="start a majority of the members and check their peer connectivity",
+            )
+    if removed.done():
+        raise MemberRemoved
+    log.info(
+        "published local member to cluster through raft",
+        local_member_id=member_id,
+        cluster_id=format_id(engine.member.membership.cluster_id),
+    )
+
+
+async def become_voter(
+    config: ServerConfig,
+    engine: Engine,
+    peers: HttpClient,
+    removed: asyncio.Future[None],
+    state: MemberState,
+    log: LogLines,
+) -> None:
+    """Return when the member has been promoted, or `removed` is done. Raises ConfigError.
+
+    Returns immediately unless the member is a learner that added itself in order to vote.
+    """
+    local = engine.member.membership.local
+    if not engine.opened.wants_vote or local is None or not local.is_learner:
+        return
+    async with join_link(config, peers) as link:
+        joining = Joining(config, link, log, partial(state.enter, Phase.JOINING))
+        task = asyncio.ensure_future(engine.promotion.run(joining, _wait))
+        try:
+            await asyncio.wait((task, removed), return_when=asyncio.FIRST_COMPLETED)
+            if task.done():
+                task.result()
+        finally:
+            task.cancel()
+
+
+async def _wait(start: Callable[[Callable[[object], None]], None]) -> object:
+    outcome: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+    start(lambda value: None if outcome.done() else outcome.set_result(value))
+    return await outcome
