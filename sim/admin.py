@@ -21,7 +21,7 @@ from itertools import combinations
 from random import Random
 
 from petcd.core.cluster import MemberInfo, Membership
-from petcd.server.membership.member_changes import HEALTH_INTERVAL_S
+from petcd.server.membership.conf_changes import HEALTH_INTERVAL_S
 from petcd.wire.cluster import (
     MemberAddRequest,
     MemberPromoteRequest,

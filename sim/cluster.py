@@ -36,7 +36,6 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.cycle.watch_catch_up import CREDIT_S_MAX
 from petcd.server.engine import Engine
 from petcd.server.login.passwords import PasswordHashing
-from petcd.server.membership.cluster_version import assume_same_version
 from petcd.server.observability.log import Logger
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.bootstrap import UNREADABLE
@@ -59,7 +58,7 @@ from sim.check.user_record import UsersRecord
 from sim.disk import Disk
 from sim.initial_hash_check import compare_with_others, counts, hash_of
 from sim.loop import Executor, Process, ProcessKilled, Schedule
-from sim.network import Port, Wires
+from sim.network import Port, Wires, assume_same_hash, assume_same_version
 from sim.wal_thread import WalThread
 
 WAL_DIR = "/wal"
@@ -195,7 +194,7 @@ class Run:
             removed=self._removed,
             calls=self.port,
             ask_versions=self.port.ask_versions if slot.asks_versions else assume_same_version,
-            ask_hash=self.port.ask_hash if slot.checks_integrity else None,
+            ask_hash=self.port.ask_hash if slot.checks_integrity else assume_same_hash,
             passwords=SeededHashing(process, slot.random),
         )
         self._install_checks(engine, self.port)

@@ -9,7 +9,7 @@ Invariants: a process's events that are due at the same time run in the order in
 scheduled. A process that has exited runs no more events. Nothing depends on the real clock.
 `digest` summarizes which events ran when, so that two runs of one seed can be compared.
 
-Coroutines and sockets are not supported, so simulated production code must not need them.
+asyncio tasks and sockets are not supported, so simulated production code must not need them.
 """
 
 from __future__ import annotations

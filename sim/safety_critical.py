@@ -7,6 +7,7 @@ SAFETY_CRITICAL = (
     "server/cycle/*.py",
     "server/lease_renewal.py",
     "server/timers.py",
+    "server/autopilot/cluster_view.py",
     "server/autopilot/reconciler.py",
     *(f"server/start/{name}.py" for name in (*_START, "repair*")),
 )

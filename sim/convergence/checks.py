@@ -155,8 +155,8 @@ class Scenario:
             machine.supervise()
             if machine.run and (engine := machine.run.engine):
                 members = engine.member.membership.members()
-                engine.reconciler.retired = [m.id for m in members if m.name in self._retired]
-                state.automatic.retired.update(engine.reconciler.retired)
+                engine.cluster_view.retired = [m.id for m in members if m.name in self._retired]
+                state.automatic.retired.update(engine.cluster_view.retired)
         if state.random.random() < WRITE_CHANCE:
             self._write(state.random.choice(self._machines))
         state.process.call_later(POLL_S, self._poll)

@@ -14,11 +14,13 @@ from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import default_config
 from petcd.server.engine import Engine
 from petcd.server.observability.log import Logger
+from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.store import settle_memory
 from petcd.storage.wal.memory import MemoryWal
+from petcd.version import ETCD_VERSION
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest
@@ -222,6 +224,16 @@ class Port:
         """A request to the peer port, there and back."""
         self._net.ask(self._name, member_id, target, body, done)
 
+    async def ask_versions(self, members):
+        return {member.id: ETCD_VERSION for member in members}
+
+    async def ask_hash(self, member, own):
+        node = self._net.nodes.get(member.id)
+        if not node or not node.running or node.member.store.revision < own.revision:
+            return None
+        found, revision = node.member.store.hash_kv(own.revision)
+        return PeerHash(revision, found.hash, found.compact_revision)
+
     def add(self, member_id, peer_urls):
         self.peers[member_id] = tuple(peer_urls)
 
@@ -300,6 +312,8 @@ class Node:
             die=self.deaths.append,
             removed=self._removed,
             calls=self.port,
+            ask_versions=self.port.ask_versions,
+            ask_hash=self.port.ask_hash,
         )
         self.running, self.published = True, False
         self.started_s = cluster.loop.now_s

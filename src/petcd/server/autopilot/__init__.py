@@ -6,10 +6,12 @@ safety rules apply unchanged.
     gate           whether all members understand petcd's own peer requests
     actions        the log line and the metric of each automatic action
     joins          serves the MemberAdd requests of members that run with --join
-    reconciler     removes dead and replaced members, and approves promotions after probing `links`
+    cluster_view   what the leader observes about the members; approves promotions
+    reconciler     removes dead and replaced members
     promotion      promotes this member after it has joined and caught up
-    statefulset    follows the replicas of a Kubernetes StatefulSet, and delays unsafe shutdowns
     fast_failover  starts an election early when the leader is known to be down
     leadership     transfers leadership; `leader_choice` decides, from the `disk_health` and the
                    `hold_down` periods that the members report in `leadership_messages`
+
+`initial_password` sets the root password of a new cluster.
 """

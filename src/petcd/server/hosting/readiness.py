@@ -1,7 +1,6 @@
 """What a member that runs Raft waits for before it serves clients: a quorum, and its promotion."""
 
 import asyncio
-from collections.abc import Callable
 from functools import partial
 
 from petcd.core.cluster import format_id
@@ -68,7 +67,7 @@ async def become_voter(
         return
     async with join_link(config, peers) as link:
         joining = Joining(config, link, log, partial(state.enter, Phase.JOINING))
-        task = asyncio.ensure_future(engine.promotion.run(joining, _wait))
+        task = asyncio.ensure_future(engine.promotion.run(joining, partial(_catch_up, engine)))
         try:
             await asyncio.wait((task, removed), return_when=asyncio.FIRST_COMPLETED)
             if task.done():
@@ -77,7 +76,7 @@ async def become_voter(
             task.cancel()
 
 
-async def _wait(start: Callable[[Callable[[object], None]], None]) -> object:
-    outcome: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-    start(lambda value: None if outcome.done() else outcome.set_result(value))
-    return await outcome
+async def _catch_up(engine: Engine) -> bool:
+    rejection: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
+    engine.reads.read(asyncio.Future.set_result, rejection)
+    return await asyncio.shield(rejection) is None  # the read ends even after a cancellation

@@ -131,8 +131,8 @@ def counters(engine: Engine) -> list[Sample]:
 
 def facts(engine: Engine) -> list[Family]:
     """Return the metrics for member ID, versions, feature gates, alarms and learner promotions."""
-    member, member_changes = engine.member, engine.member_changes
-    failed = member_changes.promotions_failed
+    member, promotions = engine.member, engine.promotions
+    failed = promotions.failed
     kinds = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}
     alarms = member.alarms.get()
     version = member.membership.version
@@ -178,7 +178,7 @@ def facts(engine: Engine) -> list[Family]:
             "The total number of successful learner promotions while this member is leader.",
             "counter",
             (),
-            [((), member_changes.promotions_total)],
+            [((), promotions.total)],
         ),
         Family(
             "etcd_server_learner_promote_failures",

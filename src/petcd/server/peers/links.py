@@ -7,11 +7,10 @@ followed by the targets that it reached. The first ID exposes a URL that leads t
 such as `localhost`. Raft traffic proves less: it flows even if only one side can connect.
 """
 
-from collections.abc import Callable, Collection
-from functools import partial
+from collections.abc import Collection
 
 from petcd.core.cluster import Membership
-from petcd.server.peers.network import PeerCalls
+from petcd.server.peers.network import PeerCalls, call_peer
 
 LINKS_PATH = "/petcd/links"
 
@@ -34,39 +33,29 @@ class Links:
         """Discard all results, including those of surveys that are still running."""
         self.reached = {}
 
-    def survey(self, source: int, targets: Collection[int]) -> None:
+    async def survey(self, source: int, targets: Collection[int]) -> None:
         """Make `source` probe `targets`, unless its previous probe is still running."""
         if source in self._pending:
             return
         self._pending.add(source)
-        results = self.reached
-
-        def responded(status: int, body: bytes) -> None:
-            self._pending.discard(source)
-            ids = self._decode(body) if status == 200 else []
-            results[source] = ids[1:] if ids[:1] == [source] else []
-
+        results, body = self.reached, _encode(targets)
         if source == self._membership.local_id:
-            self.serve(_encode(targets), responded)
+            status, body = 200, await self.probe(body)
         else:
-            self._calls.ask(source, LINKS_PATH, _encode(targets), 2 * self._timeout_s, responded)
+            timeout_s = 2 * self._timeout_s
+            status, body = await call_peer(self._calls, source, LINKS_PATH, body, timeout_s)
+        self._pending.discard(source)
+        ids = self._decode(body) if status == 200 else []
+        results[source] = ids[1:] if ids[:1] == [source] else []
 
-    def serve(self, body: bytes, respond: Callable[[int, bytes], None]) -> None:
-        """Probe the members that `body` names, and respond with those that were reached."""
-        reached = [self._membership.local_id]
-        pending = set(self._decode(body))
-
-        def responded(target: int, status: int, body: bytes) -> None:
-            pending.discard(target)
-            if status == 200 and body == _encode([target]):
-                reached.append(target)
-            if not pending:
-                respond(200, _encode(reached))
-
-        if not pending:
-            respond(200, _encode(reached))
-        for target in sorted(pending):
-            self._calls.ask(target, LINKS_PATH, b"", self._timeout_s, partial(responded, target))
+    async def probe(self, body: bytes) -> bytes:
+        """Probe the members that a request names, all concurrently, and return the response."""
+        probes = {
+            target: call_peer(self._calls, target, LINKS_PATH, b"", self._timeout_s)
+            for target in sorted(set(self._decode(body)))
+        }
+        reached = [one for one, probe in probes.items() if await probe == (200, _encode([one]))]
+        return _encode([self._membership.local_id, *reached])
 
     def _decode(self, body: bytes) -> list[int]:
         known = {b"%d" % member.id: member.id for member in self._membership.members()}

@@ -45,6 +45,15 @@ class Promise(Generic[ResultT]):
             if wake is not None:
                 wake()
 
+    async def succeeds(self) -> bool:
+        """Await the outcome, and return only whether it is a result rather than an error."""
+        try:
+            await self
+        except Exception as error:
+            without_frames(error)
+            return False
+        return True
+
     def __await__(self) -> Generator[Any, Any, ResultT]:
         result: ResultT = yield self
         return result
@@ -72,6 +81,10 @@ class Tasks:
         `await` raised. Any other exception is a programming error, and fatal.
         """
         self._advance(operation, partial(finish, context), None)
+
+    def now_s(self) -> float:
+        """Return the loop's monotonic time, in which `sleep` and `wait` are measured."""
+        return self._loop.time()
 
     def sleep(self, delay_s: float) -> Promise[None]:
         """Return a promise that is resolved after `delay_s` seconds."""

@@ -15,7 +15,7 @@ from petcd.core.lease import LeaseNotFound
 from petcd.server.config.settings import default_config
 from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
-from petcd.server.membership.member_changes import parse_promotion
+from petcd.server.membership.promotions import parse_promotion
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.transport.http1.client import HttpClient
 
@@ -67,7 +67,8 @@ def test_a_404_from_a_proxy_does_not_mean_that_the_lease_is_missing():
     """It may not know the path, or the host; the leader is asked again."""
     assert parse_renewal(404, b"lease not found\n") == 0
     assert isinstance(parse_time_to_live(7, 404, b"lease not found\n"), LeaseNotFound)
-    assert isinstance(parse_promotion(7, 404, b"membership: ID not found\n"), MemberNotFound)
+    with pytest.raises(MemberNotFound):
+        parse_promotion(7, 404, b"membership: ID not found\n")
     for page in (b"404 page not found\n", b"<html>Not Found</html>", b""):
         assert parse_renewal(404, page) is None
         assert parse_time_to_live(7, 404, page) is None

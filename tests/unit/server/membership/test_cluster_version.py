@@ -56,11 +56,12 @@ def test_a_member_joins_clusters_up_to_its_own_version(version, joinable):
 def test_the_version_rises_once_all_members_respond(in_memory_cluster):
     cluster = in_memory_cluster("a", "b", "c")
     silent = set("abc")
+
+    async def ask(members):
+        return {m.id: None if cluster_name(cluster, m.id) in silent else "3.5.1" for m in members}
+
     for node in cluster.nodes.values():
-        version = node.engine.cluster_version
-        version._ask = lambda members, done: done(
-            {m.id: None if cluster_name(cluster, m.id) in silent else "3.5.1" for m in members}
-        )
+        node.engine.cluster_version._ask = ask
     cluster.run(4.0)
     assert {node.member.membership.version for node in cluster.nodes.values()} == {"3.0.0"}
     silent.clear()

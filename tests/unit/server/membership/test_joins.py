@@ -170,7 +170,7 @@ def test_retired_members_are_removed_once_they_stop_and_down_to_the_minimum(in_m
     cluster = in_memory_cluster(*FIVE)
     cluster.run(3.0)
     leader, retired = cluster[cluster.leader()], cluster.followers()[:3]
-    ids = leader.engine.reconciler.retired = [cluster[name].id for name in retired]
+    ids = leader.engine.cluster_view.retired = [cluster[name].id for name in retired]
     for name, size in zip(retired, (4, 3, 3), strict=True):
         cluster.stop(name)
         cluster.run(10.0)

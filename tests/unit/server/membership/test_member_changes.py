@@ -272,7 +272,7 @@ def test_a_leader_that_removed_itself_from_two_serves_no_stale_read(in_memory_cl
     other = cluster.followers()[0]
     transfers = {MessageType.TIMEOUT_NOW}
     cluster.net.dropped_kinds |= transfers
-    cluster[old].engine.member_changes._strict = False
+    cluster[old].engine.conf_changes._strict = False
     do(cluster, old, "remove", cluster[old].id)
     assert cluster[old].member.is_leader and not cluster[old].member.is_removed
     cluster.net.dropped_kinds -= transfers

@@ -8,6 +8,7 @@ import pytest
 from petcd.base.member_names import with_names
 from petcd.core.cluster import TooManyLearners, kinds
 from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
+from petcd.server.autopilot import cluster_view
 from petcd.server.peers.links import LINKS_PATH
 from petcd.wire.joining import JoinRequest
 
@@ -126,13 +127,15 @@ def test_a_learner_that_waits_for_a_wiped_voter_does_not_block_that_voter(in_mem
 
 
 @pytest.mark.parametrize("is_reachable", [True, False])
-def test_a_lagging_learner_holds_the_slot_only_if_the_leader_reaches_it(trio, is_reachable):
+def test_a_lagging_learner_holds_the_slot_only_if_the_leader_reaches_it(
+    trio, is_reachable, monkeypatch
+):
     ask, follower = trio.net.ask, trio[trio.followers()[0]].engine
     if not is_reachable:
         trio.net.ask = lambda sender, to, *rest: ask(
             sender, 0 if trio.net.nodes[to].name == "d" else to, *rest
         )
-    leader(trio).member_changes.is_lagging = lambda member_id: True
+    monkeypatch.setattr(cluster_view, "is_lagging", lambda leader, member_id: True)
     join(trio, "d")
     assert isinstance(add_only(trio, "e", follower), TooManyLearners) == is_reachable
 

@@ -34,7 +34,8 @@ def test_a_deposed_leader_does_not_forward_its_queued_removal(
     monkeypatch.setattr(leader.member.membership, "supports", lambda level: not has_older_members)
     target, other = (cluster[name] for name in cluster.followers())
     outcomes = []
-    leader.engine.member_changes.remove_checked(target.id, lambda: None, list.append, outcomes)
+    removal = leader.engine.conf_changes.remove_checked(target.id, lambda: None)
+    leader.engine.tasks.serve(removal, list.append, outcomes)
     later_term = Message(MessageType.APP_RESP, leader.id, other.id, leader.member.term + 1)
     leader.engine.mailbox.received(later_term)
     cluster.run(8.0)

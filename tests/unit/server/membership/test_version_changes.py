@@ -28,9 +28,9 @@ class Rig:
         self.leader = cluster.leader()
         self.first, self.second = cluster.followers()
 
-    def _ask(self, members, done):
+    async def _ask(self, members):
         nodes = [self.cluster.net.nodes[member.id] for member in members]
-        done({node.id: self._version(node) if node.running else None for node in nodes})
+        return {node.id: self._version(node) if node.running else None for node in nodes}
 
     def _version(self, node):
         return self.reported.get(node.name) or node.engine.cluster_version.peer_version()
@@ -47,7 +47,7 @@ class Rig:
         """Make a member look like etcd, or like the petcd release `kind`, to the other members."""
         node = self.cluster[name]
         node.engine.cluster_version.maybe_decide = lambda: None
-        node.engine._publication.maybe_repeat = lambda: None
+        node.engine._publication._is_repeating = True  # prevents further publications
         self.reported[name] = version
         attributes = Attributes(name=name, client_urls=["http://x:1"])
         request = PublishRequest(
