@@ -25,6 +25,7 @@ from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.verification import verify
 from petcd.storage.backup.writing import FileWriter
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire.kv import KeyValue
 from testkit.polling import wait_until
 from tests.support.commands import run
@@ -183,6 +184,30 @@ def test_a_vanished_directory_is_reported_and_not_recreated_and_the_gap_is_fille
     assert site.restored(revision=during)[0] == {"k": "1"}
     assert not site.rows(b"authUsers")
     site.verify()
+
+
+@pytest.mark.parametrize("resource", ["view", "thread"])
+def test_the_backup_retries_if_it_cannot_get_a_view_or_a_thread(site, monkeypatch, resource):
+    owner, name = (
+        (LmdbBackend, "snapshot_view") if resource == "view" else (threading.Thread, "start")
+    )
+    plain, failures = getattr(owner, name), []
+
+    def fail_once(self):
+        is_backup = resource == "view" or self.name == "backup"
+        if is_backup and not failures:
+            failures.append(resource)
+            raise RuntimeError("limit reached")
+        return plain(self)
+
+    client = site.start()
+    site.wait_for_backup()
+    monkeypatch.setattr(owner, name, fail_once)
+    site.cluster.servers["a"]._backup.end()
+    wait_until(lambda: failures)
+    client.put("key", "value")
+    site.wait_for_backup()
+    assert site.restored()[0] == {"key": "value"} and site.metric("failures_total") == 1
 
 
 def test_removed_files_are_replaced_with_a_new_snapshot(site, monkeypatch):
