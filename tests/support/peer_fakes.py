@@ -149,6 +149,10 @@ class FakeResponder:
     def end(self) -> None:
         self.closed = True
 
+    def cut(self) -> None:
+        if not self.closed:
+            self.lose()
+
     def lose(self) -> None:
         """The client is gone."""
         self.closed = True

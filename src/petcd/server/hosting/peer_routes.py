@@ -55,7 +55,11 @@ class PeerRoutes:
         cluster_id = membership.cluster_id
         self._cluster: Header = (CLUSTER_ID, format_id(cluster_id).encode())
         repair = StateForRepair(
-            engine.runtime, calls, log, authenticates_peers=authenticates_peers(config)
+            engine.runtime,
+            engine.tasks,
+            calls,
+            log,
+            authenticates_peers=authenticates_peers(config),
         )
         self.handlers: dict[str, HttpHandler] = {
             "/members": members_handler(cluster_id, membership.members),
@@ -86,16 +90,17 @@ class PeerRoutes:
         """Report the recent requests. Not every client may see their keys and user names."""
         member = self._engine.member
 
-        def confirmed(is_member: bool) -> None:
-            if is_member:
+        def confirmed(context: None, is_member: bool | Exception) -> None:
+            if is_member is True:
                 self._serve_top(request.body, partial(self._send, respond, _PROTOBUF))
             else:
                 send_error(respond, 403, UNCONFIRMED, [self._cluster])
 
         if bypasses_client_auth(self._config, has_auth=member.applier.users.enabled):
-            confirm_caller(request, member.membership, self._calls, confirmed)
+            confirmation = confirm_caller(request, member.membership, self._calls)
+            self._engine.tasks.serve(confirmation, confirmed, None)
         else:
-            confirmed(True)
+            confirmed(None, True)
 
     def _peer_request(self, request: HttpRequest, respond: HttpResponder) -> None:
         path = path_of(request)

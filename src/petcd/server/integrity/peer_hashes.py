@@ -13,6 +13,7 @@ from petcd.base.scheduler import BACKGROUND, Scheduler
 from petcd.base.task_start import created_later
 from petcd.core.cluster import format_id
 from petcd.core.mvcc.errors import Compacted, FutureRevision
+from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.store import Store
 from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
@@ -34,14 +35,13 @@ def hash_kv_handler(cluster_id: int, store: Store, scheduler: Scheduler) -> Http
         steps = created_later(store.hash_kv_steps, revision)
         scheduler.run(steps, answer, respond, name="hash", caller=respond, priority=BACKGROUND)
 
-    def answer(respond: HttpResponder, outcome: object) -> None:
+    def answer(respond: HttpResponder, outcome: tuple[HashKV, int] | Exception) -> None:
         if isinstance(outcome, Compacted | FutureRevision):
             text = _COMPACTED if isinstance(outcome, Compacted) else _FUTURE
             send_error(respond, 400, text)
         elif isinstance(outcome, Exception):
             send_error(respond, 500, str(outcome))
         else:
-            assert isinstance(outcome, tuple), outcome
             found, revision = outcome
             fields: dict[str, object] = {"header": {"revision": revision}, "hash": found.hash}
             fields["compact_revision"] = found.compact_revision

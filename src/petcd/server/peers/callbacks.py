@@ -12,12 +12,12 @@ because `GET /members` publishes them.
 """
 
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
 from petcd.core.cluster import Membership, format_id
-from petcd.server.peers.network import PeerCalls
+from petcd.server.peers.network import PeerCalls, call_peer
 from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID, parse_member_id
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -63,20 +63,14 @@ def claimed_sender(request: HttpRequest) -> int:
     return parse_member_id((request.header(SENDER) or b"").decode("latin-1")) or 0
 
 
-def confirm_caller(
-    request: HttpRequest, membership: Membership, calls: PeerCalls, done: Callable[[bool], None]
-) -> None:
-    """The receiver's side: call `done` with whether a current member has sent `request`."""
+async def confirm_caller(request: HttpRequest, membership: Membership, calls: PeerCalls) -> bool:
+    """The receiver's side: return whether a current member has sent `request`."""
     sender, nonce = claimed_sender(request), request.header(NONCE)
-
-    def responded(status: int, body: bytes) -> None:
-        done(status == 204 and membership.get(sender) is not None)
-
     if nonce is None or membership.get(sender) is None:
-        done(False)
-    else:
-        body = _callback_body(membership.local_id, nonce)
-        calls.ask(sender, CALLBACK_PATH, body, TIMEOUT_S, responded)
+        return False
+    body = _callback_body(membership.local_id, nonce)
+    status, _ = await call_peer(calls, sender, CALLBACK_PATH, body, TIMEOUT_S)
+    return status == 204 and membership.get(sender) is not None
 
 
 def _callback_body(receiver_id: int, nonce: bytes) -> bytes:
