@@ -1,12 +1,13 @@
 """Starts the hash comparisons of `server.integrity` that the configuration enables."""
 
+import asyncio
 from contextlib import AsyncExitStack
 
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.integrity.compaction_check import CompactionCheck
 from petcd.server.integrity.corrupt_alarm import CorruptAlarmHandler
-from petcd.server.integrity.corruption_check import CorruptionCheck
+from petcd.server.integrity.corruption_check import CorruptionCheck, repeat_as_leader
 from petcd.server.observability.log import Logger
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
@@ -35,8 +36,6 @@ def start_checks(
     cleanup: AsyncExitStack,
 ) -> None:
     """Run the CORRUPT alarm handler and the periodic checks until `cleanup` is closed."""
-    check.start(config.corrupt_check_time_s)
-    cleanup.callback(check.stop)
     alarm = CorruptAlarmHandler(
         host=engine.runtime,
         check=check,
@@ -48,7 +47,10 @@ def start_checks(
     alarm.check()
     engine.cycles.hooks.append(alarm.check)
     cleanup.callback(alarm.stop)
-    if config.compact_hash_check_time_s:
-        compactions = CompactionCheck(engine.runtime, peers, log, config.request_timeout_s)
-        compactions.start(config.compact_hash_check_time_s)
-        cleanup.callback(compactions.stop)
+    compactions = CompactionCheck(engine.runtime, peers, log, config.request_timeout_s)
+    for compare, interval_s in (
+        (check.check, config.corrupt_check_time_s),
+        (compactions.check, config.compact_hash_check_time_s),
+    ):
+        task = asyncio.create_task(repeat_as_leader(compare, engine.member, interval_s, log))
+        cleanup.callback(task.cancel)

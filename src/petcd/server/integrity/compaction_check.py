@@ -15,8 +15,6 @@ alarm names member 0.
 Source: etcd's corrupt.go (3.5.33).
 """
 
-import asyncio
-
 from petcd.core.cluster import format_id
 from petcd.core.mvcc.hashing import HashKV
 from petcd.server.integrity.corruption_check import (
@@ -31,7 +29,7 @@ from petcd.transport.http1.client import HttpClient
 
 
 class CompactionCheck:
-    """Compares compaction hashes while this member is the leader. Needs a running event loop."""
+    """Compares the leader's compaction hashes with its peers'. Needs a running event loop."""
 
     def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
         """`timeout_s` is the timeout of one hash request to one peer URL."""
@@ -42,22 +40,6 @@ class CompactionCheck:
         self._log = log
         self._timeout_s = timeout_s
         self._agreed_revision = 0  # the last compaction whose hash matched on all members
-        self._task: asyncio.Task[None] | None = None
-
-    def start(self, interval_s: float) -> None:
-        """Run `check` every `interval_s` seconds until `stop` is called."""
-        self._task = asyncio.get_running_loop().create_task(self._run(interval_s))
-
-    def stop(self) -> None:
-        """Stop the periodic check."""
-        if self._task is not None:
-            self._task.cancel()
-
-    async def _run(self, interval_s: float) -> None:
-        while True:
-            await asyncio.sleep(interval_s)
-            if self._host.member.is_leader:
-                await self.check()
 
     async def check(self) -> None:
         """Compare the hash of each compaction with the peers' hashes, newest compaction first.

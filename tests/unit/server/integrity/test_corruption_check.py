@@ -17,6 +17,7 @@ from petcd.server.integrity.corruption_check import (
     agrees_with_majority,
     compare,
     corrupt_members,
+    repeat_as_leader,
 )
 from petcd.server.peers.rafthttp.remote_requests import PeerHash
 from petcd.server.start.opening import DataUnusable
@@ -156,11 +157,11 @@ def test_periodic_checks_continue_after_a_failed_check() -> None:
 
     async def until_blamed() -> None:
         check = check_with(host, {"http://m3:2380": BAD})
-        check.start(1e-9)
+        task = asyncio.create_task(repeat_as_leader(check.check, host.member, 1e-9, Lines()))
         async with asyncio.timeout(10):
             while not host.alarms:
                 await asyncio.sleep(0)
-        check.stop()
+        task.cancel()
 
     asyncio.run(until_blamed())
 
