@@ -54,7 +54,7 @@ def simulated_system(schedule: Schedule, random: Random) -> Iterator[None]:
         "os.fsync": partial(_sync, is_wal=False),
         "petcd.storage.files.sync_data": partial(_sync, is_wal=True),
         "petcd.server.server.ThreadPoolExecutor": ThreadPool,
-        "petcd.server.start.data_on_disk.ThreadPoolExecutor": ThreadPool,
+        "petcd.server.start.restarting.ThreadPoolExecutor": ThreadPool,
         "petcd.server.server.MemoryMonitor": _fixed_memory,
         "petcd.server.process.listen_sockets._bind_port": _bind,
         "petcd.transport.dialing.Dialer.dial": lambda _, host, port: _process().dial(host, port),

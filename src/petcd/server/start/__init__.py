@@ -1,8 +1,10 @@
 """Turns a configuration and a data directory into a member that is ready to run.
 
-bootstrap: creates or opens the member's files, on a first start or a restart. It works with:
+Start reading at `data_on_disk`, which chooses between a restart and a first start. It works with:
 
-    first_start        identity of a new member: an initial member (initial_cluster) or a joiner
+    restarting         loads existing data, and runs the repair and the identity check
+    bootstrap          creates or opens the member's files
+    first_start        the identity of a new member that has --initial-cluster (initial_cluster)
     joining            the steps of --join, with their I/O in join_link
     bootstrap_expect   agrees on the initial members with the members at the --join URLs
     identity           checks that the stored member ID is still this member's
@@ -21,5 +23,6 @@ Offline commands:
     take_over          converts an etcd data directory to petcd's format (etcd_directory)
     etcd_v2_keys       reads etcd's v2 keys for `etcdctl import` (etcd_v2_tree)
     offline_snapshot   saves a stopped member's data as a snapshot file that etcd can restore
+    salvage            exports the intact data of a corrupt database
     offline_checks     verifies a stopped member's files and hashes snapshots
 """

@@ -1,4 +1,4 @@
-"""Determines a member's identity on its first start: bootstrapping a cluster or joining one.
+"""Determines a member's identity on its first start, from --initial-cluster.
 
 * `--initial-cluster-state new`: the member IDs and the cluster ID are derived from
   --initial-cluster and its token. The member asks its peers whether it has run before, and refuses
@@ -10,6 +10,8 @@
   its peers whether it has run before. Its IDs are derived from the peer URLs and the token, so they
   may equal the IDs of a cluster that is still running. Without the check, the member would apply
   that cluster's Raft log on top of the restored data.
+
+A member that adds itself with `--join` gets its identity in `joining` instead.
 
 As in etcd, hostnames in peer URLs are resolved before the URLs are compared.
 """
@@ -72,7 +74,7 @@ class FirstStart:
 async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -> FirstStart:
     """Determine the identity of a member that has no WAL. Raises ConfigError."""
     if config.initial_cluster_state == "existing":
-        return await _join(config, client, log)
+        return await _start_as_added_member(config, client, log)
     members = bootstrap_members(config)
     local = next(member for member in members if member.name == config.name)
     await _check_advertised(config, local.peer_urls, log)
@@ -145,10 +147,12 @@ async def _check_advertised(config: ServerConfig, local: Sequence[str], log: Log
             check_advertised(config, local)
 
 
-# -- joining ----------------------------------------------------------------------------------
+# -- --initial-cluster-state existing ---------------------------------------------------------
 
 
-async def _join(config: ServerConfig, client: HttpClient, log: LogLines) -> FirstStart:
+async def _start_as_added_member(
+    config: ServerConfig, client: HttpClient, log: LogLines
+) -> FirstStart:
     cluster = initial_members(config)
     urls = sorted(url for name, of in cluster.items() if name != config.name for url in of)
     try:

@@ -56,10 +56,11 @@ class MemberRemoved(Exception):
 
 
 class MustRejoin(Exception):
-    """This running member, which has --join, needs a new ID."""
+    """This member, which has --join, needs a new ID."""
 
     def __init__(self, why: str) -> None:
         super().__init__(f"{why}; a restart rejoins this member")
+        self.why = why
 
 
 class IdentityCheck:

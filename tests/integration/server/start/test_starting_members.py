@@ -17,7 +17,7 @@ from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
-from petcd.server.start import data_on_disk, identity, repair
+from petcd.server.start import data_on_disk, identity, repair, restarting
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.transport.event_loop import new_event_loop
@@ -163,10 +163,10 @@ def test_without_a_quorum_probes_are_served_and_other_requests_wait(machines):
 
 
 def test_a_member_responds_while_it_loads(machines, monkeypatch):
-    (a,), proceed, restart = machines("a"), threading.Event(), data_on_disk.restart
+    (a,), proceed, restart = machines("a"), threading.Event(), restarting.restart
     a.start().ready().stop()
     monkeypatch.setattr(
-        data_on_disk, "restart", lambda *args, **more: proceed.wait() and restart(*args, **more)
+        restarting, "restart", lambda *args, **more: proceed.wait() and restart(*args, **more)
     )
     try:
         assert wait_until(a.start().state)["state"] == "loading"

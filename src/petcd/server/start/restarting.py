@@ -1,0 +1,154 @@
+"""Restarts a member that has a WAL: loads its data, repairs it if needed, and checks its identity.
+
+Loading runs in a thread, so that the event loop can serve health checks.
+"""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from petcd.core.cluster import format_id
+from petcd.server.config.settings import ServerConfig
+from petcd.server.observability.log import Logger
+from petcd.server.observability.member_state import MemberState, Phase
+from petcd.server.peers.peer_sockets import Listen
+from petcd.server.start.bootstrap import read_members, restart
+from petcd.server.start.bootstrap_expect import (
+    confirm_members,
+    with_members,
+)
+from petcd.server.start.first_start import check_restored
+from petcd.server.start.force_check import check_forced
+from petcd.server.start.identity import MustRejoin, check_identity
+from petcd.server.start.initial_cluster import is_outdated
+from petcd.server.start.lost_wal import may_rejoin
+from petcd.server.start.opening import Opened
+from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
+from petcd.server.start.repair_copy import RepairFailed
+from petcd.server.start.salvage import with_losses
+from petcd.storage.datadir import DataDir
+from petcd.storage.errors import BackendCorrupt, WalCorrupt
+from petcd.transport.http1.client import HttpClient
+
+ResultT = TypeVar("ResultT")
+
+
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """One attempt to run with the existing data.
+
+    Attributes:
+        listen: Serves the peer port during a repair.
+        files: Closing this stack closes the files that the attempt has opened.
+    """
+
+    config: ServerConfig
+    data_dir: DataDir
+    peers: HttpClient
+    progress: Callable[[int], None]
+    state: MemberState
+    listen: Listen
+    files: ExitStack
+    log: Logger
+
+    async def run(self) -> Opened:
+        """Return the opened data. Raises MustRejoin if the member cannot use its stored ID.
+
+        Also raises ConfigError, DataUnusable, MemberRemoved and the errors of `petcd.storage`.
+        """
+        config, peers, state, log = self.config, self.peers, self.state, self.log
+        state.initial = confirm_members(config)
+        try:
+            opened = await self._load_or_repair(with_members(config, state.initial))
+        except (WalCorrupt, BackendCorrupt) as error:
+            is_id_lost = isinstance(error, WalCorrupt) or isinstance(
+                error.__cause__, MustBeReplaced
+            )
+            if is_id_lost and await may_rejoin(config, self.data_dir, peers):
+                raise MustRejoin(str(error)) from error
+            raise
+        state.member = opened.member
+        self.files.callback(setattr, state, "member", None)
+        if not config.join.urls and is_outdated(config, opened.member.membership.members()):
+            log.info(
+                "ignoring --initial-cluster after the first start; "
+                "use etcdctl member update to change a member's peer URLs",
+                initial_cluster=config.initial_cluster,
+            )
+        if not config.force_new_cluster:
+            await check_restored(opened, peers)
+            if why := await check_identity(config, opened.member, peers, state, log):
+                raise MustRejoin(why)
+        return opened
+
+    async def _load_or_repair(self, config: ServerConfig) -> Opened:
+        """Open the data, replacing a corrupt database with a copy of a peer's.
+
+        Raises BackendCorrupt if no copy is available, and any error of `restart`.
+        """
+        log = self.log
+        try:
+            if config.force_new_cluster:
+                await check_forced(config, *read_members(self.data_dir, log), self.peers)
+            return await self._load(config, checks_alarm=not config.force_new_cluster)
+        except BackendCorrupt as corruption:
+            if config.force_new_cluster:
+                raise with_losses(corruption) from None
+            try:
+                await self._repair(corruption.why)
+            except RepairFailed as error:
+                why = f"{corruption.why}; not repaired: {error}"
+                raise with_losses(BackendCorrupt(corruption.path, why)) from error
+        except NamedByAlarm as alarm:
+            try:
+                await self._repair("its hash differs from the majority's", alarm)
+            except RepairFailed as error:
+                log.warn("this member has a CORRUPT alarm and was not repaired", error=str(error))
+                return replace(await self._load(config), unrepaired=str(error))
+        return replace(await self._load(config), is_repaired=True)
+
+    async def _load(self, config: ServerConfig, *, checks_alarm: bool = False) -> Opened:
+        def load() -> Opened:
+            opened = restart(
+                config, self.data_dir, self.log, self.progress, checks_alarm=checks_alarm
+            )
+            return closed_by(self.files, opened)  # here, because a cancellation drops the result
+
+        return await in_thread(load)
+
+    async def _repair(self, damage: str, alarm: NamedByAlarm | None = None) -> None:
+        state, log = self.state, self.log
+        repair = Repair(self.config, self.data_dir, self.peers, alarm)
+
+        def report(why: str) -> None:
+            reason = f"the database is corrupt; not repaired: {why}"
+            if reason != state.reason():
+                log.error("waiting to repair the corrupt database", damage=damage, error=reason)
+            state.enter(Phase.WAITING, reason)
+
+        state.enter(Phase.LOADING, "repairing the corrupt database")
+        repaired = await repair.run(self.listen, report)
+        state.enter(Phase.LOADING)
+        log.warn(
+            "replaced the corrupt database with a copy from another member",
+            damage=damage,
+            donor_id=format_id(repaired.donor_id),
+            damaged_database=repaired.corrupt_path,
+            advice="check the disk; delete the corrupt database once it is no longer needed",
+        )
+
+
+def closed_by(files: ExitStack, opened: Opened) -> Opened:
+    """Make `files` close the WAL and the database of `opened`, and return `opened`."""
+    files.callback(opened.backend.close)
+    files.callback(opened.wal.close)
+    return opened
+
+
+async def in_thread(work: Callable[[], ResultT]) -> ResultT:
+    """Run `work` in a thread. A cancellation waits for `work`, which needs the directory's lock."""
+    with ThreadPoolExecutor(1, "loading") as thread:
+        return await asyncio.wrap_future(thread.submit(work))
