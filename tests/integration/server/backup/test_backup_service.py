@@ -12,6 +12,8 @@ from dataclasses import replace
 import pytest
 
 from petcd import Client, Put
+from petcd.api.doctor.pages import Metrics, backup_of
+from petcd.base.prometheus import text_of
 from petcd.cli import petcd_runner
 from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, service, stream
@@ -418,3 +420,12 @@ def test_a_member_with_the_wrong_key_adds_nothing_and_reports_it(site):
 def test_a_missing_key_file_fails_the_start(site):
     with pytest.raises(ConfigError, match=re.escape("--backup-key-file: ")):
         site.start(key_file=str(site.root / "absent"))
+
+
+def test_the_backup_facts_agree_with_the_metrics(site):
+    site.start().put("k", "v")
+    site.wait_for_backup()
+    backup = site.cluster.servers["a"]._backup
+    backup._age_s, backup._failures = lambda: 1.5, 3
+    assert backup.facts().snapshot_unix_s
+    assert backup.facts() == backup_of(Metrics(text_of(backup.families()).decode()))
