@@ -1,1 +1,1 @@
-"""A member's log, and the data behind `doctor`, `usage` and the console."""
+"""A member's log, and the state that it reports while it starts."""
