@@ -28,8 +28,11 @@ FORM = [(b"content-type", b"application/x-www-form-urlencoded")]
 
 Message = Callable[[bytes], object]
 Ended = Callable[[int, str], object]
-Observer = Callable[[bytes, bytes], Callable[[], None] | None]
-"""Gets the path and body of an arriving request, and may return a callback for its response."""
+Observer = Callable[[bytes, bytes], Callable[[bool], None] | None]
+"""Gets the path and body of an arriving request, and may return a callback for its response.
+
+The callback's argument is whether the request has succeeded.
+"""
 
 
 class Head(NamedTuple):
@@ -64,7 +67,7 @@ class ServerCall:
         "on_drain",
         "on_half_close",
         "on_message",
-        "on_success",
+        "on_response",
         "read_paused",
         "sent_s",
     )
@@ -88,7 +91,7 @@ class ServerCall:
         self.sent_s: deque[float] = deque()
         """The send times of the messages that the client has not received yet."""
         self.on_message: Message | None = None
-        self.on_success: Callable[[], None] | None = None
+        self.on_response: Callable[[bool], None] | None = None
         self.on_cancel: Callable[[], object] | None = None
         self.on_half_close: Callable[[], object] | None = None
         self.on_drain: Callable[[], object] | None = None
@@ -142,8 +145,8 @@ class ServerCall:
         """Send a message to the client."""
         assert not self._parts_missing, "a message was sent in the middle of another message"
         if not self._over and not self.cancelled:
-            if self.on_success is not None:
-                self.on_success()
+            if self.on_response is not None:
+                self.on_response(True)
             self.sent_s.append(self._connection.server_s())
             self._to_client(len(body), self._message, body)
 
@@ -169,6 +172,8 @@ class ServerCall:
         """Finish the call with a status."""
         if not self._over and not self.cancelled:
             self._over = True
+            if code and self.on_response is not None:
+                self.on_response(False)
             self._to_client(0, self._ended, code, message)
 
     def _to_client(self, size: int, callback: Callable[..., object], *args: Any) -> None:
@@ -221,6 +226,7 @@ class Responder:
     def __init__(self, connection: Connection, client: HttpClient) -> None:
         self.closed = False
         self.queued_bytes = 0
+        self.on_response: Callable[[bool], None] | None = None
         self.on_close: Callable[[], Any] | None = None
         self.on_drain: Callable[[], Any] | None = None
         self._connection = connection
@@ -228,6 +234,8 @@ class Responder:
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         """Send a complete response."""
+        if self.on_response is not None:
+            self.on_response(status in (200, 201, 404))  # a missing key is a result too
         whole = b"%d %d %b" % (status, _index_of(headers), body)
         self._connection.to_client(self._client.whole, whole)
 
@@ -242,6 +250,10 @@ class Responder:
     def end(self) -> None:
         """Finish a streamed response."""
         self._connection.to_client(self._client.ended)
+
+    def cut(self) -> None:
+        """Close the connection without finishing the response."""
+        self._connection.break_off(0.0)
 
     def cancel(self) -> None:
         """Handle the client's disconnection."""
@@ -306,7 +318,7 @@ class Connection:
         """Send an HTTP request whose response is not streamed."""
         request = HttpRequest(method, target, FORM, body, "")
         client = HttpClient(whole, _ignore, _ignore, _ignore)
-        self._to_server(self._http, request, Responder(self, client))
+        self._to_server(self._begin_http, target, request, Responder(self, client))
 
     def http_stream(self, target: str, client: HttpClient) -> None:
         """Send a GET whose response may be streamed until either side disconnects."""
@@ -372,12 +384,16 @@ class Connection:
         method = self._router.find(path)
         assert method is not None, path
         self._calls.append(call)
-        call.on_success = self.observe(path, body)
+        call.on_response = self.observe(path, body)
         if method.kind == UNARY:
             method.handler(call, body)
         else:
             method.handler(call)
             call.take(body)
+
+    def _begin_http(self, target: str, request: HttpRequest, responder: Responder) -> None:
+        responder.on_response = self.observe(target.encode(), request.body)
+        self._http(request, responder)
 
     def _cancel_all(self) -> None:
         for call in self._calls:

@@ -145,6 +145,7 @@ class Run:
         )
         self.process = Process(slot.schedule, slot.number, rate, uptime_s)
         self.started_wall_s = slot.schedule.now_s + slot.wall_offset_s
+        self._wall_offset_s_max = slot.wall_offset_s  # among the readings of this process
         self.wal_worker = WalThread(self.process, random, slot.disk)
         self.backend_worker = Executor(self.process, random, 2, lambda: random.uniform(0, COMMIT_S))
         self.password_worker = Executor(self.process, random, 1, lambda: CHECK_S)
@@ -238,7 +239,9 @@ class Run:
         self.checks = port.checks = checks
         if slot.leases is not None:
             timeout_s = self.config.election_ms / 1000
-            self._lease_checks = LeaseChecks(engine, process, checks, slot.leases, timeout_s)
+            self._lease_checks = LeaseChecks(
+                engine, process, checks, slot.leases, timeout_s, self._earliest_s
+            )
 
     def observe(self) -> None:
         """Check the step that the process has just taken. Raises InvariantViolation."""
@@ -342,7 +345,11 @@ class Run:
 
     def _wall_ns(self) -> int:
         slot = self.slot
+        self._wall_offset_s_max = max(self._wall_offset_s_max, slot.wall_offset_s)
         return slot.epoch_s * 10**9 + round((slot.schedule.now_s + slot.wall_offset_s) * 1e9)
+
+    def _earliest_s(self, wall_ns: int) -> float:
+        return (wall_ns - self.slot.epoch_s * 10**9) / 1e9 - self._wall_offset_s_max
 
     def http(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Handle a v2 API request."""

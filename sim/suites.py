@@ -47,11 +47,23 @@ def seeds(count: int, first: int = 1, **options: Any) -> list[Options]:
     return [Options(seed=seed, **options) for seed in range(first, first + count)]
 
 
+def _staged(first: int, kind: str, members: int, features: str) -> list[Options]:
+    """Return four short runs with one of the faults in `sim.faults.staged`."""
+    load = {"duration_s": 14.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 2.0}
+    return seeds(4, first, kinds=kind, members=members, features=features, **load)
+
+
 SUITES = {
     "cluster": Suite(
         "sim.cluster_suite",
         "clients and faults on a cluster, with invariants and history checks",
-        ci=seeds(100, duration_s=30.0, operations_per_s=20.0),
+        ci=(
+            *seeds(100, duration_s=30.0, operations_per_s=20.0),
+            *_staged(101, "snapshot-with-entries", 3, "small-limits"),
+            *_staged(105, "replaced-while-writing", 5, "none"),
+            *_staged(109, "reelected-after-long-tail", 3, "shared-leases"),
+            *_staged(113, "outdated-member-change", 4, "none"),
+        ),
         options=(*Options._fields, "history"),
     ),
     "convergence": Suite(

@@ -4,6 +4,9 @@
                its arrival, and agrees with every grant and revocation that any member had applied
     expiries   only a leader appends an expiry, to its own log, once per lease, and with a quorum's
                confirmation that began after the lease's deadline
+    v2 keys    only a leader appends a SYNC entry, with a quorum's confirmation that began after the
+               time in the entry
+    index      the leader's index of unapplied grants and revocations describes its current log
     replicas   members have the same leases, with the same keys, at the same applied index
     deadlines  a lease lives for its TTL after its grant, after each acknowledged renewal, and after
                each renewal that reached the leader in time; a new leader adds an election timeout;
@@ -21,13 +24,14 @@ from typing import Any
 
 from petcd.core.lease import LeaseNotFound
 from petcd.core.member import Member
-from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_GRANT, LEASE_REVOKE
+from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_GRANT, LEASE_REVOKE, V2
 from petcd.core.raft.kinds import EntryType
 from petcd.core.raft.types import Entry
 from petcd.server.engine import Engine
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.lease import LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest
 from petcd.wire.stamp import STAMP_BYTES
+from petcd.wire.v2request import Request
 from sim.check.invariants import Invariants, broken
 from sim.check.member import MemberChecks
 from sim.loop import Process
@@ -83,11 +87,11 @@ class LeaseRecord:
         self._appended = 0
         self._committed = 0
 
-    def follow(self, process: Process, check_expiry: Callable[[Entry, int], None]) -> None:
-        """Read the entries that the last step appended or committed. Raises InvariantViolation."""
+    def follow(self, process: Process, check_expiry: Callable[[Entry, int], None]) -> list[Entry]:
+        """Check the entries that the last step appended or committed. Return the appended ones."""
         invariants = self._invariants
-        while self._appended < len(invariants.appended):
-            entry = invariants.appended[self._appended]
+        appended = invariants.appended[self._appended :]
+        for entry in appended:
             self._appended += 1
             change = self._parse(entry, process)
             if change is not None:
@@ -105,6 +109,7 @@ class LeaseRecord:
                 self._commit(change, entry.term, process.schedule.now_s)
             for lease_id, end_s in self.checkpoints.get((entry.index, entry.term), {}).items():
                 self._check_promise("a checkpoint shortens a lease", lease_id, end_s)
+        return appended
 
     def _parse(self, entry: Entry, process: Process) -> _Change | None:
         if entry.type != EntryType.NORMAL:
@@ -160,7 +165,10 @@ class LeaseChecks:
         checks: MemberChecks,
         record: LeaseRecord,
         election_timeout_s: float,
+        earliest_s: Callable[[int], float],
     ) -> None:
+        """`earliest_s` returns the earliest time at which the wall clock can have shown a value."""
+        self._earliest_s = earliest_s
         self._member = engine.member
         self._process = process
         self._checks = checks
@@ -180,9 +188,37 @@ class LeaseChecks:
         raft = member.node.raft
         if raft.lead == raft.id and raft.term != self._led_term:
             self._led_term, self._elected_s, self._renewed_s = member.term, now_s, {}
-        self._record.follow(self._process, self._check_expiry)
+        for entry in self._record.follow(self._process, self._check_expiry):
+            if entry.term == self._led_term:
+                self._check_v2_expiry(entry)
+        if member.unapplied_leases._examined_index > raft.log.applied:
+            self._check_index()
         if member.applied_index != self._compared_index and not member.is_entry_unfinished:
             self._compare_leases()
+
+    def _check_index(self) -> None:
+        index, raft = self._member.unapplied_leases, self._member.node.raft
+        if index._term != raft.term or not self._member.is_leader:
+            return
+        last = index._examined_index
+        term = raft.log.maybe_term(last)
+        change = self._record.changes.get((last, term))
+        kind = LEASE_GRANT if change and change.ttl_s else LEASE_REVOKE
+        if term < 0 or (change and not index._has(kind, change.lease_id)):
+            self._checks.report("the lease index describes another log", f"at entry {last}")
+
+    def _check_v2_expiry(self, entry: Entry) -> None:
+        if entry.type != EntryType.NORMAL or b"SYNC" not in entry.data:
+            return
+        _, kind, body = parse_internal(entry.data)
+        if kind != V2 or (request := Request.decode(body)).Method != "SYNC":
+            return
+        cutoff_s = self._earliest_s(request.Time) - ROUNDING_S
+        detail = f"v2 keys in entry {entry.index}, until {cutoff_s:.3f} s"
+        if not self._checks.is_confirmed(0, cutoff_s):  # the pass can begin in an earlier term
+            self._checks.report("a v2 expiry without a quorum", detail)
+        if self._member.id.to_bytes(8) not in entry.data[-STAMP_BYTES:]:
+            self._checks.report("an expiry was forwarded", detail)
 
     def _compare_leases(self) -> None:
         index = self._compared_index = self._member.applied_index

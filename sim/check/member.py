@@ -1,13 +1,14 @@
 """Checks the rules that a member adds to Raft, at the step where each rule applies.
 
-    reads        a linearizable read is served only with a quorum's confirmation that began after
-                 its arrival, and only after everything that was committed by then is applied
+    reads        a linearizable read of either API is served only with a quorum's confirmation that
+                 began after its arrival, and after everything committed by then is applied
     writes       each response has an entry with its request, committed after the request arrived
     forwarding   a stable leader drops no forwarded proposal, and no proposal is applied twice
     applying     an applied entry is in the member's own WAL; so is the commit index of an applied
                  membership change; Raft counts no entry as applied before it is
     membership   a change applies to the voters that it was checked with; removed IDs stay removed;
-                 only the sole voter acts without confirmations
+                 only the sole voter acts without confirmations; no removal is proposed once its
+                 request has a response
     campaigns    a vote request describes a term and a log that are on disk
 
 `invariants` checks Raft itself, and `lease_rules` checks leases. A hook that runs inside the member
@@ -17,14 +18,18 @@ only records, because the member would handle an exception. `observe` raises.
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Callable
 from functools import lru_cache, partial
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
-from petcd.core.raft.kinds import EntryType, MessageType
+from petcd.client import methods
+from petcd.core.raft.kinds import ConfChangeType, EntryType, MessageType
 from petcd.core.raft.tracking.tracker import GroupConfig
 from petcd.core.raft.types import Entry, Message
+from petcd.server.cycle.proposal_queue import DONE
 from petcd.server.engine import Engine
+from petcd.wire.cluster import MemberRemoveRequest
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.kv import RangeRequest, TxnRequest
 from petcd.wire.raftpb import ConfChange
@@ -32,6 +37,7 @@ from sim.check.confirmations import Confirmations
 from sim.check.invariants import Invariants, broken
 from sim.loop import Process
 
+_T = TypeVar("_T")
 _KV = b"/etcdserverpb.KV/"
 
 
@@ -63,6 +69,7 @@ class MemberChecks:
         self._delivered_indexes: set[int] = set()  # the entries whose results clients received
         self._forwarded: list[tuple[int, Message]] = []  # in the inbox, with the leader's term
         self._ever_forwarded: set[bytes] = set()
+        self._open_removals: Counter[int] = Counter()  # requests without a response, by member ID
 
     def observe(self) -> None:
         """Check the step that the member has just taken. Raises InvariantViolation."""
@@ -71,6 +78,8 @@ class MemberChecks:
             self._confirmations.follow(raft, self._process.now_s())
         if self._forwarded:
             self._check_forwarded()
+        if self._open_removals:
+            self._check_removals()
         if raft.log.applied > applied:
             self.report("Raft counts an entry as applied too early", f"{raft.log.applied}")
         if applied != self._applied:
@@ -102,14 +111,26 @@ class MemberChecks:
         terms = range(first_term, self._raft.term + 1)
         return self._confirmations.is_confirmed(self._member.id, terms, since_s)
 
-    def requested(self, path: bytes, body: bytes) -> Callable[[], None] | None:
-        """Record a client's request. Return the function to call if the request succeeds."""
-        method = path.removeprefix(_KV)
+    def requested(self, path: bytes, body: bytes) -> Callable[[bool], None] | None:
+        """Record a client's request. Implements `sim.calls.Observer`."""
+        method, arrival = path.removeprefix(_KV), self.arrival()
         if _is_write(method, body):
-            return partial(self.after_step, partial(self._check_write, body, self.arrival()))
-        if _is_linearizable_read(method, body):
-            return partial(self.check_read, self.arrival())
+            return _on_success(self.after_step, partial(self._check_write, body, arrival))
+        if path.endswith(b"?quorum=true") or _is_linearizable_read(method, body):
+            return _on_success(self.check_read, arrival)
+        if path == methods.MEMBER_REMOVE:
+            member_id = MemberRemoveRequest.decode(body).ID
+            self._open_removals[member_id] += 1
+            return lambda _: self._open_removals.subtract([member_id])
         return None
+
+    def _check_removals(self) -> None:
+        for change, proposal, may_forward in self._engine.proposals._changes:
+            # An automatic removal has no request, and is never forwarded.
+            is_requested = change.type == ConfChangeType.REMOVE_NODE and may_forward
+            has_responded = self._open_removals.get(change.node_id) == 0
+            if is_requested and has_responded and proposal.stage != DONE:
+                self.report("a removal is proposed after its response", f"{change.node_id:x}")
 
     def check_read(self, arrival: Arrival) -> None:
         """Check a linearizable read that the member is serving now."""
@@ -208,6 +229,10 @@ class MemberChecks:
         for former in {one for each in earlier for part in each for one in part}:
             if member.membership.is_removed(former) == (former in tracker.progress):
                 self.report("a removal is forgotten", f"{former:x} in {tracker.config}")
+
+
+def _on_success(check: Callable[[_T], None], argument: _T) -> Callable[[bool], None]:
+    return lambda has_succeeded: check(argument) if has_succeeded else None
 
 
 def _is_write(method: bytes, body: bytes) -> bool:

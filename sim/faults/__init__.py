@@ -20,7 +20,7 @@ from random import Random
 from sim.admin import Admin
 from sim.check.history import Note
 from sim.cluster import Slot
-from sim.faults import links, machines, sequences
+from sim.faults import links, machines, sequences, staged
 from sim.faults.injector import Injector
 from sim.network import HEALTHY
 from sim.state import SimulationState
@@ -95,6 +95,14 @@ FAULTS: dict[str, Fault] = {
     "leadership-transfer": _by_admin(Admin.transfer_leadership),
     "defragmented": _by_admin(Admin.defragment),
 }
+# Only `--kinds` selects these.
+STAGED_FAULTS: dict[str, Fault] = {
+    "snapshot-with-entries": _on_leader(staged.deliver_entries_with_a_snapshot),
+    "replaced-while-writing": _on_leader(staged.replace_entries_during_a_write),
+    "reelected-after-long-tail": _on_leader(staged.reelect_after_a_long_tail),
+    "outdated-member-change": _on_leader(staged.repeat_a_removal_on_a_lagging_member),
+}
+_ALL_FAULTS = FAULTS | STAGED_FAULTS
 
 
 class Nemesis:
@@ -108,7 +116,7 @@ class Nemesis:
         self._faults = Injector(sim, random, admin)
         options = sim.options
         self.kinds = sorted(options.kinds.split(",") if options.kinds else draw_kinds(options.seed))
-        if unknown := [kind for kind in self.kinds if kind not in FAULTS]:
+        if unknown := [kind for kind in self.kinds if kind not in _ALL_FAULTS]:
             raise ValueError(f"unknown fault type: {', '.join(unknown)}")
         self.interval_s = options.interval_s or random.choice(INTERVALS_S)
         self.drift = random.choice(DRIFTS)
@@ -138,7 +146,7 @@ class Nemesis:
 
     def _inject(self) -> None:
         kind = self._random.choice(self.kinds)
-        if FAULTS[kind](self._faults):
+        if _ALL_FAULTS[kind](self._faults):
             self.counts[kind] = self.counts.get(kind, 0) + 1
             self._note(kind)
         self._schedule_next()

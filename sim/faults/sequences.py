@@ -52,13 +52,13 @@ def crash_after_a_membership_change(faults: Injector, leader: Slot) -> bool:
 
     The administrator then requests the next change, which waits for the next leader.
     """
-    random, first = faults.random, _raft(leader).log.last_index() + 1
+    random, first = faults.random, raft_of(leader).log.last_index() + 1
     index_of = random.choices(CHANGE_STEPS, (2, 1, 1))[0]
     watched = random.choice((leader, random.choice(faults.sim.slots)))
     victims = random.choice(([leader], [watched], list(faults.sim.slots)))
 
     def has_passed(slot: Slot) -> bool:
-        raft = _raft(slot)
+        raft = raft_of(slot)
         start, end = max(first, raft.log.first_index()), index_of(raft) + 1
         return slot is watched and start < end and raft.log.has_conf_change(start, end)
 
@@ -86,9 +86,9 @@ def overlap_membership_changes(faults: Injector, leader: Slot) -> bool:
 
 def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
     """Replace two leaders in a row, the second before it commits (figure 8 of the Raft paper)."""
-    term, delay_s = _raft(leader).term, faults.random.choice((0.0, 0.01)) * faults.random.random()
+    term, delay_s = raft_of(leader).term, faults.random.choice((0.0, 0.01)) * faults.random.random()
     faults.when(
-        lambda slot: _raft(slot).term > term and _raft(slot).lead == slot.id,
+        lambda slot: raft_of(slot).term > term and raft_of(slot).lead == slot.id,
         lambda slot: faults.after(delay_s, _depose, faults, slot),
     )
     _depose(faults, leader)
@@ -97,11 +97,11 @@ def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
 
 def reelect_a_deposed_leader(faults: Injector, leader: Slot) -> bool:
     """Give leadership back to a process whose uncommitted entries have just been replaced."""
-    term, admin = _raft(leader).term, faults.admin
+    term, admin = raft_of(leader).term, faults.admin
     if admin is None:
         return False
     faults.when(
-        lambda slot: slot is leader and _raft(slot).log.last_term() > term,
+        lambda slot: slot is leader and raft_of(slot).log.last_term() > term,
         admin.transfer_leadership,
     )
     return faults.cut(between([leader.id], faults.others(leader.id)), faults.random.uniform(1.5, 3))
@@ -113,23 +113,23 @@ def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
     Snapshots have their own connection. A leader sends one whenever it has compacted the entries
     after the last acknowledgement that it received, which this fault does not wait for.
     """
-    follower, wires = _follower(faults, leader), faults.wires
+    follower, wires = draw_follower(faults, leader), faults.wires
     if follower is None:
         return False
     faults.delay(from_to(faults.others(), [leader.id]), faults.random.uniform(0.2, 0.6), 3.0)
 
     def has_uncommitted(slot: Slot) -> bool:
-        return slot is follower and _raft(slot).log.last_index() > _raft(slot).log.committed + 1
+        return slot is follower and raft_of(slot).log.last_index() > raft_of(slot).log.committed + 1
 
     def stall_appends(_: Slot) -> None:
-        committed = _raft(follower).log.committed
+        committed = raft_of(follower).log.committed
         wires.stalled_streams.add((leader.id, follower.id))
         faults.after(faults.random.uniform(0.5, 1.5), wires.stalled_streams.clear)
-        faults.when(lambda slot: slot is leader and _raft(slot).log.applied > committed, send)
+        faults.when(lambda slot: slot is leader and raft_of(slot).log.applied > committed, send)
 
     def send(_: Slot) -> None:
         assert leader.run is not None and leader.engine is not None
-        raft = _raft(leader)
+        raft = raft_of(leader)
         if raft.lead == leader.id and follower.id in raft.tracker.progress:
             message = Message(MessageType.SNAP, follower.id, leader.id, raft.term)
             message.snapshot = Snapshot()
@@ -142,10 +142,10 @@ def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
 def force_a_snapshot(faults: Injector, leader: Slot) -> bool:
     """Isolate a follower until it needs a snapshot, which may arrive late or meet a crash."""
     random, wires = faults.random, faults.wires
-    follower = _follower(faults, leader)
+    follower = draw_follower(faults, leader)
     if follower is None:
         return False
-    last = _raft(follower).log.last_index()
+    last = raft_of(follower).log.last_index()
 
     def is_installing(slot: Slot) -> bool:
         return slot is follower and slot.engine is not None and slot.engine.is_receiving_snapshot
@@ -157,7 +157,9 @@ def force_a_snapshot(faults: Injector, leader: Slot) -> bool:
         fault = random.choice((machines.crash_in_a_disk_call, machines.slow_down_the_disk))
         faults.when(is_installing, partial(fault, faults))
 
-    faults.when(lambda slot: slot is leader and _raft(slot).log.first_index() > last + 2, reconnect)
+    faults.when(
+        lambda slot: slot is leader and raft_of(slot).log.first_index() > last + 2, reconnect
+    )
     return faults.cut(between([follower.id], faults.others(follower.id)), TRIGGER_S_MAX)
 
 
@@ -196,11 +198,13 @@ def _change_membership(faults: Injector) -> bool:
     return True
 
 
-def _follower(faults: Injector, leader: Slot) -> Slot | None:
+def draw_follower(faults: Injector, leader: Slot) -> Slot | None:
+    """Draw a running member other than the leader."""
     followers = [slot for slot in running(faults.sim.slots) if slot is not leader]
     return faults.random.choice(followers) if followers else None
 
 
-def _raft(slot: Slot) -> Raft:
+def raft_of(slot: Slot) -> Raft:
+    """Return the Raft state of a running member."""
     assert slot.engine is not None
     return slot.engine.member.node.raft
