@@ -62,11 +62,7 @@ class Bursts(State):
     def run(self) -> None:
         """Raises InvariantViolation."""
         self._wait("the cluster does not form", self._is_settled)
-        slot = self.random.choice(self.slots)
-        for lease_id in self._lease_ids:
-            granted = partial(self._promise, lease_id, self.schedule.now_s)
-            request = lease.LeaseGrantRequest(ID=lease_id, TTL=TTL_S)
-            self._send(slot, methods.LEASE_GRANT, request, granted)
+        self._grant(self.random.choice(self.slots))
         for _ in range(ROUNDS):
             self._wait("a request has no response", self._is_settled)
             for burst in self.random.sample((self._put, self._read, self._renew), 3):
@@ -115,14 +111,20 @@ class Bursts(State):
 
         self.call(slot.run, path, request.encode(), responded)
 
-    def _put(self, slot: Slot) -> None:
+    def _grant(self, slot: Slot) -> None:
+        for lease_id in self._lease_ids:
+            granted = partial(self._promise, lease_id, self.schedule.now_s)
+            request = lease.LeaseGrantRequest(ID=lease_id, TTL=TTL_S)
+            self._send(slot, methods.LEASE_GRANT, request, granted)
+
+    def _put(self, slot: Slot, count: int = PUTS) -> None:
         def acknowledged(key: bytes, body: bytes) -> None:
             self._put_revisions[key] = _revision(kv.PutResponse.decode(body))
 
         if slot.engine is not None and self.random.random() < 0.5:
             # Applying takes no simulated time, so the window would never shrink by itself.
             slot.engine.proposals.pending.queue._window_bytes = GUARANTEED_BYTES
-        for _ in range(PUTS):
+        for _ in range(count):
             key = b"%d" % len(self._put_revisions)
             self._put_revisions[key] = 0
             self._send(slot, methods.PUT, kv.PutRequest(key=key), partial(acknowledged, key))
@@ -139,12 +141,12 @@ class Bursts(State):
         for _ in range(READS):
             self._send(slot, methods.RANGE, kv.RangeRequest(key=b"0"), check)
 
-    def _renew(self, slot: Slot) -> None:
+    def _renew(self, slot: Slot, count: int = RENEWALS) -> None:
         def renewed(lease_id: int, sent_s: float, body: bytes) -> None:
             if lease.LeaseKeepAliveResponse.decode(body).TTL > 0:
                 self._promise(lease_id, sent_s, body)
 
-        for lease_id in self.random.sample(self._lease_ids, RENEWALS):
+        for lease_id in self.random.sample(self._lease_ids, count):
             request = lease.LeaseKeepAliveRequest(ID=lease_id)
             on_ok = partial(renewed, lease_id, self.schedule.now_s)
             self._send(slot, methods.LEASE_KEEP_ALIVE, request, on_ok)

@@ -78,6 +78,12 @@ SUITES = {
         ci=seeds(24),
         options=("history",),
     ),
+    "operations": Suite(
+        "sim.startup.operations",
+        "whole servers reject an operator's mistakes and unsafe repairs",
+        ci=seeds(9),
+        options=("history",),
+    ),
     "initial-auth": Suite(
         "sim.convergence.initial_auth_suite",
         "a cluster with an initial root password always requires authentication",
@@ -102,6 +108,11 @@ SUITES = {
         "sim.bursts",
         "thousands of simultaneous requests and leases during a fault",
         ci=seeds(4),
+    ),
+    "overload": Suite(
+        "sim.overload",
+        "a member with a hung disk, too little memory or a long backlog degrades safely",
+        ci=seeds(6),
     ),
     "recipes": Suite(
         "sim.recipes.suite",

@@ -35,10 +35,11 @@ class Replica:
         identity = Metadata(NodeID=member_id, ClusterID=1)
         self.member, _ = _OPENING._assemble(self.backend, storage, identity)
         self.member.applier.step_work = step_work
-        self._watchers = V2Watchers(self.member.applier.v2, lambda: None)
+        self.watchers = V2Watchers(self.member.applier.v2, lambda: None)
+        self.recent_events: list[Event] = []  # of all keys, until the suite has checked them
         self._events: list[list[Event | None]] = [[] for _ in WATCHES]
         for (path, is_recursive), events in zip(WATCHES, self._events, strict=True):
-            self._watchers.add(path, is_recursive, True, 0, events.append)
+            self.watchers.add(path, is_recursive, True, 0, events.append)
 
     def apply_next(self, log: Sequence[Entry]) -> tuple[Outcome, object]:
         """Apply one entry. Return its outcome, and all that clients see in a comparable form."""
@@ -58,11 +59,12 @@ class Replica:
         if changes := self.member.store.take_changes():
             for part in split_at_large(changes):
                 if isinstance(part, LargeRevision):
-                    self._watchers.notify_large(part)
+                    self.watchers.notify_large(part)
                 else:
-                    self._watchers.notify(part)
-        while self._watchers.catch_up_step():
+                    self.watchers.notify(part)
+        while self.watchers.catch_up_step():
             pass
+        self.recent_events += filter(None, self._events[0])
         seen = [[repr(event) for event in events] for events in self._events]
         for events in self._events:
             events.clear()

@@ -11,12 +11,14 @@ from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.lease import Lessor
 from petcd.core.member import Member
 from petcd.core.member.v2 import V2View
+from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.core.raft import ConfChange, ConfChangeType, Entry, EntryType, encode_conf_change
 from petcd.storage.memory import MemoryStore
 from petcd.wire.kv import KeyValue
 from sim.apply.entries import Entries
 from sim.apply.replica import TERM, Replica
+from sim.apply.v2_checks import check_access, check_polls
 from sim.check.invariants import InvariantViolation
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
@@ -24,7 +26,7 @@ from sim.outcome import BugSearch, Outcome
 ENTRIES = 400
 STEP_WORK = (1, 3, 20, STEP_ITEMS)
 COMMIT_CHANCE, CRASH_CHANCE, COMPACT_CHANCE = 0.3, 0.04, 0.1  # after each entry
-LEASE_CHECK_ENTRIES = 10
+CHECK_INTERVAL_ENTRIES = 10
 _FIRST_MEMBER = ConfChange(ConfChangeType.ADD_NODE, 1, MemberInfo(1, ("http://m1:2380",)).to_json())
 
 
@@ -51,8 +53,9 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
             raise InvariantViolation("a rejected entry changed the state", f"{index}: {outcome!r}")
         if kind != EntryType.NORMAL:
             _check_membership(member)
-        if index % LEASE_CHECK_ENTRIES == 0:
+        if index % CHECK_INTERVAL_ENTRIES == 0:
             _check_leases(member)
+            _check_v2(reference)
         reference.compact_step()
     replica = _replay(log, results, random, counts)
     _check_leases(replica.member)
@@ -99,6 +102,13 @@ def _check_membership(member: Member) -> None:
         raise InvariantViolation("the membership is invalid", f"{members}; Raft has {config}")
 
 
+def _check_v2(replica: Replica) -> None:
+    events, replica.recent_events = replica.recent_events, []
+    compacted = replica.member.store.compact_revision
+    check_access(replica.member.applier, events)
+    check_polls(replica.watchers, [event for event in events if event.index > compacted])
+
+
 def _check_leases(member: Member) -> None:
     store, lessor = member.store, member.lessor
     pairs = [KeyValue.decode(store.get(key) or b"") for key in store.keys_from(b"", b"~", 10_000)]
@@ -113,6 +123,7 @@ def _without(owner: type, method: str, violation: str) -> BugSearch:
 
 
 BUGS = {
+    "v2 reads need no permission": _without(V2Access, "check_read", "ignores a permission"),
     "a restart forgets the v2 state": _without(V2View, "load", "different results"),
     "v2 watches miss a large revision": _without(V2Watchers, "notify_large", "different results"),
     "an overwritten key keeps its lease": _without(Lessor, "detach", "keys and leases disagree"),

@@ -54,18 +54,18 @@ def replace_entries_during_a_write(faults: Injector, leader: Slot) -> bool:
     """Let a new leader replace the second half of the entries that a follower is still writing.
 
     One slow sync lets entries from before and after a partition gather in the next write, which
-    outlasts the partition.
+    outlasts the election.
     """
     follower, schedule = draw_follower(faults, leader), faults.sim.schedule
     slots = faults.sim.slots
     if follower is None or len(slots) < 5 or any(slot.disk.sync_s() for slot in slots):
         return False
-    ends_s = (schedule.now_s + 1.0, schedule.now_s + faults.random.uniform(4.0, 4.5))
+    ends_s = (schedule.now_s + 1.0, schedule.now_s + faults.random.uniform(2.5, 4.0))
     follower.disk.sync_s = lambda: next(
         (end_s - schedule.now_s for end_s in ends_s if end_s > schedule.now_s + 0.01), 0.0
     )
-    minority = [leader.id, follower.id]
-    faults.after(0.5, faults.cut, between(minority, faults.others(*minority)), 3.0)
+    majority = faults.others(leader.id, follower.id)
+    faults.after(0.5, faults.cut, between([leader.id], majority), 3.0)
     for delay_s in (0.0, 0.3, 0.6):
         faults.after(delay_s, _append_entries, faults, leader, 1)
     return True

@@ -120,6 +120,7 @@ class Evidence:
         is_running = any(each.facts.member_id == member.id for each in self._running())
         self._require(is_own and not is_running, "an ID is used twice", life)
         self._require(not life.facts.is_unsafe, "outdated data runs Raft", life)
+        self._require(not life.facts.has_wrong_flags, "wrong flags are accepted", life)
         self._first_flags.setdefault(member.id, life.config)
 
     def _check_data(self, life: ProcessRecord, opened: Opened) -> None:
@@ -202,7 +203,7 @@ class Evidence:
         elif isinstance(error, BackendCorrupt):
             has_cause = facts.is_corrupt
         elif isinstance(error, ConfigError):
-            has_cause = life.config.force_new_cluster
+            has_cause = life.config.force_new_cluster or facts.has_wrong_flags
         elif "another history" in str(error):
             has_cause = self._foreign_s >= life.started_s
         else:

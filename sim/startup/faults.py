@@ -252,7 +252,7 @@ class Faults:
             host.stop()
             strays[host], flags = (host.volume, host.config), self._cluster.flags(host.name)
             host.volume = old_volumes[host.name].copy()
-            host.config = _without_join(flags) if self._happens() else flags
+            host.config = without_join(flags) if self._happens() else flags
             host.start()
         self._cluster.wait(self._random.choice((0.1, 2 * ELECTION_S)))
         if self._happens(0.8):
@@ -325,7 +325,7 @@ class Faults:
             cluster.converge()
         else:
             same_name = replace(host.config, name=original.config.name)
-            host.config = self._random.choice((same_name, _without_join(host.config)))
+            host.config = self._random.choice((same_name, without_join(host.config)))
             cluster.expect("a copy must exit", lambda: host.error)
         self._retire(host)
 
@@ -362,7 +362,7 @@ class Faults:
                 host.stop()
         victim.stop()
         victim.config = replace(flags, force_new_cluster=True)
-        victim.config = _without_join(victim.config) if self._happens() else victim.config
+        victim.config = without_join(victim.config) if self._happens() else victim.config
         victim.start()
         cluster.expect("a forced member must start", lambda: victim.error or member_of(victim))
         if is_isolated:
@@ -375,5 +375,6 @@ class Faults:
         victim.config = flags
 
 
-def _without_join(config: ServerConfig) -> ServerConfig:
+def without_join(config: ServerConfig) -> ServerConfig:
+    """Return the flags without --join and --bootstrap-expect."""
     return replace(config, join=replace(config.join, urls=()), bootstrap_expect=0)

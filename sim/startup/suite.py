@@ -34,7 +34,7 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
     network = Network(schedule, random.choice(LATENCIES_S))
     (size, incidents), is_static = SHAPES[options.seed % len(SHAPES)], random.random() < 0.5
     with (
-        tempfile.TemporaryDirectory(prefix="petcd-sim-", dir=_MEMORY_DIRECTORY) as root,
+        scratch_directory() as root,
         simulated_system(schedule, Random(f"system {options.seed}")),
     ):
 
@@ -47,9 +47,14 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
                 _run(cluster, old_volumes, incidents)
             finally:
                 if history_path:
-                    _write_logs(cluster, Path(history_path))
+                    write_logs(cluster, Path(history_path))
     counts = cluster.evidence.counts
     return Outcome(options, simulated_s=schedule.now_s, digest=schedule.digest, counts=counts)
+
+
+def scratch_directory() -> tempfile.TemporaryDirectory[str]:
+    """Return a temporary directory for the volumes of one run."""
+    return tempfile.TemporaryDirectory(prefix="petcd-sim-", dir=_MEMORY_DIRECTORY)
 
 
 def _earlier_history(cluster: Cluster) -> dict[str, Volume]:
@@ -87,7 +92,8 @@ def _run(cluster: Cluster, old_volumes: dict[str, Volume], incidents: int) -> No
         cluster.converge()
 
 
-def _write_logs(cluster: Cluster, path: Path) -> None:
+def write_logs(cluster: Cluster, path: Path) -> None:
+    """Write the faults and all server logs in the order of time."""
     logs = [cluster.log, *(host.log for host in cluster.all_hosts)]
     lines = sorted((line for log in logs for line in log.lines), key=lambda x: float(x.split()[0]))
     path.write_text("\n".join(lines) + "\n", encoding="utf-8")

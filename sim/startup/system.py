@@ -1,4 +1,4 @@
-"""Redirects a server's clocks, randomness, threads, sockets and syncs to the simulation.
+"""Redirects a server's clocks, randomness, threads, sockets, DNS and syncs to the simulation.
 
 Only the standard library and modules that mypyc does not compile are patched. No patch replaces a
 decision: `_observers` only report the irreversible steps to the invariants.
@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from random import Random
+from socket import AF_INET
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
@@ -24,6 +25,7 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.old_data import begin_setting_aside
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay
+from petcd.transport.name_lookups import HostAddress
 from sim.bugs.patching import applied, everywhere
 from sim.cluster import EPOCH_S
 from sim.loop import Schedule
@@ -57,6 +59,7 @@ def simulated_system(schedule: Schedule, random: Random) -> Iterator[None]:
         "petcd.server.start.restarting.ThreadPoolExecutor": ThreadPool,
         "petcd.server.server.MemoryMonitor": _fixed_memory,
         "petcd.server.process.listen_sockets._bind_port": _bind,
+        "petcd.transport.name_lookups.look_up_in_thread": _look_up,
         "petcd.transport.dialing.Dialer.dial": lambda _, host, port: _process().dial(host, port),
         "petcd.server.start.bootstrap.Wal": SimpleNamespace(
             exists=Wal.exists,
@@ -87,6 +90,13 @@ def _bind(host: str, port: int, *options: bool) -> BoundSocket:
 
 def _fixed_memory(bytes_max: int, log: object) -> SimpleNamespace:
     return SimpleNamespace(budget=MemoryBudget(bytes_max), start=lambda loop: None)
+
+
+def _look_up(name: str) -> asyncio.Future[list[HostAddress]]:
+    """Resolve the name of a simulated host to an address that is reserved for documentation."""
+    hosts, future = _process().host.network.hosts, _process().create_future()
+    future.set_result([HostAddress(AF_INET, f"192.0.2.{list(hosts).index(hosts[name]) + 1}")])
+    return future
 
 
 def _open_wal(directory: str, start: tuple[int, int], **options: Any) -> tuple[Wal, Replay]:

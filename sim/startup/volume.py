@@ -27,6 +27,7 @@ class Facts:
         is_unsafe: The data may lack a vote or an entry of its ID, so it must not run Raft.
         is_outdated: The data was rolled back, perhaps in a way that no member can detect.
         has_wrong_rows: The database has a wrong value with a valid checksum.
+        has_wrong_flags: The host has flags with which it must not run Raft.
     """
 
     member_id: int = 0
@@ -35,6 +36,7 @@ class Facts:
     is_outdated: bool = False
     is_corrupt: bool = False
     has_wrong_rows: bool = False
+    has_wrong_flags: bool = False
 
 
 class Volume:

@@ -1,0 +1,65 @@
+"""Checks what a replica shows to v2 clients.
+
+* The v2 API reveals a value exactly if the user could read its key with the v3 API.
+* Long polls that read the history return the events that a live watcher has received.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from petcd.core.auth import AuthError, Identity
+from petcd.core.member.apply import Applier
+from petcd.core.member.v2.access import V2Access
+from petcd.core.member.v2.nodes import Event
+from petcd.core.member.v2.watch import V2Watchers
+from sim.apply.entries import PATHS
+from sim.check.invariants import InvariantViolation
+
+# The user whose permissions keep changing.
+USER = "ann"
+# Each poll reads its revision from the start, so a large revision would take quadratic time.
+POLLS_MAX = 20
+
+
+def check_access(state: Applier, events: Sequence[Event]) -> None:
+    """Check reads and watches of every path, and these events. Raises InvariantViolation."""
+    users = state.users
+    if not users.enabled:
+        return
+    access, who = V2Access(users, state.v2), Identity(USER, users.revision)
+
+    def may_read(key: bytes) -> bool:
+        try:
+            return users.permissions(*who).may_read(key)
+        except AuthError:
+            return False
+
+    for path in map(str.encode, PATHS):
+        prefix = path.rstrip(b"/")
+        below = [key for key in state.store.keys_from(prefix + b"/", prefix + b"0", 9) if key[1:]]
+        revealed = list(below) if access.may_watch_now(who, path, True) else []
+        with suppress(AuthError):
+            access.check_read(who, path)
+            revealed += [path] if prefix and state.store.has(path) else below
+        if not all(map(may_read, revealed)):
+            raise InvariantViolation("v2 ignores a permission", f"{path!r}: {revealed}")
+    for event in events:
+        watched, written = access.as_watcher(who, event), access.as_writer(who, event)
+        for node, shown in ((event.node, watched.node), (event.prev, written.prev)):
+            if node and shown and shown.value != (node.value if may_read(node.path) else None):
+                raise InvariantViolation("v2 ignores a permission", f"{event}: {shown}")
+
+
+def check_polls(watchers: V2Watchers, events: Sequence[Event]) -> None:
+    """Poll for `events`, which a live watcher of all keys got for consecutive whole revisions."""
+    revision, skipped = events[0].index if events else 0, 0
+    for expected in events[:POLLS_MAX]:
+        received: list[Event | None] = []
+        watch = watchers.add(b"/", True, False, revision, received.append, skipped)
+        while watchers.catch_up_step():
+            pass
+        if repr(received) != repr([expected]):
+            raise InvariantViolation("a poll differs from a live watch", f"{received}, {expected}")
+        revision, skipped = expected.index + (not watch.told), watch.told

@@ -1,0 +1,175 @@
+"""The `overload` suite: a member reaches one of its limits, and must degrade as documented.
+
+The limits have their production values. Consecutive seeds run the scenarios in rotation, and each
+run ends with the checks of `sim.bursts`.
+"""
+
+from __future__ import annotations
+
+from unittest.mock import patch
+
+from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
+from petcd.client import methods
+from petcd.core.lease.lessor import EXAMINED_MAX
+from petcd.core.member.unapplied_leases import ENTRIES_MAX, UnappliedLeases
+from petcd.server.cycle import pending_requests
+from petcd.server.cycle.linear_reads import LinearReads
+from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES
+from petcd.wire import cluster, kv, lease
+from petcd.wire.codec import Message
+from sim.bursts import TTL_S, Bursts
+from sim.check.invariants import InvariantViolation
+from sim.cluster import Slot, leader_of
+from sim.options import Options
+from sim.outcome import BugSearch, Outcome
+
+TXN_OPERATIONS = 100
+# Timeouts are checked once per tick, and their responses take a few steps.
+TOLERANCE_S = 0.5
+
+
+class Overload(Bursts):
+    """The run of one seed."""
+
+    def run_scenario(self, number: int) -> None:
+        """Raises InvariantViolation."""
+        scenarios = (
+            *(self.hung_disk, self.memory_shortage, self.shutdown),
+            *(self.many_leases, self.large_lease, self.apply_backlog),
+        )
+        scenario = scenarios[number % len(scenarios)]
+        self.counts[scenario.__name__.replace("_", " ")] += 1
+        self._wait("the cluster does not form", self._is_settled)
+        leader = leader_of(self.slots)
+        assert leader is not None
+        scenario(leader, self.random.choice([slot for slot in self.slots if slot is not leader]))
+        self._wait("a request has no response", self._is_settled)
+        self._check_puts()
+
+    def hung_disk(self, leader: Slot, follower: Slot) -> None:
+        """Requests time out, and new reads then fail immediately, so that clients can fail over."""
+        slot = self.random.choice((leader, follower))
+        assert slot.engine is not None
+        timeout_s = slot.config.request_timeout_s
+        slot.disk.latency_s = timeout_s + 3.0
+        self._put(slot, 1)
+        self._pause(0.05)
+        slot.engine.proposals.pending.queue._window_bytes = GUARANTEED_BYTES
+        self._put(slot, 4 * STEP_REQUESTS)
+        for limit_s in (timeout_s + TOLERANCE_S, TOLERANCE_S):
+            self._read(slot)
+            self._pause(limit_s)
+            _require(not self._open, "a hung disk blocks requests", len(self._open))
+        slot.disk.latency_s = 0.0
+
+    def memory_shortage(self, leader: Slot, follower: Slot) -> None:
+        """A member rejects exactly the writes that add data, until it has memory again."""
+        slot = self.random.choice((leader, follower))
+        assert slot.engine is not None
+        memory, store = slot.engine.memory, slot.engine.member.store
+        put, delete = kv.PutRequest(key=b"a"), kv.DeleteRangeRequest(key=b"b")
+        requests: list[tuple[bytes, Message, bool]] = [
+            (methods.PUT, put, False),
+            (methods.TXN, kv.TxnRequest(success=[kv.RequestOp(request_put=put)]), False),
+            (methods.LEASE_GRANT, lease.LeaseGrantRequest(TTL=TTL_S), False),
+            (methods.DELETE_RANGE, delete, True),
+            (methods.TXN, kv.TxnRequest(success=[kv.RequestOp(request_delete_range=delete)]), True),
+        ]
+        for is_short, measure in ((True, lambda: -1), (False, memory.measure_free_bytes)):
+            memory.measure_free_bytes = measure
+            memory.refresh()
+            for path, request, is_essential in self.random.sample(requests, len(requests)):
+                is_accepted = bool(self._call(slot, path, request))
+                is_right = is_accepted == (is_essential or not is_short)
+                _require(is_right, "the wrong writes are rejected", request)
+            _require(store.has(put.key) != is_short, "a rejected write was applied", put)
+
+    def shutdown(self, leader: Slot, follower: Slot) -> None:
+        """A stopping member responds to its pending requests, and to those that still arrive."""
+        run = follower.run
+        assert run is not None
+        follower.disk.latency_s = 1.0  # keeps the process alive
+        self._put(follower, 3 * STEP_REQUESTS)
+        self._pause(self.random.uniform(0.05, 0.3))
+        run.process.call_soon(run.stop)
+        self._put(follower, 1)
+        self._read(follower)
+        update = cluster.MemberUpdateRequest(ID=leader.id, peerURLs=list(leader.info.peer_urls))
+        self._send(follower, methods.MEMBER_UPDATE, update, lambda _: None)
+        self._wait("a member does not stop", lambda: follower.run is None)
+        self._pause(TOLERANCE_S)
+        _require(not self._open, "a stopping member drops requests", len(self._open))
+        follower.disk.latency_s = 0.0
+        follower.start()
+
+    def many_leases(self, leader: Slot, follower: Slot) -> None:
+        """More leases than one step examines are renewed, and outlive their first deadline."""
+        self._lease_ids = range(1, EXAMINED_MAX + self.random.randint(10, 100))
+        self._grant(leader)
+        self._pause(TTL_S / 2)
+        self._renew(leader, len(self._lease_ids))
+        self._pause(TTL_S / 2 + 3.0)
+        response = self._call(leader, methods.LEASE_LEASES, lease.LeaseLeasesRequest())
+        listed = sorted(each.ID for each in lease.LeaseLeasesResponse.decode(response).leases)
+        _require(listed == list(self._lease_ids), "a wrong list of leases", len(listed))
+
+    def large_lease(self, leader: Slot, follower: Slot) -> None:
+        """Every member lists all keys of a lease, although that takes several steps."""
+        self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=60))
+        keys = [b"key %060d" % n for n in range(STEP_ITEMS + self.random.randint(1, 200))]
+        puts = [kv.RequestOp(request_put=kv.PutRequest(key=key, lease=1)) for key in keys]
+        for start in range(0, len(puts), TXN_OPERATIONS):
+            self._call(leader, methods.TXN, kv.TxnRequest(success=puts[start:][:TXN_OPERATIONS]))
+        for slot in (leader, follower):
+            query = lease.LeaseTimeToLiveRequest(ID=1, keys=True)
+            response = self._call(slot, methods.LEASE_TIME_TO_LIVE, query)
+            listed = sorted(lease.LeaseTimeToLiveResponse.decode(response).keys)
+            _require(listed == keys, "a wrong list of a lease's keys", len(listed))
+
+    def apply_backlog(self, leader: Slot, follower: Slot) -> None:
+        """A leader renews no lease whose revocation is at the end of a long apply queue."""
+        self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=60))
+        leader.applies_from_s = float("inf")
+        self._pause(0.2)
+        self._put(follower, ENTRIES_MAX + self.random.randint(10, 100))
+        is_revoked = self._call(follower, methods.LEASE_REVOKE, lease.LeaseRevokeRequest(ID=1))
+        _require(is_revoked, "a slow leader blocks its followers", follower.info.name)
+        leader.applies_from_s = self.schedule.now_s + 0.5
+        response = self._call(leader, methods.LEASE_KEEP_ALIVE, lease.LeaseKeepAliveRequest(ID=1))
+        ttl_s = lease.LeaseKeepAliveResponse.decode(response).TTL
+        _require(not ttl_s, "a revoked lease was renewed", ttl_s)
+
+    def _call(self, slot: Slot, path: bytes, request: Message) -> bytes:
+        """Wait for all open requests and this one. Return its response, or b"" after an error."""
+        responses: list[bytes] = []
+        self._send(slot, path, request, responses.append)
+        self._wait("a request has no response", lambda: not self._open)
+        return b"".join(responses)
+
+    def _pause(self, duration_s: float) -> None:
+        self.schedule.run(self.schedule.now_s + duration_s)
+
+
+def _require(holds: object, invariant: str, detail: object) -> None:
+    if not holds:
+        raise InvariantViolation(invariant, str(detail))
+
+
+def run_seed(options: Options, history_path: str = "") -> Outcome:
+    """Run the seed's scenario on a cluster of three members."""
+    overload = Overload(options.seed)
+    overload.run_scenario(options.seed)
+    return Outcome(options, counts=overload.counts)
+
+
+def _disabled(owner: object, name: str, violation: str, seed: int) -> BugSearch:
+    return BugSearch(
+        lambda: patch.object(owner, name, lambda *_: False), [violation], Options(seed), seeds=12
+    )
+
+
+BUGS = {
+    "deletes need free memory": _disabled(pending_requests, "is_essential", "wrong writes", 1),
+    "renewals overtake a backlog": _disabled(UnappliedLeases, "may_be_committed", "was renewed", 5),
+    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 6),
+}
