@@ -1,12 +1,12 @@
 """An observer that reads each revision directly from the first member that applies it.
 
-    member 1   ... 17 18 19          after each step of a member, the witness reads the new
+    member 1   ... 17 18 19          after each step of a member, the observer reads the new
     member 2   ... 17                revisions from its store: here 18 and 19 from member 1,
-    witness    ... 17 18 19          and nothing from member 2 when it catches up
+    observer   ... 17 18 19          and nothing from member 2 when it catches up
 
 When a response is lost, the client does not know whether its request was applied. Client watches
-reveal most revisions, but they can be partitioned, slow, or limited to other keys. The witness sees
-every revision. This is only evidence for the checker, which must still find a request for each
+reveal most revisions, but they can be partitioned, slow, or limited to other keys. The observer
+sees every revision. This is only evidence for the checker, which must still find a request for each
 change and a valid order for all requests.
 """
 

@@ -183,11 +183,15 @@ class Simulation(SimulationState):
         self.healed_s = schedule.now_s  # leases expire only under a leader, which restarts them
         if self.quota_operator is not None:
             self.quota_operator.begin_liveness_phase()
-            self._until(schedule.now_s + LIVENESS_S, "there is no room again", self._has_space)
+            self._until(
+                schedule.now_s + LIVENESS_S, "the NOSPACE alarm is not cleared", self._has_space
+            )
         # Wait until all earlier requests have completed or timed out.
         schedule.run(schedule.now_s + SETTLE_S)
         self._check_rate()
-        self._until(schedule.now_s + LIVENESS_S, "members are not placed", self._is_placed)
+        self._until(
+            schedule.now_s + LIVENESS_S, "membership changes do not finish", self._is_placed
+        )
         if self.version_operator is not None:
             is_settled = self.version_operator.is_settled
             self._until(schedule.now_s + LIVENESS_S, "the versions do not settle", is_settled)
@@ -226,7 +230,9 @@ class Simulation(SimulationState):
             self.healed_per_s = (self.answered - answered) / MEASURE_S
             if self.healed_per_s >= min(COMMITTED_PER_S_MIN, self.options.operations_per_s / 4):
                 return
-        raise Failed(f"void: only {self.healed_per_s:.0f} responses per second without faults")
+        raise Failed(
+            f"invalid run: only {self.healed_per_s:.0f} responses per second without faults"
+        )
 
     def _has_space(self) -> bool:
         """Whether the operator has freed space, and no alarm remains."""

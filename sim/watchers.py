@@ -178,7 +178,7 @@ class SlowWatchClient(WatchClient):
     def _read_on(self, connection: Connection, call: ServerCall) -> None:
         if call.held_bytes_max > HELD_BYTES_MAX:
             detail = f"{call.held_bytes_max} bytes for {self._watcher}"
-            broken("too much waits for a slow client", detail)
+            broken("too much is buffered for a slow client", detail)
         if call is self._call and not connection.broken and self._is_held:
             self._is_held = False
             self._began_s = self._sim.schedule.now_s

@@ -1,9 +1,9 @@
-"""Restores and undos from the directories of a history, judged by the model.
+"""Restores and undos from the directories of a history, compared with the model.
 
 * A result is a state that some cluster had: revision, keys and, for members, users.
 * Without --timeline, one history accounts for everything in the directory.
 * A time is right by the final clock of some writer, and by the true time if a writer had that time.
-* The backup of each running writer is restorable, and an undisturbed history never refuses.
+* The backup of each running writer is restorable, and an undisturbed history is never rejected.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class _Checker:
             self._counts["restores and undos equal to the model"] += 1
         except BackupError as error:
             if not history.disturbances or (must and not isinstance(error, Ambiguous)):
-                raise Violation(f"{where} was refused: {error}") from None
+                raise Violation(f"{where} was rejected: {error}") from None
             self._counts["refusals"] += 1
             if isinstance(error, Ambiguous) and target == Target():
                 for candidate in error.candidates:

@@ -8,8 +8,8 @@ has none of these bugs. They show that the simulator would detect them. A patch 
 missing or has different parameters raises `StalePatch`, so that no seeded bug becomes stale
 unnoticed.
 
-`bug` defines a seeded bug, and `switch` applies and reverts patches. Each of the other modules
-holds the bugs of one area. `sim.bug_search` runs them.
+`definition` defines a seeded bug, and `patching` applies and reverts patches. Each of the other
+modules holds the bugs of one area. `sim.bug_search` runs them.
 
 Each seeded bug names its source. Most come from the bug lists of etcd's robustness tests, from
 Jepsen reports, or from the issue trackers of Raft implementations.
@@ -45,7 +45,7 @@ SEEDED_BUGS: dict[str, SeededBug] = {
 
 
 def names() -> list[str]:
-    """All exhibits, room by room."""
+    """Return the names of all seeded bugs, grouped by module."""
     return list(SEEDED_BUGS)
 
 
@@ -55,5 +55,5 @@ def injected(name: str) -> applied:
 
 
 def expected(name: str) -> tuple[str, ...]:
-    """The laws of which one must be found broken."""
+    """Return the violations of which a run with this bug must report one."""
     return SEEDED_BUGS[name].violated

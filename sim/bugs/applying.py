@@ -20,8 +20,8 @@ _put = Applier._put
 _enqueue = Member._enqueue
 
 
-def _apply_looks_at_the_clock() -> list[Patch]:
-    """Who tracks the lease's time refuses the put; the others do it."""
+def _apply_depends_on_the_clock() -> list[Patch]:
+    """Only the leader, which tracks the lease's deadline, rejects the put."""
 
     def put(self: Applier, body: bytes) -> Outcome:
         lease = parse_put(body)[2]
@@ -46,8 +46,8 @@ def _entries_applied_out_of_order() -> list[Patch]:
     return [Patch(Member, "_enqueue", enqueue)]
 
 
-def _late_means_not_done() -> list[Patch]:
-    """A request that was not applied in time is said to have failed for certain."""
+def _timeout_is_a_definite_failure() -> list[Patch]:
+    """A request that times out gets an error which means that it was not applied."""
 
     def expire(self: PendingRequests) -> None:
         for proposal in self._oldest(self._now_s() - 0.3):
@@ -59,13 +59,13 @@ def _late_means_not_done() -> list[Patch]:
 
 def _old_lease_keeps_the_key() -> list[Patch]:
     def detach(self: Lessor, lease_id: int, key: bytes) -> None:
-        """A key that is put again, with another lease or none, stays with the one it had."""
+        """Leave an overwritten key attached to its previous lease."""
 
     return [Patch(Lessor, "detach", detach)]
 
 
 def _leases_in_use() -> list[Patch]:
-    """Clients that live with their leases: more renewals, and fewer leases at a time."""
+    """Make clients hold fewer leases, and renew them more often."""
     mix = [(0.3 * weight, make) for weight, make in workload.MIX]
     mix.append((30.0, workload.with_lease(lambda client, lease: KeepAlive(lease))))
     mix.append((20.0, workload.with_lease(_put_with_lease)))
@@ -83,11 +83,11 @@ def _put_with_lease(client: workload.Client, lease: int) -> Put:
 
 SEEDED_BUGS = (
     SeededBug(
-        "apply looks at the clock",
+        "apply depends on the clock",
         "etcd-io/etcd#14571, #18667",
-        "Members decide by what only they know whether a committed request is done.",
+        "Local state decides whether a committed request is applied.",
         DIVERGED,
-        _apply_looks_at_the_clock,
+        _apply_depends_on_the_clock,
         options={"duration_s": 60.0},
         stage=_leases_in_use,
         first_seed=7,
@@ -100,17 +100,17 @@ SEEDED_BUGS = (
         _entries_applied_out_of_order,
     ),
     SeededBug(
-        "late means not done",
+        "timeout reported as a definite failure",
         "Jepsen's report on etcd 3.4.3, unknown outcomes",
-        "A client is told that its write failed, and later the write takes effect.",
+        "A write is reported as failed, and takes effect later.",
         DIVERGED,
-        _late_means_not_done,
+        _timeout_is_a_definite_failure,
         options={"kinds": "split,lossy-network,slow-disk,pause", "interval_s": 1.0},
     ),
     SeededBug(
-        "a key goes with its old lease",
+        "old lease keeps an overwritten key",
         "etcd's rule that a key has one lease, that of its last put",
-        "The end of a lease takes keys along that have another one by now, or none.",
+        "Revoking a lease deletes keys that are no longer attached to it.",
         DIVERGED,
         _old_lease_keeps_the_key,
         stage=_leases_in_use,

@@ -28,7 +28,7 @@ _frame_is_sound = wal_segment.frame_is_sound
 
 
 def _wal_truncated_at_corruption() -> list[Patch]:
-    """Whatever cannot be read is the tail of a write that did not get through."""
+    """Treat every unreadable record as a torn write."""
 
     def corruption_at(
         data: bytes, end: int, content: int, fault: str, *, is_unpadded: bool = False
@@ -39,7 +39,7 @@ def _wal_truncated_at_corruption() -> list[Patch]:
 
 
 def _lost_sector_taken_for_a_torn_write() -> list[Patch]:
-    """Nobody looks for records behind it that prove that it had been synced."""
+    """Ignore the later records that prove that the sector was synced."""
 
     def synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
         return 0
@@ -48,7 +48,7 @@ def _lost_sector_taken_for_a_torn_write() -> list[Patch]:
 
 
 def _corrupt_wal_recreated() -> list[Patch]:
-    """A start that fails is tried again with an empty directory, under the old id."""
+    """Retry a failed start with an empty directory and the old ID."""
 
     def begin(self: Run) -> Opened:
         try:
@@ -60,8 +60,8 @@ def _corrupt_wal_recreated() -> list[Patch]:
     return [Patch(Run, "_open", begin)]
 
 
-def _size_of_a_record_believed() -> list[Patch]:
-    """Memory is taken for whatever a damaged frame says."""
+def _record_size_unchecked() -> list[Patch]:
+    """Allocate as much memory as a corrupt frame specifies."""
 
     def frame_is_sound(size: int, padding: int) -> bool:
         if size > RECORD_BYTES_MAX:
@@ -72,7 +72,7 @@ def _size_of_a_record_believed() -> list[Patch]:
 
 
 def _history_not_compared() -> list[Patch]:
-    """Who has another history than the rest starts, and serves it."""
+    """Start although the hash differs from the peers' hashes."""
 
     def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:
         return [], []
@@ -105,9 +105,9 @@ SEEDED_BUGS = (
         first_seed=10,
     ),
     SeededBug(
-        "log cut where it is damaged",
+        "WAL truncated at corruption",
         "Truncate of Protocol-Aware Recovery, FAST '18",
-        "Damage in the middle is taken for a torn tail: what was acknowledged behind it is gone.",
+        "Corruption is treated as a torn tail, so later acknowledged entries are lost.",
         _FORGOTTEN,
         _wal_truncated_at_corruption,
         options={"kinds": "bit-rot", "interval_s": 1.0},
@@ -115,14 +115,14 @@ SEEDED_BUGS = (
     SeededBug(
         "lost sector taken for a torn write",
         "etcd's isTornEntry",
-        "Zeros in a sector end the log, though what stands behind was written later.",
+        "A zeroed sector ends the WAL, although later writes follow it.",
         _FORGOTTEN,
         _lost_sector_taken_for_a_torn_write,
         options={"kinds": "misplaced-write,slow-apply", "interval_s": 0.3, "segment_bytes": 4096},
         first_seed=15,
     ),
     SeededBug(
-        "damaged log begun anew",
+        "corrupt WAL recreated",
         "DeleteRebuild of Protocol-Aware Recovery, FAST '18",
         "A member with an empty log and its old id has forgotten its votes.",
         _FORGOTTEN,
@@ -131,18 +131,18 @@ SEEDED_BUGS = (
         first_seed=25,
     ),
     SeededBug(
-        "size of a record believed",
+        "record size unchecked",
         "CVE-2020-15106",
-        "A damaged size ends the process with a trace instead of a word on what is damaged.",
+        "A corrupt record size causes a traceback instead of a corruption error.",
         ("MemoryError",),
-        _size_of_a_record_believed,
+        _record_size_unchecked,
         options={"kinds": "bit-rot", "interval_s": 1.0, "duration_s": 60.0},
         first_seed=11,
     ),
     SeededBug(
         "history not compared at the start",
         "etcd's default, --experimental-initial-corrupt-check=false",
-        "A value that rotted in the backend is served.",
+        "A member serves a corrupt value.",
         DIVERGED,
         _history_not_compared,
         options={"kinds": "rotten-row", "interval_s": 1.0},

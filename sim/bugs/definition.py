@@ -12,9 +12,9 @@ DIVERGED = (
     "members have different leases",
     "bucket",
     "hashes differ",
-    "answered wrongly",
-    "nobody wrote a revision",
-    "was seen that nobody made",
+    "has a wrong response",
+    "a revision has no write",
+    "a change has no request",
     "two writes have one revision",
     "a session goes back",
     "went back in time",
@@ -22,18 +22,21 @@ DIVERGED = (
     "a write should have changed nothing",
     "a revision was seen before its write",
 )
-"""How the checkers tell that members' data went different ways, or that writes got lost."""
+"""The violations that report diverged members or lost writes."""
 
 
 class SeededBug(NamedTuple):
     """One known defect.
 
-    `source`: where it was shipped. `breaks`: what is wrong with it, in a sentence. `violated`:
-    parts of the words by which the simulator tells it, any of them. `seeds`: in so many worlds it
-    must be found. `options`: of the worlds, where the usual ones would meet the defect too seldom.
-    `stage`: further patches, of the simulator, that make its circumstances more frequent.
-    `first_seed`: where the search starts. Set it to the seed that `./dev sim --bugs` reports, so
-    that the suite needs only one run with the bug.
+    Attributes:
+        source: The system that shipped the defect.
+        breaks: The effect of the defect, in one sentence.
+        violated: The failure must contain one of these strings.
+        seeds: The maximum number of runs.
+        options: Overrides the options of the runs, if the usual runs rarely trigger the defect.
+        stage: Returns patches of the simulator that trigger the defect more often.
+        first_seed: Where the search starts. Set it to the seed that `./dev sim --bugs` reports,
+            so that the suite needs only one run with the bug.
     """
 
     name: str
@@ -47,5 +50,5 @@ class SeededBug(NamedTuple):
     first_seed: int = 1
 
     def patches(self) -> list[Patch]:
-        """All that the switch puts in."""
+        """Return the patches of the defect and of its setup."""
         return [*self.defect(), *self.stage()]

@@ -26,7 +26,7 @@ def _half_an_entry_is_read() -> list[Patch]:
 
 def _half_an_entry_is_committed() -> list[Patch]:
     def set_entry_open(self: PendingWrites, is_open: bool) -> None:
-        """The backend is not told, so it commits between two steps."""
+        """Let the backend commit between two steps of an entry."""
 
     def start(self: Committer) -> None:
         self._is_entry_unfinished = lambda: False

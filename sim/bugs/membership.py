@@ -56,8 +56,8 @@ def _update_promotes() -> list[Patch]:
     return [Patch(Changer, "_apply", apply)]
 
 
-def _removed_member_counts_on() -> list[Patch]:
-    """It is off the list, and raft still counts on it."""
+def _removed_member_stays_in_raft() -> list[Patch]:
+    """Remove the member from the member list, but not from Raft's configuration."""
 
     def remove(config: GroupConfig, progress: dict[int, Progress], node: int) -> None:
         return
@@ -66,7 +66,7 @@ def _removed_member_counts_on() -> list[Patch]:
 
 
 def _checked_with_an_old_list() -> list[Patch]:
-    """Each of two removals at a time is wise for the list that its member knows."""
+    """Check each removal only against the member list of the member that received it."""
 
     def is_outdated(body: bytes, members: Iterable[MemberInfo]) -> bool:
         return False
@@ -75,7 +75,7 @@ def _checked_with_an_old_list() -> list[Patch]:
 
 
 def _slow_links() -> list[Patch]:
-    """Who asks second has often not heard yet what became of the first."""
+    """Make the second request often arrive before the first one is applied."""
     return [
         Patch(network, "HEALTHY", LinkQuality(delay_s=0.1)),
         Patch(admin, "BETWEEN_TWO_S", (0.4,)),
@@ -99,9 +99,9 @@ _DISAGREE = ("members disagree about the configuration", "raft and the list of m
 
 SEEDED_BUGS = (
     SeededBug(
-        "snapshot lacks the last change of members",
+        "snapshot lacks the last membership change",
         "lni/dragonboat, by way of matrixorigin/matrixone#23279",
-        "A snapshot made right after a change of members does not have it.",
+        "A snapshot taken right after a membership change omits that change.",
         (*_DISAGREE, "members do not agree", "no leader after healing"),
         _snapshot_lacks_the_last_change,
         options={**_CHANGES, "snapshot_count": 20, "catchup_entries": 5},
@@ -116,17 +116,17 @@ SEEDED_BUGS = (
         first_seed=5,
     ),
     SeededBug(
-        "removed member counts on",
+        "removed member stays in Raft",
         "etcd-io/etcd#19557",
-        "Two lists of members disagree about who was removed.",
+        "Raft and the member list disagree about a removal.",
         _DISAGREE,
-        _removed_member_counts_on,
+        _removed_member_stays_in_raft,
         options=_CHANGES,
     ),
     SeededBug(
-        "change of members checked with an old list",
-        "the strict check of etcd 3.5, which is made where the change is asked for",
-        "Two removals at a time take the quorum, though each was found wise.",
+        "membership change checked with an old list",
+        "the strict check of etcd 3.5, which runs on the member that gets the request",
+        "Two concurrent removals each pass the check, and together lose the quorum.",
         ("a membership change was checked with other voters",),
         _checked_with_an_old_list,
         options={

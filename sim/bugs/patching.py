@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 
 class StalePatch(Exception):
-    """What an exhibit patches is not there any more, or is something else."""
+    """The target of a patch no longer exists, or has another signature."""
 
 
 class Patch(NamedTuple):
@@ -26,7 +26,7 @@ class Patch(NamedTuple):
 
 
 def everywhere(module: Any, name: str, new: Callable[..., Any]) -> list[Patch]:
-    """A function under whatever name the modules of petcd have imported it."""
+    """Return patches that replace a function in every petcd module that has imported it."""
     old = _target(module, name)
     return [
         Patch(holder, name, new)
@@ -36,7 +36,7 @@ def everywhere(module: Any, name: str, new: Callable[..., Any]) -> list[Patch]:
 
 
 class applied:
-    """The context in which patches are in. They are taken back in any case."""
+    """A context that applies patches, and always reverts them."""
 
     def __init__(self, patches: list[Patch]) -> None:
         for patch in patches:

@@ -29,13 +29,13 @@ _load = AuthStore.load
 
 _WITH_USERS = {"features": "users"}
 _NO_FAULTS = {"features": "users", "faults": False, "duration_s": 12.0}
-_READ = ("somebody read what he may not",)
-_WROTE = ("somebody wrote what he may not",)
-_WATCHED = ("a watch went on without its right",)
+_READ = ("a read without permission",)
+_WROTE = ("a write without permission",)
+_WATCHED = ("a watch outlived its permission",)
 
 
 def _gate_with_a_gap() -> list[Patch]:
-    """Some methods have no check before them."""
+    """Skip the permission check of some methods."""
 
     def guard(self: AccessGate, method: Method, handler: Handler) -> Handler:
         if method.name in ("Alarm", "Compact", "LeaseGrant"):
@@ -58,7 +58,7 @@ def _nested_transactions_unchecked() -> list[Patch]:
 
 
 def _put_in_transaction_needs_the_key_only() -> list[Patch]:
-    """Neither the former pair that it shows counts, nor the keys of its lease."""
+    """Check no permission for the previous value, or for the keys of the lease."""
 
     def check_operation(
         self: AccessRules, who: Identity, operation: RequestOp, leases: set[int]
@@ -72,7 +72,7 @@ def _put_in_transaction_needs_the_key_only() -> list[Patch]:
     return [Patch(AccessRules, "_check_operation", check_operation)]
 
 
-def _endless_watch_checked_as_one_key() -> list[Patch]:
+def _open_range_checked_as_one_key() -> list[Patch]:
     def range_to_watch(request: WatchCreateRequest) -> tuple[bytes, bytes]:
         return request.key, b"" if request.range_end == b"\0" else request.range_end
 
@@ -88,14 +88,14 @@ def _keys_of_leases_shown_to_all() -> list[Patch]:
 
 def _watches_outlive_permissions() -> list[Patch]:
     def cancel_reason(self: WatchPermissions, call: Call, key: bytes, end: bytes) -> str:
-        """Rights are asked for when a watch is created, and never again."""
+        """Check permissions only when a watch is created."""
         return ""
 
     return [Patch(WatchPermissions, "_cancel_reason", cancel_reason)]
 
 
 def _checked_before_the_log_only() -> list[Patch]:
-    """Rights that are taken away while a request is on its way through the log do not matter."""
+    """Ignore permission changes between the proposal and the application of a request."""
 
     def apply(
         self: Applier, data: bytes, index: int = 0
@@ -112,7 +112,7 @@ def _checked_before_the_log_only() -> list[Patch]:
 
 
 def _permissions_survive_a_snapshot() -> list[Patch]:
-    """A member that was sent a snapshot goes by the rights that it knew before."""
+    """Keep the cached permissions after installing a snapshot."""
 
     def load(self: AuthStore) -> None:
         known = dict(self._permissions)
@@ -131,65 +131,65 @@ SEEDED_BUGS = (
         "methods without a check",
         "CVE-2026-33413",
         "Clients without a user clear alarms, compact and grant leases.",
-        ("somebody did what he may not",),
+        ("a request without permission",),
         _gate_with_a_gap,
         options=_NO_FAULTS,
     ),
     SeededBug(
         "nested transactions unchecked",
         "CVE-2026-33343",
-        "What is forbidden is done in a transaction within a transaction.",
+        "A nested transaction bypasses the permission check.",
         (*_WROTE, *_READ),
         _nested_transactions_unchecked,
         options=_NO_FAULTS,
     ),
     SeededBug(
-        "previous pairs and leases unchecked in transactions",
+        "prev_kv and leases unchecked in transactions",
         "CVE-2026-44283",
-        "A put in a transaction shows what may not be read, and takes keys of others with a lease.",
+        "A put in a transaction reveals a protected value, or uses another user's lease.",
         (*_WROTE, *_READ),
         _put_in_transaction_needs_the_key_only,
         options=_NO_FAULTS,
         first_seed=15,
     ),
     SeededBug(
-        "endless watch checked as one key",
+        "open-ended watch checked as one key",
         "GHSA-xg4h-6gfc-h4m8",
-        "With a right to one key somebody watches all keys behind it.",
+        "Permission for one key lets a user watch all later keys.",
         _WATCHED,
-        _endless_watch_checked_as_one_key,
+        _open_range_checked_as_one_key,
         options=_NO_FAULTS,
         first_seed=2,
     ),
     SeededBug(
         "keys of leases shown to all",
         "etcd-io/etcd#15814",
-        "A lease tells the names of keys that may not be read.",
-        ("somebody did what he may not",),
+        "A TTL query lists keys that the user may not read.",
+        ("a request without permission",),
         _keys_of_leases_shown_to_all,
         options=_NO_FAULTS,
         first_seed=2,
     ),
     SeededBug(
-        "watches outlive rights",
+        "watches outlive permissions",
         "etcd's threat model, which allows it",
-        "An open watch goes on for ever after its right was taken away.",
+        "A watch stays open after its permission is revoked.",
         _WATCHED,
         _watches_outlive_permissions,
         options=_NO_FAULTS,
     ),
     SeededBug(
-        "rights checked before the log only",
-        "plausible of ours",
-        "A write is done that was allowed when it was asked for, and no longer when it was done.",
+        "permissions unchecked on apply",
+        "hypothetical",
+        "A write is applied although its permission was revoked after it was proposed.",
         _WROTE,
         _checked_before_the_log_only,
         options=_WITH_USERS,
     ),
     SeededBug(
-        "rights remembered over a snapshot",
-        "plausible of ours",
-        "Members decide by different rights whether a committed request is done.",
+        "old permissions survive a snapshot",
+        "hypothetical",
+        "Members apply a committed request with different permissions.",
         (*DIVERGED, *_READ, *_WROTE),
         _permissions_survive_a_snapshot,
         options={

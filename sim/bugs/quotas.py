@@ -38,7 +38,7 @@ def _disarmed_in_memory_only() -> list[Patch]:
 
 
 def _local_space_decides() -> list[Patch]:
-    """The put that would use up what this member has left is not done; others may have room."""
+    """Reject a committed put that would exceed this member's own quota."""
 
     def put(self: Applier, body: bytes) -> Outcome:
         if self._headroom_bytes <= len(body):
@@ -56,8 +56,8 @@ def _transactions_ignore_the_alarm() -> list[Patch]:
     return [Patch(Applier, "_txn", txn)]
 
 
-def _compaction_refused() -> list[Patch]:
-    """What would make room is refused for want of it."""
+def _compaction_rejected() -> list[Patch]:
+    """Reject compactions during a NOSPACE alarm."""
 
     def compaction(self: Applier, body: bytes) -> Outcome:
         if self.alarms.nospace:
@@ -68,7 +68,7 @@ def _compaction_refused() -> list[Patch]:
 
 
 def _alarm_of_member_zero() -> list[Patch]:
-    """The alarm is raised in nobody's name, and cleared by name only."""
+    """Raise the alarm without a member ID, and require an ID to clear it."""
 
     def propose_alarm(self: Runtime, action: int, alarm_type: int) -> None:
         if action != AlarmAction.ACTIVATE:
@@ -102,15 +102,15 @@ class _MemberWithoutId:
 SEEDED_BUGS = (
     SeededBug(
         "alarms are not restored",
-        "plausible of ours: one state machine is left out at the start",
-        "A member that was restarted, or got a snapshot, writes what the others refuse.",
+        "hypothetical: one state machine is not loaded at startup",
+        "After a restart or a snapshot, a member applies writes that the others reject.",
         (_DIFFER, *DIVERGED),
         _alarms_not_restored,
         options=_FULL,
     ),
     SeededBug(
         "disarmed in memory only",
-        "plausible of ours: the twin of the one above",
+        "hypothetical",
         "A cleared alarm is back on the member that restarts, and only there.",
         (_DIFFER, *DIVERGED),
         _disarmed_in_memory_only,
@@ -118,33 +118,33 @@ SEEDED_BUGS = (
     ),
     SeededBug(
         "local space decides what is applied",
-        "etcd-io/etcd#14571's kind: apply looks at what the log does not say",
-        "A put is done by members that have room and not by the others.",
+        "etcd-io/etcd#14571 (similar)",
+        "Only the members with free space apply a put.",
         (_DIFFER, *DIVERGED),
         _local_space_decides,
         options=_FULL,
     ),
     SeededBug(
         "transactions ignore the alarm",
-        "plausible of ours: one of the appliers that the alarm must cap",
-        "A transaction is done while there is no space.",
-        ("a write in spite of the alarm",),
+        "hypothetical: one of the appliers that the alarm must cap",
+        "A transaction writes during a NOSPACE alarm.",
+        ("a write during a NOSPACE alarm",),
         _transactions_ignore_the_alarm,
         options=_FULL,
     ),
     SeededBug(
-        "compaction refused for want of space",
+        "NOSPACE rejects compactions",
         "etcd-io/etcd#14884, of transactions that only delete",
-        "Nobody can make room any more.",
-        ("refused for want of space what takes none", "there is no room again"),
-        _compaction_refused,
+        "An operator cannot free space.",
+        ("NOSPACE for a request that needs no space", "the NOSPACE alarm is not cleared"),
+        _compaction_rejected,
         options=_FULL,
     ),
     SeededBug(
         "alarm of member zero",
         "etcd-io/etcd#14272, of the alarm CORRUPT",
-        "The alarm is raised in the name of member 0, which no request can clear.",
-        ("there is no room again",),
+        "The alarm has the member ID 0, so no request can clear it.",
+        ("the NOSPACE alarm is not cleared",),
         _alarm_of_member_zero,
         options=_FULL,
     ),

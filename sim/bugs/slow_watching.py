@@ -26,7 +26,7 @@ def _queue_without_bound() -> list[Patch]:
 
 
 def _missed_events_dropped() -> list[Patch]:
-    """Who could not take an event goes on behind it."""
+    """Resume a blocked watcher after the event that it could not receive."""
 
     def park(self: WatchHub, watcher: Watcher, missed_revision: int) -> None:
         _park(self, watcher, missed_revision + 1)
@@ -34,8 +34,8 @@ def _missed_events_dropped() -> list[Patch]:
     return [Patch(WatchHub, "park", park)]
 
 
-def _handed_out_twice() -> list[Patch]:
-    """Who could not take an event goes on a little before it."""
+def _events_redelivered() -> list[Patch]:
+    """Resume a blocked watcher at a revision that it has already received."""
 
     def park(self: WatchHub, watcher: Watcher, missed_revision: int) -> None:
         _park(self, watcher, max(1, watcher.start_revision, missed_revision - 3))
@@ -50,7 +50,7 @@ def _drain_forgotten() -> list[Patch]:
     return [Patch(WatchStream, "drained", drained)]
 
 
-def _progress_for_those_behind() -> list[Patch]:
+def _progress_for_lagging_watchers() -> list[Patch]:
     def may_progress(self: WatchStream, watcher: Watcher) -> bool:
         return self._hub.notified_revision >= watcher.start_revision
 
@@ -64,7 +64,7 @@ def _progress_for_those_behind() -> list[Patch]:
     ]
 
 
-def _last_fragment_promises_more() -> list[Patch]:
+def _last_fragment_is_flagged() -> list[Patch]:
     def begin(self: CallSink, head: bytes, events_bytes: int) -> None:
         _begin(self, head.removesuffix(FRAGMENT_FIELD) + FRAGMENT_FIELD, events_bytes)
 
@@ -77,10 +77,10 @@ def _fragments_without_a_flag() -> list[Patch]:
 
 SEEDED_BUGS = (
     SeededBug(
-        "queue of a slow watcher without bound",
+        "unbounded queue for a slow watcher",
         "etcd-io/etcd#16839",
-        "A member keeps all that a client does not read.",
-        ("too much waits for a slow client",),
+        "A member buffers every event that a client does not read.",
+        ("too much is buffered for a slow client",),
         _queue_without_bound,
         options={**_SLOW, "operations_per_s": 150.0, "clients": 20, "duration_s": 50.0},
         first_seed=2,
@@ -88,49 +88,49 @@ SEEDED_BUGS = (
     SeededBug(
         "events for a slow watcher dropped",
         "etcd-io/etcd#17529",
-        "A client that reads again goes on behind what it could not take.",
-        ("a watch left out an event", "a watcher was left in silence", "progress overtook"),
+        "A slow watcher misses the events from the time when it was blocked.",
+        ("a watch missed an event", "a watch stalled", "progress overtook"),
         _missed_events_dropped,
         options=_SLOW,
     ),
     SeededBug(
         "events for a slow watcher repeated",
-        "etcd-io/etcd#21443's kind",
-        "A client that reads again is told what it was told before it stopped.",
+        "etcd-io/etcd#21443 (similar)",
+        "A slow watcher receives earlier events again when it resumes.",
         ("a watch repeated an event", "a watch went back", "progress overtook", "too early"),
-        _handed_out_twice,
+        _events_redelivered,
         options=_SLOW,
     ),
     SeededBug(
         "drained stream forgotten",
         "etcd-io/etcd#17529",
-        "A client that reads again is told nothing more.",
-        ("a watcher was left in silence",),
+        "A slow watcher receives no more events after it resumes reading.",
+        ("a watch stalled",),
         _drain_forgotten,
         options=_SLOW,
         first_seed=2,
     ),
     SeededBug(
-        "progress for those behind",
+        "progress for lagging watchers",
         "etcd-io/etcd#15220, of requested progress",
-        "A client that is behind is told the revision of those that are not.",
+        "A lagging watcher gets a progress notification with the current revision.",
         ("progress overtook an event",),
-        _progress_for_those_behind,
+        _progress_for_lagging_watchers,
         options=_SLOW,
     ),
     SeededBug(
-        "last fragment promises more",
-        "plausible of ours",
-        "A client that puts fragments together waits for ever.",
-        ("a fragment without the rest",),
-        _last_fragment_promises_more,
+        "last fragment has the fragment flag",
+        "hypothetical",
+        "A client that reassembles fragments waits forever.",
+        ("an incomplete fragmented response",),
+        _last_fragment_is_flagged,
         options=_SLOW,
         first_seed=3,
     ),
     SeededBug(
         "fragments without a flag",
-        "plausible of ours",
-        "A client takes a part of a revision for all of it.",
+        "hypothetical",
+        "A client treats part of a revision as the whole revision.",
         ("a watch split a revision",),
         _fragments_without_a_flag,
         options=_SLOW,

@@ -31,8 +31,8 @@ _crash = Disk.crash
 _skip_to = WatchHub.skip_to
 
 
-def _snapshot_says_less_than_it_holds() -> list[Patch]:
-    """Its index is read before its data; entries in between are applied a second time."""
+def _snapshot_index_too_low() -> list[Patch]:
+    """Read a snapshot's index before its data."""
 
     def earlier(view: View) -> Snapshot:
         found = snapshot_of(view)
@@ -55,7 +55,7 @@ def _install_not_finished() -> list[Patch]:
 
 
 def _crashes_during_installs() -> list[Patch]:
-    """Every other install dies in the middle of one of its calls of the disk."""
+    """Crash in a disk call during every second snapshot installation."""
 
     def record(self: SnapshotReceiver, snapshot: Snapshot, hard_state: HardState) -> None:
         wal: Any = self._wal
@@ -68,7 +68,7 @@ def _crashes_during_installs() -> list[Patch]:
 
 
 def _watch_goes_back() -> list[Patch]:
-    """After an install watchers begin again somewhat before the place where they stood."""
+    """Resume watchers at an earlier revision after a snapshot installation."""
 
     def skip_to(self: WatchHub, revision: int) -> None:
         oldest = max(1, self._store.compact_revision)
@@ -79,7 +79,7 @@ def _watch_goes_back() -> list[Patch]:
     return [Patch(WatchHub, "skip_to", skip_to)]
 
 
-def _install_tells_no_watcher() -> list[Patch]:
+def _install_notifies_no_watcher() -> list[Patch]:
     def skip_to(self: WatchHub, revision: int) -> None:
         if revision > self._notified:
             synced, self._synced = self._synced, WatcherGroup(0)
@@ -90,7 +90,7 @@ def _install_tells_no_watcher() -> list[Patch]:
 
 
 def _tombstone_dropped_at_the_compaction() -> list[Patch]:
-    """A delete at the very revision of a compaction goes with it."""
+    """Remove a tombstone whose revision equals the compacted revision."""
 
     def trim(self: KeyIndex, key: bytes, revision: int, limit: int) -> list[tuple[int, int, bool]]:
         dropped = _trim(self, key, revision, limit)
@@ -107,7 +107,7 @@ def _tombstone_dropped_at_the_compaction() -> list[Patch]:
 
 
 def _revision_of_the_last_row() -> list[Patch]:
-    """At a start, the revision is that of the last row, whatever was compacted behind it."""
+    """Start at the revision of the last row, even if later revisions were compacted."""
 
     def load(space: KeySpace) -> Generator[int, None, None]:
         yield from load_steps(space)
@@ -121,7 +121,7 @@ def _revision_of_the_last_row() -> list[Patch]:
 
 
 def _wiped_disk_under_the_old_id() -> list[Patch]:
-    """Nobody refuses a member that comes back without its memory."""
+    """Let a member restart with an empty disk and its old ID."""
 
     def crash(self: Disk) -> None:
         _crash(self)
@@ -132,7 +132,7 @@ def _wiped_disk_under_the_old_id() -> list[Patch]:
 
 
 def _compactions_at_the_present() -> list[Patch]:
-    """Much is deleted, and the history is compacted up to its end again and again."""
+    """Delete many keys, and compact at the current revision often."""
     mix = [(0.5 * weight, make) for weight, make in workload.MIX]
     mix.append((20.0, lambda client: Delete(client.key())))
     mix.append((15.0, lambda client: Compact(max(1, client.known_revision))))
@@ -153,17 +153,17 @@ _COMPACTING = {"kinds": "kill,clean-stop,power-cut", "interval_s": 0.7, "watcher
 
 SEEDED_BUGS = (
     SeededBug(
-        "snapshot says less than it holds",
+        "snapshot index precedes its data",
         "etcd's post-mortem of 3.5: snapshots against the consistent index",
-        "A member that installed it applies some entries twice.",
+        "A member that installs the snapshot applies some entries twice.",
         (*DIVERGED, "exited on its own"),
-        _snapshot_says_less_than_it_holds,
+        _snapshot_index_too_low,
         options=_FALLING_BEHIND,
     ),
     SeededBug(
         "install not finished after a crash",
         "etcd-io/etcd#11613, #14685",
-        "The log begins at a snapshot whose data never took its place.",
+        "The WAL starts at a snapshot that never replaced the database.",
         ("InvariantBroken", "DataUnusable", "WalSnapshotNotFound", *DIVERGED),
         _install_not_finished,
         options=_FALLING_BEHIND,
@@ -173,24 +173,24 @@ SEEDED_BUGS = (
     SeededBug(
         "watch goes back after an install",
         "etcd-io/etcd#15271",
-        "Watchers of a member that installs a snapshot are told old events again.",
+        "Watchers receive old events again after their member installs a snapshot.",
         ("a watch repeated an event", "a watch went back"),
         _watch_goes_back,
         options=_FALLING_BEHIND,
     ),
     SeededBug(
-        "install tells no watcher",
+        "install notifies no watcher",
         "etcd-io/etcd#16839",
-        "Watchers of a member that installs a snapshot miss what came with it.",
-        ("a watch left out an event", "a watcher was left in silence"),
-        _install_tells_no_watcher,
+        "Watchers miss the events in a snapshot that their member installs.",
+        ("a watch missed an event", "a watch stalled"),
+        _install_notifies_no_watcher,
         options=_FALLING_BEHIND,
     ),
     SeededBug(
         "tombstone dropped at the compaction",
         "etcd-io/etcd#18089, #19179",
         "A watcher that begins at the compacted revision misses a delete there.",
-        ("a watch left out an event", "a watcher was left in silence"),
+        ("a watch missed an event", "a watch stalled"),
         _tombstone_dropped_at_the_compaction,
         options=_COMPACTING,
         stage=_compactions_at_the_present,
@@ -198,7 +198,7 @@ SEEDED_BUGS = (
     SeededBug(
         "revision falls after a compaction",
         "etcd-io/etcd#17780",
-        "A restart behind a compaction gives revisions a second time.",
+        "A restart after a compaction reuses revisions.",
         (*DIVERGED, "a member goes back", "exited on its own"),
         _revision_of_the_last_row,
         options={
@@ -214,7 +214,7 @@ SEEDED_BUGS = (
     SeededBug(
         "wiped disk under the old id",
         "etcd's --initial-cluster-state=new on a lost disk",
-        "A member without its memory votes a second time and forgets what it acknowledged.",
+        "A wiped member votes a second time, and loses acknowledged entries.",
         (
             "a term went back",
             "what was synced is forgotten",

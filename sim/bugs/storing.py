@@ -33,7 +33,7 @@ META = b"meta"
 
 
 def _in_two_transactions(meta_first: bool) -> list[Patch]:
-    """Every other commit takes the bucket of the applied index, the others take the rest."""
+    """Commit the applied index and the other buckets in alternate transactions."""
 
     def begin_commit(self: Any) -> Batch | None:
         batch = _begin_commit(self)
@@ -97,7 +97,7 @@ def _cache_trusted_after_failed_sync() -> list[Patch]:
 
 
 def _torn_tail_accepted() -> list[Patch]:
-    """A record whose frame arrived counts, whatever its checksum says."""
+    """Accept a record with a complete frame and a wrong checksum."""
 
     def records(self: SegmentWalk) -> Iterator[tuple[int, int, bytes]]:
         yield from _records(self)
@@ -141,7 +141,7 @@ SEEDED_BUGS = (
     SeededBug(
         "applied index before the data",
         "etcd-io/etcd#13766",
-        "A crash between the two loses what was applied.",
+        "A crash between the two commits loses applied entries.",
         (*DIVERGED, "exited on its own"),
         _index_before_data,
         options=_POWER,
@@ -149,7 +149,7 @@ SEEDED_BUGS = (
     SeededBug(
         "applied index after the data",
         "etcd-io/etcd#13514, #13922, #13937",
-        "A crash between the two applies entries twice.",
+        "A crash between the two commits applies entries twice.",
         (*DIVERGED, "exited on its own"),
         _index_after_data,
         options=_POWER,
@@ -157,13 +157,13 @@ SEEDED_BUGS = (
     SeededBug(
         "one member acknowledges before its sync",
         "etcd-io/etcd#14370",
-        "A power cut takes back what was acknowledged.",
+        "A power loss loses an acknowledged write.",
         ("an entry was applied before it is on disk",),
         _acknowledged_before_sync,
         options={**_POWER, "members": 1},
     ),
     SeededBug(
-        "failed sync tried again",
+        "failed sync retried",
         "PostgreSQL's fsync errors of 2018, etcd-io/etcd#14143",
         "The second sync succeeds without writing what the first has dropped.",
         _FORGOTTEN,
@@ -181,7 +181,7 @@ SEEDED_BUGS = (
     SeededBug(
         "torn tail accepted",
         "etcd-io/etcd#14098",
-        "What a power cut left of an unsynced write counts as an entry.",
+        "The remains of a torn write are replayed as an entry.",
         ("logs do not match", "a log out of order", "WalCorrupt", "forgotten"),
         _torn_tail_accepted,
         options=_POWER,

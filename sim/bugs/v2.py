@@ -26,8 +26,8 @@ _NO_FAULTS = {"features": "v2", "faults": False, "duration_s": 20.0}
 _EARLY_NS = 1_500_000_000
 
 
-def _ended_a_little_early() -> list[Patch]:
-    """All that is due at the leader's next look goes now."""
+def _nodes_expire_early() -> list[Patch]:
+    """Also expire the nodes that are due at the leader's next expiry pass."""
 
     def sync(self: V2View, cutoff_ns: int) -> Iterator[None]:
         return _sync(self, cutoff_ns + _EARLY_NS)
@@ -35,11 +35,11 @@ def _ended_a_little_early() -> list[Patch]:
     return [Patch(V2View, "_sync", sync)]
 
 
-def _old_time_ends_the_new_node() -> list[Patch]:
-    """A node that was written again still goes when the first one was to go."""
+def _old_ttl_expires_the_new_node() -> list[Patch]:
+    """Keep the expiration time of a node that was overwritten."""
 
     def revoke_orphaned_leases(self: V2View, budget: StepBudget) -> None:
-        """Its time stays among the expiries."""
+        """Leave orphaned leases until their expiration time."""
         self._lessor.with_detached_keys.clear()
 
     def sync(self: V2View, cutoff_ns: int) -> Iterator[None]:
@@ -57,7 +57,7 @@ def _old_time_ends_the_new_node() -> list[Patch]:
 
 
 def _refresh_changes_nothing() -> list[Patch]:
-    """The client is told the new time, and the old one holds."""
+    """Return the new expiration time, but keep the old one."""
 
     def rewrite(self: V2View, action: str, prev: Node, request: Request) -> Event:
         if not (request.Refresh and prev.expiration_ns):
@@ -79,19 +79,19 @@ def _times_forgotten_at_a_restart() -> list[Patch]:
 
 
 def _expiry_never_runs() -> list[Patch]:
-    """The leader ends leases, and forgets the nodes of API 2."""
+    """Make the leader expire leases, but no v2 nodes."""
 
     def expire_v2_nodes(self: Timers, cutoff_ns: int) -> None:
-        """Their leases end later."""
+        """Leave the nodes until their leases expire."""
 
     return [Patch(Timers, "_expire_v2_nodes", expire_v2_nodes)]
 
 
-def _orphans_end_where_they_are_known() -> list[Patch]:
-    """Who has not restarted since ends a lease whose node API 3 has overwritten."""
+def _orphaned_leases_diverge() -> list[Patch]:
+    """Expire an orphaned lease only on the members that have not restarted."""
 
     def revoke_orphaned_leases(self: V2View, budget: StepBudget) -> None:
-        """They end when their time is over."""
+        """Leave orphaned leases until their expiration time."""
         self._lessor.with_detached_keys.clear()
 
     return [Patch(V2View, "revoke_orphaned_leases", revoke_orphaned_leases)]
@@ -108,7 +108,7 @@ def _only_values_are_compared() -> list[Patch]:
 
 
 def _poll_begins_now() -> list[Patch]:
-    """A poll that comes back hears of what is new, and not of what happened meanwhile."""
+    """Start every long poll at the current revision."""
 
     def add(
         self: V2Watchers,
@@ -140,84 +140,84 @@ def _many_watchers() -> list[Patch]:
     return [Patch(simulation, "V2_WATCHERS", 8)]
 
 
-_EARLY_EXPIRY = ("a node ended early",)
+_EARLY_EXPIRY = ("a node expired early",)
 
 SEEDED_BUGS = (
     SeededBug(
-        "nodes end a little early",
-        "plausible of ours",
-        "A node goes up to a look of the leader before its time.",
+        "v2 nodes expire early",
+        "hypothetical",
+        "A node expires up to one expiry interval early.",
         _EARLY_EXPIRY,
-        _ended_a_little_early,
+        _nodes_expire_early,
         options=_NO_FAULTS,
     ),
     SeededBug(
-        "an old time ends the new node",
-        "plausible of ours: a time is found by its path",
-        "A node that was deleted and made again, or set anew, goes when the old one was to go.",
+        "an old TTL expires the new node",
+        "hypothetical: a time is found by its path",
+        "A recreated or overwritten node expires at its predecessor's expiration time.",
         (
             *_EARLY_EXPIRY,
-            "nobody wrote a revision",
-            "a change was seen that nobody made",
-            "was answered",
+            "a revision has no write",
+            "a change has no request",
+            "has a wrong response",
         ),
-        _old_time_ends_the_new_node,
+        _old_ttl_expires_the_new_node,
         options=_NO_FAULTS,
     ),
     SeededBug(
         "a refresh changes nothing",
-        "plausible of ours",
-        "A node that was refreshed goes at its old time.",
-        (*_EARLY_EXPIRY, "a node has two times to end"),
+        "hypothetical",
+        "A refreshed node expires at its old expiration time.",
+        (*_EARLY_EXPIRY, "a node has two expiration times"),
         _refresh_changes_nothing,
         options=_NO_FAULTS,
     ),
     SeededBug(
-        "times to live forgotten at a restart",
-        "etcd-io/etcd#13508's kind: what ends is known to whoever has not restarted",
-        "Members that restarted keep what the others drop.",
-        (*DIVERGED, "a node outlived its time"),
+        "v2 TTLs lost at a restart",
+        "etcd-io/etcd#13508 (similar)",
+        "A restarted member keeps nodes that expire on the other members.",
+        (*DIVERGED, "a node expired late"),
         _times_forgotten_at_a_restart,
         options={**_V2, "kinds": "kill,clean-stop"},
     ),
     SeededBug(
-        "nobody looks at the time of nodes",
-        "plausible of ours",
-        "Nodes go a minute late, with the leases that carry them.",
-        ("a node outlived its time",),
+        "v2 expiry never runs",
+        "hypothetical",
+        "Nodes expire a minute late, with their leases.",
+        ("a node expired late",),
         _expiry_never_runs,
         options=_NO_FAULTS,
     ),
     SeededBug(
-        "leases without a node end where they are known",
-        "ours, found by these worlds",
-        "A lease whose node API 3 has overwritten is gone on some members only.",
+        "orphaned v2 leases diverge",
+        "petcd, found by the simulator",
+        "The lease of a node that a v3 put has overwritten expires on only some members.",
         ("bucket lease differs", *DIVERGED),
-        _orphans_end_where_they_are_known,
+        _orphaned_leases_diverge,
         options={**_V2, "kinds": "kill,clean-stop"},
     ),
     SeededBug(
         "only values are compared",
-        "plausible of ours",
+        "hypothetical",
         "compareAndSwap and compareAndDelete do not look at the index.",
-        ("a write was answered wrongly", "a read was answered wrongly", "a write should have"),
+        ("a write has a wrong response", "a read has a wrong response", "a write should have"),
         _only_values_are_compared,
         options=_NO_FAULTS,
     ),
     SeededBug(
-        "a poll begins now",
-        "plausible of ours",
+        "a poll ignores waitIndex",
+        "hypothetical",
         "Events between two polls are lost.",
-        ("a v2 watch left out an event", "a v2 watch was left in silence", "v2 watch was told"),
+        ("a v2 watch missed an event", "a v2 watch stalled", "v2 watch received"),
         _poll_begins_now,
         options=_NO_FAULTS,
         stage=_many_watchers,
     ),
     SeededBug(
         "a refresh wakes watchers",
-        "plausible of ours",
-        "Who watches a node hears of every refresh.",
-        ("a v2 watch was told",),
+        "hypothetical",
+        "Watchers receive an event for each TTL refresh.",
+        ("a v2 watch received",),
         _refresh_wakes_watchers,
         options=_NO_FAULTS,
         stage=_many_watchers,

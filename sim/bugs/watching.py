@@ -19,7 +19,7 @@ _place_one = WatchHub._place_one
 
 
 def _progress_overtakes() -> list[Patch]:
-    """Events take a detour, progress does not, and tells of the store's newest revision."""
+    """Delay events, but send progress notifications with the current revision immediately."""
 
     def notify(self: ChangeListeners, changes: list[Change]) -> None:
         self._listing_work.share.scheduler._loop.call_later(0.02, lambda: _notify(self, changes))
@@ -35,7 +35,7 @@ def _progress_overtakes() -> list[Patch]:
 
 
 def _events_repeated() -> list[Patch]:
-    """The last revision of a slice of history is read again with the next slice."""
+    """Read the last revision of each batch of history again with the next batch."""
 
     def read(self: WatchHub, cohort: WatcherGroup, limit: int) -> tuple[list[Change], int]:
         changes, position = _read(self, cohort, limit)
@@ -55,7 +55,7 @@ def _nearly_in_sync_is_in_sync() -> list[Patch]:
 
 
 def _future_begins_now() -> list[Patch]:
-    """A watch from a revision that this member has not reached gets what comes before it."""
+    """Start a watch for a future revision at the current revision."""
 
     def place_one(self: WatchHub, watcher: Watcher, position: int) -> None:
         _place_one(self, watcher, min(position, self._notified + 1))
@@ -74,7 +74,7 @@ SEEDED_BUGS = (
     SeededBug(
         "progress overtakes events",
         "etcd-io/etcd#15220",
-        "A progress notice tells of a revision whose events come after it.",
+        "A progress notification precedes the events of its revision.",
         ("progress overtook an event",),
         _progress_overtakes,
         options={"watchers": 6},
@@ -83,22 +83,22 @@ SEEDED_BUGS = (
     SeededBug(
         "events repeated",
         "etcd-io/etcd#17247, #21443",
-        "A watcher that catches up is told some events twice.",
+        "A watcher that catches up receives some events twice.",
         ("a watch repeated an event", "a watch went back"),
         _events_repeated,
     ),
     SeededBug(
         "nearly in sync counts as in sync",
         "etcd-io/etcd#17529",
-        "A watcher that carries on loses the last events before it.",
-        ("a watch left out an event", "a watcher was left in silence"),
+        "A watcher that catches up misses the most recent events.",
+        ("a watch missed an event", "a watch stalled"),
         _nearly_in_sync_is_in_sync,
         first_seed=4,
     ),
     SeededBug(
         "watch of the future begins now",
         "etcd-io/etcd#20221",
-        "A watch at a revision that does not exist yet is told of earlier ones.",
+        "A watch from a future revision receives earlier events.",
         ("a watch began too early",),
         _future_begins_now,
         first_seed=3,

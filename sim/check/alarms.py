@@ -122,9 +122,9 @@ def check(
     for op in operations:
         if type(op.response) is Refused and op.response.reason == NO_SPACE:
             if record is None:
-                return [Violation("refused for want of space without a quota", str(op))]
+                return [Violation("NOSPACE without a quota", str(op))]
             if not takes_space(op.request):
-                return [Violation("refused for want of space what takes none", str(op))]
+                return [Violation("NOSPACE for a request that needs no space", str(op))]
     if record is None or changes is None:
         return violations
     for first, last in record.raised():
@@ -132,7 +132,7 @@ def check(
             put = next((e for e in changes.get(revision, ()) if e.kind == "put"), None)
             if put is not None:
                 detail = f"{put} while it was raised from revision {first} to {last}"
-                violations.append(Violation("a write in spite of the alarm", detail))
+                violations.append(Violation("a write during a NOSPACE alarm", detail))
                 break
     return violations
 

@@ -39,7 +39,7 @@ from sim.check.v2_evidence import V2Evidence
 from sim.check.v2_records import V2Expire, V2Get, V2Set
 
 NO_WRITER = -1
-"""The client of leases that end by themselves, and of nodes of API 2."""
+"""The client number for the expiries of leases and v2 nodes."""
 # Requests that are served from possibly stale local state, or that do not concern keys.
 _UNRANKED = (KeepAlive, TimeToLive, *USER_REQUESTS)
 
@@ -90,7 +90,7 @@ class Case:
         self.deadlines = self._deadlines()
         shown = (value for _, value, _ in self._facts())
         self.unseen = unseen_values(operations, self.open, shown)
-        """Values of open operations that nobody was shown."""
+        """Values of open operations that no client has seen."""
         self.kinds = kinds_of(self.open, self.unseen)
         """By index of an open operation: equal for those that are as good as each other."""
         self.floors = self._floors()
@@ -261,7 +261,9 @@ class Case:
                 and type(op.request) is Range
                 and not any(_called_by(c, op) for c in self._compacting(revision))
             ):
-                self.violations.append(Violation("nobody has compacted that", str(op)))
+                self.violations.append(
+                    Violation("an uncompacted revision was reported as compacted", str(op))
+                )
 
     def _compacting(self, revision: int) -> list[Operation]:
         return [op for op in self.compactions if op.request.revision > revision]

@@ -1,12 +1,12 @@
 """Tracks what each member can know about the leader's quorum, from the messages that it received.
 
-A voter is a *witness* of term T at time t if the voter was in no later term than T at time t. If a
-quorum of witnesses exists, no later leader had been elected by time t. A member learns of witnesses
+A voter *confirms* term T at time t if the voter was in no later term than T at time t. If a
+quorum confirms, no later leader had been elected by time t. A member learns of confirmations
 only in these ways:
 
     its own term            the member itself
     a heartbeat response    the sender, at the time of sending
-    a ReadIndex response    the leader at the time of sending, and the witnesses that it knew of
+    a ReadIndex response    the leader at the time of sending, and the confirmations that it knew of
 
 The simulated network carries this evidence beside the messages. The evidence does not depend on the
 contexts and counters that the members use, and needs no second leader to be found insufficient.
@@ -23,7 +23,7 @@ from petcd.core.raft.types import Message
 from sim.check.invariants import has_majorities
 
 HeardFrom = dict[int, float]
-"""Maps a voter to the latest time at which it is known to have been a witness."""
+"""Maps a voter to the latest time at which it is known to have confirmed the term."""
 
 
 class Confirmations:
@@ -56,7 +56,7 @@ class Confirmations:
             known[voter] = max(time_s, known.get(voter, time_s))
 
     def is_confirmed(self, member: int, terms: range, since_s: float) -> bool:
-        """Whether `member` knows a quorum of witnesses at `since_s`, for one of `terms`.
+        """Whether `member` knows a quorum's confirmations at `since_s`, for one of `terms`.
 
         `terms` must start no earlier than the member's own term at `since_s`.
         """

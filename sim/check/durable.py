@@ -103,7 +103,7 @@ class Durable:
             entries = [entry for entry in entries if entry.index > self.base]
             first = self.base + 1
         keep = first - self.base - 1
-        assert keep <= len(self.terms), f"entry {first} behind {self.last_index}"
+        assert keep <= len(self.terms), f"entry {first} after {self.last_index}"
         del self.terms[keep:]
         self.terms += [entry.term for entry in entries]
 

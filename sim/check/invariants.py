@@ -252,7 +252,7 @@ class Invariants:
         for index, entry in enumerate(log.slice(lo, hi + 1, NO_LIMIT), lo):
             term = entry.term
             if entry.index != index or term < before or term > raft.term:
-                detail = f"{member:x} in term {raft.term} holds {entry} at {index} behind {before}"
+                detail = f"{member:x} in term {raft.term} holds {entry} at {index} after {before}"
                 broken("a log out of order", detail)
             if (index, term) not in self._entries:
                 self._entries[index, term] = before, entry
@@ -277,7 +277,7 @@ class Invariants:
         before, view.conf_index = view.conf_index, index
         if term == raft.term and raft.state == _LEADER and raft.log.applied < before < index:
             detail = f"{member:x} proposed {index} and had applied {raft.log.applied}"
-            broken("two changes of the configuration under way", f"{detail}, behind {before}")
+            broken("two changes of the configuration under way", f"{detail}, after {before}")
 
     # ---- candidates and leaders ----
 

@@ -85,7 +85,7 @@ def check(
     seen_s = first_seen(operations, watchers)
     if lease_ends is not None:
         for lease in lives.keys() & lease_ends.keys():
-            lives[lease].gone.append((lease_ends[lease].done_s, "its end was in the log"))
+            lives[lease].gone.append((lease_ends[lease].done_s, "its revocation was in the log"))
     else:
         for revision, lease in (ended or {}).items():
             if revision in seen_s and lease in lives:
@@ -161,10 +161,10 @@ def _early(lease: int, life: _LeaseHistory, drift: float) -> list[Violation]:
             until_s = renewal.call_s + life.ttl_s * (1 - drift)
             if renewal.call_s < gone_s < until_s:
                 detail = f"lease {lease} had ended by {gone_s:.6f} ({how})\n  after {renewal}"
-                return [Violation("a lease ended early", detail)]
+                return [Violation("a lease expired early", detail)]
             if renewal.call_s >= gone_s and type(renewal.request) is KeepAlive:
                 detail = f"lease {lease} had ended by {gone_s:.6f} ({how})\n  before {renewal}"
-                return [Violation("a lease was renewed after its end", detail)]
+                return [Violation("a lease was renewed after its revocation", detail)]
     return []
 
 
@@ -204,5 +204,5 @@ def _late(
             until_s = max(life.latest_s, healed_since_s) + life.ttl_s + slack_s
             if op.call_s > until_s:
                 detail = f"lease {kv.lease} should have ended by {until_s:.6f}: {op}"
-                return [Violation("a lease outlived its time", detail)]
+                return [Violation("a lease expired late", detail)]
     return []

@@ -100,7 +100,7 @@ def check(
         return Verdict(violations, {}, {})
     orphan = case.orphan()
     if orphan:
-        verdict = Verdict([Violation("nobody wrote a revision", f"revision {orphan}")], {}, {})
+        verdict = Verdict([Violation("a revision has no write", f"revision {orphan}")], {}, {})
         return _prefer_replay_violation(case, verdict)
     if denies is not None:
         verdict = _search(case, Lineage(operations, case.seen, case.v2, first_revision), denies)
@@ -227,7 +227,7 @@ class _Replay:
             return False
         options = self._candidates(revision)
         if not options:
-            self._fail(revision, "nobody wrote a revision", f"revision {revision}")
+            self._fail(revision, "a revision has no write", f"revision {revision}")
             return False
         if len(options) == 1:
             index, only = options[0]
@@ -303,14 +303,14 @@ class _Replay:
         if not changes:
             return self._fail(revision, "a write should have changed nothing", str(op))
         if index < 0 and response != op.response:
-            return self._fail(revision, "a write was answered wrongly", _instead(op, response))
+            return self._fail(revision, "a write has a wrong response", _instead(op, response))
         unseen = self._unseen(revision, changes)
         if unseen is not None:
-            return self._fail(revision, "a change was seen that nobody made", f"{unseen}\n  {op}")
+            return self._fail(revision, "a change has no request", f"{unseen}\n  {op}")
         if index < 0 and self.denies is not None:
             done = events_of(response, changes, self.model.created_of)
             if self.case.v2.disputes(revision, done):
-                return self._fail(revision, "a v2 watch was told otherwise", f"{done}\n  {op}")
+                return self._fail(revision, "a v2 watch received a wrong event", f"{done}\n  {op}")
         self.changes[revision] = changes
         if type(response) is V2Response:
             self.v2[revision] = (op.request, response)
@@ -332,7 +332,7 @@ class _Replay:
             if request not in known:
                 known[request] = self._ask(request)
             if known[request] != op.response:
-                invariant = "a read was answered wrongly"
+                invariant = "a read has a wrong response"
                 return self._fail(revision, invariant, _instead(op, known[request]))
         return True
 

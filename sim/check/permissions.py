@@ -96,7 +96,7 @@ class _Checker:
             since_s = message.sent_s - WATCH_ENDS_S
             known = self._record.known_to(watcher.member, since_s, message.sent_s)
             if not any(users.allow(user, needs) for users in known):
-                return _broken("a watch went on without its right", user, f"{watcher}: {message}")
+                return _broken("a watch outlived its permission", user, f"{watcher}: {message}")
         return None
 
     # -- checks that need no replay ------------------------------------------------------------
@@ -111,11 +111,11 @@ class _Checker:
         if kind in _OTHERS:
             needs = list(_other_needs(op))
             if not any(users.allow(user, needs) for users in self._during(op)):
-                return _broken("somebody did what he may not", user, str(op))
+                return _broken("a request without permission", user, str(op))
         elif kind in _OF_KEYS and not has_written(response):
             needs = list(needs_of(op.request, _no_keys))
             if not any(moment.users.allow(user, needs) for moment in self._read_in(op)):
-                return _broken("somebody read what he may not", user, str(op))
+                return _broken("a read without permission", user, str(op))
         return None
 
     def _during(self, op: Operation) -> list[Users]:
@@ -142,7 +142,7 @@ class _Checker:
             return None
         needs = list(needs_of(op.request, _no_keys))
         if all(users.allow(user, needs) for users in self._during(op)):
-            return _broken("somebody was refused what he may", user, str(op))
+            return _broken("a permitted request was denied", user, str(op))
         return None
 
     # -- writes -------------------------------------------------------------------------------
@@ -172,13 +172,13 @@ class _Checker:
                 else:
                     needs = list(needs_of(op.request, keys_of))
                 if needs and not users.allow(user, needs):
-                    yield _broken("somebody wrote what he may not", user, f"{op}\n  under {users}")
+                    yield _broken("a write without permission", user, f"{op}\n  under {users}")
             for event in changes[revision]:
                 # A value identifies its writer, even if the write got no response.
                 if event.kind == "put":
                     user = self._user_of[int(event.kv.value.partition(b"-")[0])]
                     if not users.allow(user, (Need(WRITE, event.kv.key),)):
-                        yield _broken("somebody wrote what he may not", user, str(event))
+                        yield _broken("a write without permission", user, str(event))
                 lease_of[event.kv.key] = event.kv.lease
 
 
@@ -226,7 +226,7 @@ def _unexplained(asked: Sequence[Operation], moments: Sequence[Moment]) -> list[
         fitting = [op for op in left if _may_have_made(op, before.users, after)]
         if not fitting:
             detail = f"{before}\n  then {after}"
-            return [Violation("users changed otherwise than asked", detail)]
+            return [Violation("an auth change differs from its request", detail)]
         left.remove(min(fitting, key=_answered_first))
     for op in left:
         if op.response is not None and not _was_idle(op, moments):

@@ -159,5 +159,5 @@ def _holds(compare: Compare, value: bytes, version: int) -> bool:
         equal = version > 0 and value == compare.operand
         return equal if compare.result == "equal" else version > 0 and not equal
     if compare.target != "version" or compare.result not in ("equal", "not_equal"):
-        raise ValueError(f"not to be judged without revisions: {compare}")
+        raise ValueError(f"cannot be checked without revisions: {compare}")
     return (version == compare.operand) == (compare.result == "equal")

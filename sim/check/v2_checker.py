@@ -91,7 +91,7 @@ def _look_at(
 ) -> Violation | None:
     if watch.is_cleared:
         if watch.wait_index > compacted:
-            return Violation("a v2 watch was cleared without need", str(watch))
+            return Violation("a v2 watch was cleared without a compaction", str(watch))
         return None
     if not watch.began_at:
         return None
@@ -101,7 +101,7 @@ def _look_at(
         due = due[:1]
     if len(watch.events) > len(due):
         extra = watch.events[len(due)]
-        return _violation(watch, "a v2 watch was told too much", f"{extra} at the end")
+        return _violation(watch, "a v2 watch received an extra event", f"{extra} at the end")
     for got, expected in zip(watch.events, due, strict=False):
         if got != expected:
             return _violation(
@@ -109,17 +109,17 @@ def _look_at(
             )
     if is_resting and len(watch.events) < len(due):
         missing = due[len(watch.events)]
-        return _violation(watch, "a v2 watch was left in silence", f"never told of {missing}")
+        return _violation(watch, "a v2 watch stalled", f"never received {missing}")
     return None
 
 
 def _invariant_of(got: V2Response, expected: V2Response, events: Sequence[V2Response]) -> str:
     if got.node.modified == expected.node.modified:
-        return "a v2 watch was told otherwise"
+        return "a v2 watch received a wrong event"
     if got not in events:
-        return "a v2 watch was told what did not happen"
+        return "a v2 watch received an event without a write"
     is_later = got.node.modified > expected.node.modified
-    return "a v2 watch left out an event" if is_later else "a v2 watch repeated an event"
+    return "a v2 watch missed an event" if is_later else "a v2 watch repeated an event"
 
 
 def _violation(watch: V2Watch, invariant: str, detail: str) -> Violation:
@@ -168,7 +168,7 @@ def check_times(
     for violation in history.expirations:
         known = ends.setdefault((violation.key, violation.modified), violation)
         if known != violation:
-            return [Violation("a node has two times to end", f"{known} and {violation}")]
+            return [Violation("a node has two expiration times", f"{known} and {violation}")]
     violations = _early(history, ends, changes or {}, v2, seen_s, seen)
     return violations + _late(history.operations, ends, healed_since_s)
 
@@ -203,7 +203,7 @@ def _early(
         latest_s = clocks.latest_s(op.call_s, gone_s)
         if latest_s < end.at_s and gone_s < op.call_s + op.request.ttl_s:
             detail = f"{end} had ended by {gone_s:.6f}, clocks showed {latest_s:.6f} at most; {op}"
-            return [Violation("a node ended early", detail)]
+            return [Violation("a node expired early", detail)]
     return []
 
 
@@ -232,7 +232,7 @@ def _late(
         for key, modified in _shown(op):
             end = ends.get((key, modified))
             if end is not None and op.call_s > end.at_s + LATE_S:
-                return [Violation("a node outlived its time", f"{end} and {op}")]
+                return [Violation("a node expired late", f"{end} and {op}")]
     return []
 
 

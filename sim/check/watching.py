@@ -130,18 +130,18 @@ class _Checker:
         if final_revision and not self.is_ended and begins_at(self.watcher) and self.sequence:
             missing = self.sequence.due(final_revision)
             if missing is not None:
-                return self._broken("a watcher was left in silence", f"never told of {missing}")
+                return self._broken("a watch stalled", f"never received {missing}")
             if self.is_fragment:
-                return self._broken("a fragment without the rest", "nothing came after it")
+                return self._broken("an incomplete fragmented response", "nothing came after it")
         return None
 
     def _take(self, message: Message) -> Violation | None:
         if self.is_ended:
-            return self._broken("a watcher that has ended was told more", str(message))
+            return self._broken("a response on a closed watch", str(message))
         if message.kind == "events":
             return self._take_events(message)
         if self.is_fragment:
-            return self._broken("a fragment without the rest", f"{message} came after it")
+            return self._broken("an incomplete fragmented response", f"{message} came after it")
         if message.kind == "progress":
             return self._take_progress(message)
         if message.kind == "compacted":
@@ -152,7 +152,7 @@ class _Checker:
 
     def _take_events(self, message: Message) -> Violation | None:
         if not message.events:
-            return self._broken("a watcher was told nothing", str(message))
+            return self._broken("an empty watch response", str(message))
         first = message.events[0].kv.mod_revision
         if first == self.last_revision and not self.is_fragment:
             invariant = "a watch split a revision"
@@ -189,15 +189,15 @@ class _Checker:
         if sequence is None:
             return None
         if sequence.place == len(sequence.events):
-            return self._broken("an event of something that was not written", str(event))
+            return self._broken("an event without a write", str(event))
         expected = sequence.events[sequence.place]
         sequence.place += 1
         if event.kv != expected.kv or event.kind != expected.kind:
             if expected.kv.mod_revision < event.kv.mod_revision:
                 detail = f"{expected} is missing before {event}"
-                return self._broken("a watch left out an event", detail)
+                return self._broken("a watch missed an event", detail)
             detail = f"{event} instead of {expected}"
-            return self._broken("an event of something that was not written", detail)
+            return self._broken("an event without a write", detail)
         wanted = expected.prev if self.watcher.request.prev_kv else None
         may_be_gone = event.prev is None and event.kv.mod_revision - 1 < self.compacted
         if event.prev != wanted and not may_be_gone:
@@ -218,9 +218,11 @@ class _Checker:
         """Only a watcher that still needs a compacted revision may be canceled as compacted."""
         needs = max(begins_at(self.watcher), self.last_revision + 1)
         if not message.compact_revision:
-            return self._broken("an end by compaction without its revision", str(message))
+            return self._broken("a compacted watch lacks its compact revision", str(message))
         if needs >= message.compact_revision:
-            return self._broken("a watch ended without need", f"{message} at revision {needs}")
+            return self._broken(
+                "a watch was closed without a cause", f"{message} at revision {needs}"
+            )
         return None
 
     def _broken(self, invariant: str, detail: str) -> Violation:

@@ -13,7 +13,7 @@ from sim.network import Wires
 
 
 def _earlier_member(state: State, like: Slot) -> Slot:
-    """Run a separate cluster with the initial members of `like`, and return its stopped twin."""
+    """Run a separate cluster with the initial members of `like`, and return its stopped member."""
     wires, invariants = Wires(state.random), Invariants(None, state.size)
     slots = {
         info.id: Slot(

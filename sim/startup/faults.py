@@ -114,7 +114,7 @@ class Faults:
         return any(member.id == member_id for member in self._evidence.members)
 
     def _retire(self, host: Host) -> None:
-        """Switch an additional host off for good."""
+        """Switch an additional host off permanently."""
         host.stop(power_lost=True)
         self._hosts.remove(host)
 

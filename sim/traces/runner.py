@@ -58,7 +58,7 @@ def _may_be_trace(path: Path) -> bool:
 
 
 def make_interpreter(path: Path, script: Script) -> Interpreter:
-    """Choose a script's player by its commands, or else by its directories."""
+    """Choose a script's interpreter by its commands, or else by its directories."""
     commands = script.commands()
     folders = path.resolve().parts[:-1]
     if commands & quorum.COMMANDS or (

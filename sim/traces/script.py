@@ -50,7 +50,7 @@ class Directive:
     input: str
     expected: str
     text: str
-    """The lines before the expected output, to write the script anew."""
+    """The lines before the expected output, for rewriting the script."""
 
 
 @dataclass
@@ -182,7 +182,7 @@ def _read_expected(reader: _Lines) -> str:
             following = next(reader)
             if following == SEPARATOR:
                 if next(reader, ""):
-                    raise ScriptError(f"line {reader.number}: text behind a doubled separator")
+                    raise ScriptError(f"line {reader.number}: text after a doubled separator")
                 break
             expected += [line, following]
             continue

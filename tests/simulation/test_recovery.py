@@ -37,7 +37,7 @@ def survivor_of(slot: Slot, *, keeps_uncommitted: bool) -> Survivor:
 
 
 def crashed_simulation(seed: int) -> tuple[Simulation, list[Slot]]:
-    """Returns a world after the power failure, and the members whose disks survive."""
+    """Returns a simulation after the power failure, and the members whose disks survive."""
     options = Options(
         seed=seed, members=(3, 5)[seed % 2], kinds=KINDS, interval_s=1.0, features="none"
     )

@@ -207,7 +207,7 @@ def test_an_undecided_run_is_reported(capsys: pytest.CaptureFixture[str]) -> Non
 
 def test_a_run_without_traffic_is_invalid() -> None:
     outcome = run_seed(SHORT._replace(clients=0, faults=False))
-    assert "void" in outcome.failure
+    assert "invalid run" in outcome.failure
 
 
 def test_options_round_trip_through_their_text_form() -> None:
@@ -216,8 +216,8 @@ def test_options_round_trip_through_their_text_form() -> None:
     )
     assert Options.parse(options.text().split()) == options
     assert Options(seed=3).text() == "--seed 3"
-    with pytest.raises(ValueError, match="unknown option --weather"):
-        Options.parse(["--weather", "fine"])
+    with pytest.raises(ValueError, match="unknown option --colour"):
+        Options.parse(["--colour", "fine"])
 
 
 # `./dev sim --regressions` also runs the long ones.

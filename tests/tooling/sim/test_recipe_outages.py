@@ -31,7 +31,9 @@ class FaultFree(Simulation):
     def run_actor(self, client: SimClient, actor: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run the simulation until `actor` returns."""
         task = client.io.spawn(actor)
-        self._until(self.schedule.now_s + 300, "it takes for ever", lambda: not task.is_running())
+        self._until(
+            self.schedule.now_s + 300, "the task does not finish", lambda: not task.is_running()
+        )
 
 
 def test_a_service_registers_again_after_a_long_outage() -> None:

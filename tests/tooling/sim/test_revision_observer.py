@@ -1,4 +1,4 @@
-"""The witness records each revision once, except those that a compaction may have affected."""
+"""The observer records each revision once, except those that a compaction may have affected."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def seen(observer: RevisionObserver) -> list[tuple[int, str, bytes]]:
     return [(event.kv.mod_revision, event.kind, event.kv.key) for event in events]
 
 
-def test_the_witness_records_every_applied_revision() -> None:
+def test_the_observer_records_every_applied_revision() -> None:
     sim, store = ran()
     told = seen(sim.revision_observer)
     assert told == sorted(told, key=lambda event: event[0])
@@ -34,7 +34,7 @@ def test_the_witness_records_every_applied_revision() -> None:
     assert {kind for _, kind, _ in told} == {"put", "delete"}
 
 
-def test_the_witness_starts_a_new_watcher_after_a_compaction() -> None:
+def test_the_observer_starts_a_new_watcher_after_a_compaction() -> None:
     _, store = ran()
     observer = RevisionObserver()
     first = store.put_plain(b"a", b"1")

@@ -56,7 +56,7 @@ def test_a_seeded_bug_is_applied_and_fully_reverted(name: str) -> None:
     changed = {where for where, value in inside.items() if before[where] is not value}
     assert changed
     assert any(module.startswith("petcd.") for module, _, _ in changed) or name.startswith(
-        ("wiped disk", "install not finished", "damaged log begun anew")
+        ("wiped disk", "install not finished", "corrupt WAL recreated")
     )
 
 

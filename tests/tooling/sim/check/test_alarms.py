@@ -61,7 +61,7 @@ def test_nothing_is_put_while_the_alarm_is_raised() -> None:
     assert record.raised() == [(2, 4)]
     assert alarms.check([], {2: [put], 3: [delete], 5: [put]}, record) == []
     (found,) = alarms.check([], {3: [put]}, record)
-    assert found.invariant == "a write in spite of the alarm"
+    assert found.invariant == "a write during a NOSPACE alarm"
 
 
 def test_a_gap_between_the_alarms_of_different_members_is_allowed() -> None:
@@ -92,7 +92,7 @@ def test_a_write_of_unknown_outcome_was_not_done_while_the_alarm_was_raised() ->
         assert check_history(history, alarm_record=record).violations == []
     record.observe(1, 4, 2, (7,), 0)
     violated = [each.invariant for each in check_history(history, alarm_record=record).violations]
-    assert violated == ["a write in spite of the alarm"]
+    assert violated == ["a write during a NOSPACE alarm"]
 
 
 def test_a_quota_error_for_a_request_that_frees_space_is_a_violation() -> None:
@@ -104,12 +104,12 @@ def test_a_quota_error_for_a_request_that_frees_space_is_a_violation() -> None:
     )
     for request in (h.Delete(b"k"), h.Compact(3), h.Revoke(4), h.Txn((), (h.Delete(b"k"),))):
         (found,) = alarms.check([refused(1, 2, request)], {}, record)
-        assert found.invariant == "refused for want of space what takes none"
+        assert found.invariant == "NOSPACE for a request that needs no space"
 
 
 def test_a_quota_error_without_a_quota_is_a_violation() -> None:
     (found,) = alarms.check([refused(1, 2)], {}, None)
-    assert found.invariant == "refused for want of space without a quota"
+    assert found.invariant == "NOSPACE without a quota"
 
 
 def test_a_rejected_write_is_indeterminate_only_near_an_unexplained_revision() -> None:

@@ -94,7 +94,7 @@ def test_a_watcher_that_saw_nothing_rules_out_a_guess() -> None:
 
     assert history.operations.pop(2).request.key == b"b"
     assert [each.invariant for each in check_history(history).violations] == [
-        "a watch left out an event"
+        "a watch missed an event"
     ]
 
 
@@ -113,7 +113,7 @@ def test_a_live_watcher_without_further_events_rules_out_a_guess() -> None:
         assert not check_history(history, alive={1}, final_revision=3).violations
     del history.operations[1]
     found = check_history(history, alive={1}, final_revision=3).violations
-    assert [each.invariant for each in found] == ["a watcher was left in silence"]
+    assert [each.invariant for each in found] == ["a watch stalled"]
 
 
 def test_the_previous_value_in_a_watch_event_rules_out_a_guess() -> None:
@@ -157,7 +157,7 @@ def test_the_previous_node_in_a_v2_event_identifies_its_writer() -> None:
     assert not check_history(history).violations
 
 
-def test_a_witness_reveals_changes_that_no_client_saw() -> None:
+def test_an_observer_reveals_changes_that_no_client_saw() -> None:
     """Revision 4 is unacknowledged. Only the delete without a response can have created it."""
     history = History()
     for number, key in enumerate((b"a", b"b")):
@@ -169,7 +169,7 @@ def test_a_witness_reveals_changes_that_no_client_saw() -> None:
     read = Operation(1, 1, 1, 9.0, Range(b"c"), 9.5, RangeResponse((), 0), 4)
     history.operations.append(read)
     assert not check_history(history).violations
-    for key, violated in ((b"a", []), (b"b", ["nobody wrote a revision"])):
+    for key, violated in ((b"a", []), (b"b", ["a revision has no write"])):
         observer = Watcher(-1, 0, 0, 0, Watch(b"\0", b"\0", 2))
         gone = Event("delete", KeyValue(key, b"", 0, 4, 0))
         observer.messages.append(Message("events", 5.0, 4, (gone,)))

@@ -36,7 +36,7 @@ def test_a_check_reads_only_new_entries(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def node(term: int = 1, vote: int = 0, entries: tuple[Entry, ...] = ()) -> RawNode:
-    """One of three voters, with a log behind a snapshot at index 1."""
+    """One of three voters, with a log after a snapshot at index 1."""
     storage = MemoryStorage()
     storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(ConfState([1, 2, 3]), 1, 1)))
     storage.append(list(entries))

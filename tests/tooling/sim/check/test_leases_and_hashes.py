@@ -68,15 +68,15 @@ def test_a_lease_that_expires_on_time_is_no_violation() -> None:
 
 
 def test_an_early_expiry_is_a_violation() -> None:
-    assert violated(life(gone(5))) == ["a lease ended early"]
-    assert violated(life(renewed(5), gone(9))) == ["a lease ended early"]
+    assert violated(life(gone(5))) == ["a lease expired early"]
+    assert violated(life(renewed(5), gone(9))) == ["a lease expired early"]
     assert violated(life(gone(5.8)), drift=0.1) == []
 
 
 def test_lease_not_found_reveals_an_early_expiry() -> None:
     late = op(4, 4.1, Put(b"l", b"v", 7), Refused(LEASE_NOT_FOUND))
-    assert violated(life(late)) == ["a lease ended early"]
-    assert violated(life(renewed(4, ttl=0))) == ["a lease ended early"]
+    assert violated(life(late)) == ["a lease expired early"]
+    assert violated(life(renewed(4, ttl=0))) == ["a lease expired early"]
     before = op(0.5, 0.6, Put(b"l", b"v", 7), Refused(LEASE_NOT_FOUND))
     assert violated([before, *life()]) == []
 
@@ -90,7 +90,7 @@ def test_the_log_identifies_which_lease_expiry_caused_a_revision() -> None:
         op(5.0, 5.1, Range(b"other"), RangeResponse((), 0), 4),
         op(8.0, 8.1, Range(b"k", end=b"t"), RangeResponse((), 0), 5),
     ]
-    for order, found in ((8, 7), []), ((7, 8), ["a lease ended early"]):
+    for order, found in ((8, 7), []), ((7, 8), ["a lease expired early"]):
         ends = dict(zip(order, (Step(4.6, 4.6), Step(7.2, 7.2)), strict=True))
         verdict = linear.check(history, lease_ends=ends)
         assert [lease for _, lease in sorted(verdict.ended_leases.items())] == list(ends)
@@ -102,7 +102,7 @@ def test_an_early_expiry_is_found_though_no_client_noticed() -> None:
         found = leases.check(operations, lease_ends={7: Step(begun_s, done_s)})
         return [each.invariant for each in found]
 
-    assert check(life(), 5.8, 5.9) == ["a lease ended early"]
+    assert check(life(), 5.8, 5.9) == ["a lease expired early"]
     assert check(life(), 5.8, 6.1) == []  # the member was held up, and then the time was over
     assert check(life(op(3, None, Revoke(7))), 3.1, 3.1) == []
 
@@ -121,7 +121,7 @@ def test_only_a_committed_expiry_counts_and_it_is_dated_at_its_proposal() -> Non
 
 
 def test_a_renewal_after_the_expiry_is_found() -> None:
-    assert violated(life(gone(7), renewed(8))) == ["a lease was renewed after its end"]
+    assert violated(life(gone(7), renewed(8))) == ["a lease was renewed after its revocation"]
 
 
 def test_a_revoke_ends_a_lease_at_any_time() -> None:
@@ -142,7 +142,7 @@ def test_a_lease_that_outlives_its_ttl_without_faults_is_a_violation() -> None:
     seen = op(30, 30.1, Range(b"k"), RangeResponse((KV,), 1), 2)
     assert violated(life(seen)) == []
     assert violated(life(seen), healed_since_s=26.0) == []
-    assert violated(life(seen), healed_since_s=10.0) == ["a lease outlived its time"]
+    assert violated(life(seen), healed_since_s=10.0) == ["a lease expired late"]
     assert violated(life(renewed(28), seen), healed_since_s=10.0) == []
     assert violated(life(op(20, None, KeepAlive(7)), seen), healed_since_s=10.0) == []
 

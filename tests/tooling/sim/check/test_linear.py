@@ -57,7 +57,7 @@ def get(call: float, ret: float, found: KeyValue | None, at: int, **how: Any) ->
 
 GOOD: dict[str, list[Operation]] = {
     "nothing": [],
-    "a compaction that nobody answered may have been done": [
+    "a compaction without a response may have been applied": [
         put(1, 2, b"a", 2),
         op(3, None, Compact(2)),
         op(4, 5, Range(b"k", revision=1), Refused(COMPACTED)),
@@ -111,13 +111,13 @@ GOOD: dict[str, list[Operation]] = {
         put(3, 4, b"b", 3),
         get(5, 6, kv(b"a", 2), 3, revision=2),
     ],
-    "what is compacted is refused": [
+    "a compacted revision is rejected": [
         put(1, 2, b"a", 2),
         put(3, 4, b"b", 3),
         op(5, 6, Compact(3), Done(), 3),
         op(7, 8, Range(b"k", revision=2), Refused(COMPACTED)),
     ],
-    "the future is refused": [op(7, 8, Range(b"k", revision=2), Refused(FUTURE_REVISION))],
+    "a future revision is rejected": [op(7, 8, Range(b"k", revision=2), Refused(FUTURE_REVISION))],
 }
 
 
@@ -140,8 +140,8 @@ def forgotten_order(remained: bytes) -> list[Operation]:
     ]
 
 
-GOOD["a read of the past tells which of two deletes was the first"] = forgotten_order(b"a")
-GOOD["a read of the past tells that it was the other one"] = forgotten_order(b"b")
+GOOD["a read of an old revision shows which of two deletes was the first"] = forgotten_order(b"a")
+GOOD["a read of an old revision shows that it was the other one"] = forgotten_order(b"b")
 
 
 BAD: dict[str, tuple[str, list[Operation]]] = {
@@ -156,7 +156,7 @@ BAD: dict[str, tuple[str, list[Operation]]] = {
         [get(1, 2, kv(b"a", 2), 2), put(3, 4, b"a", 2)],
     ),
     "an open write is seen before its call": (
-        "nobody wrote a revision",
+        "a revision has no write",
         [get(1, 2, kv(b"a", 2), 2), put(3, None, b"a")],
     ),
     "a serializable read sees the future": (
@@ -164,27 +164,27 @@ BAD: dict[str, tuple[str, list[Operation]]] = {
         [get(1, 2, kv(b"a", 2), 2, serializable=True), put(3, 4, b"a", 2)],
     ),
     "a wrong value": (
-        "a change was seen that nobody made",
+        "a change has no request",
         [put(1, 2, b"a", 2), get(3, 4, kv(b"b", 2), 2)],
     ),
     "a wrong version": (
-        "a change was seen that nobody made",
+        "a change has no request",
         [put(1, 2, b"a", 2), get(3, 4, kv(b"a", 2, version=2), 2)],
     ),
     "a key is missing": (
-        "a read was answered wrongly",
+        "a read has a wrong response",
         [put(1, 2, b"a", 2), get(3, 4, None, 2)],
     ),
     "a serializable read of no state": (
-        "a read was answered wrongly",
+        "a read has a wrong response",
         [put(1, 2, b"a", 2), get(3, 4, None, 2, serializable=True)],
     ),
     "an open write takes effect twice": (
-        "nobody wrote a revision",
+        "a revision has no write",
         [put(1, None, b"a"), get(5, 6, kv(b"a", 3), 3)],
     ),
     "a revision out of nothing": (
-        "nobody wrote a revision",
+        "a revision has no write",
         [put(1, 2, b"a", 2), put(3, 4, b"b", 4)],
     ),
     "writes go back": (
@@ -208,12 +208,12 @@ BAD: dict[str, tuple[str, list[Operation]]] = {
             Operation(1, 5, 1, 5, Range(b"k", serializable=True), 6, RangeResponse((), 0), 1),
         ],
     ),
-    "the present is refused as future": (
+    "the current revision is rejected as a future one": (
         "a stale read",
         [put(1, 2, b"a", 2), op(3, 4, Range(b"k", revision=2), Refused(FUTURE_REVISION))],
     ),
     "nobody compacted": (
-        "nobody has compacted that",
+        "an uncompacted revision was reported as compacted",
         [put(1, 2, b"a", 2), op(3, 4, Range(b"k", revision=1), Refused(COMPACTED))],
     ),
     "what is compacted is read": (

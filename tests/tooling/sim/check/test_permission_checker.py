@@ -45,7 +45,9 @@ def violated(operations=(), watchers=(), changes=None, record=None) -> list[str]
     """The violations, excluding those about the setup requests."""
     found = check(operations, watchers, changes, record or taken_away())
     return [
-        each.invariant for each in found if each.invariant != "users changed otherwise than asked"
+        each.invariant
+        for each in found
+        if each.invariant != "an auth change differs from its request"
     ]
 
 
@@ -76,7 +78,7 @@ def test_nested_requests_previous_pairs_and_leases_require_permissions() -> None
 def test_a_write_is_checked_against_the_permissions_at_its_revision() -> None:
     put = done(ANN, 4.9, h.Put(b"a", b"1-1"), h.PutResponse(), 10)
     assert violated([put], changes={10: [put_event(10)]}) == []
-    assert "somebody wrote what he may not" in violated(changes={11: [put_event(11)]})
+    assert "a write without permission" in violated(changes={11: [put_event(11)]})
 
 
 def test_revoking_a_lease_requires_permission_for_its_keys() -> None:
@@ -86,7 +88,7 @@ def test_revoking_a_lease_requires_permission_for_its_keys() -> None:
     roles = {**HOLDS_A.roles_of, "root": frozenset({"root"})}
     record = record_of(Moment(1, 0.0, HOLDS_A._replace(roles_of=roles)))
     found = violated([revoke], changes={2: [hung], 3: [gone]}, record=record)
-    assert found == ["somebody wrote what he may not"]
+    assert found == ["a write without permission"]
     by_root = done(ROOT, 0.5, h.Delete(b"x"), h.DeleteResponse(1), 3)
     unanswered = h.Operation(ROOT, 1, 1, 0.5, h.Delete(b"x"))
     for other in (by_root, unanswered):
@@ -98,28 +100,26 @@ def test_a_read_is_checked_against_the_permissions_of_its_time() -> None:
     assert violated([done(ANN, 4.9, h.Range(b"a"), answer, 10)]) == []
     stale = h.Range(b"a", serializable=True)
     assert violated([done(ANN, 6.0, stale, answer, 10)]) == []
-    assert violated([done(ANN, 6.0, h.Range(b"a"), answer, 10)]) == [
-        "somebody read what he may not"
-    ]
-    assert violated([done(ANN, 6.0, stale, answer, 11)]) == ["somebody read what he may not"]
+    assert violated([done(ANN, 6.0, h.Range(b"a"), answer, 10)]) == ["a read without permission"]
+    assert violated([done(ANN, 6.0, stale, answer, 11)]) == ["a read without permission"]
 
 
 def test_unauthorized_lease_and_alarm_requests_are_violations() -> None:
     grant = done(STRANGER, 1.0, h.Grant(0, 5), h.LeaseResponse(1, 5), 2)
     disarm = done(ANN, 1.0, h.Disarm(1), h.AlarmsResponse(()), 2)
-    assert violated([grant, disarm]) == ["somebody did what he may not"] * 2
+    assert violated([grant, disarm]) == ["a request without permission"] * 2
 
 
 def test_denying_a_permitted_request_is_a_violation() -> None:
     refused = h.Refused(h.DENIED)
     assert violated([done(ANN, 1.0, h.Range(b"a"), refused, 0)]) == [
-        "somebody was refused what he may"
+        "a permitted request was denied"
     ]
     assert violated([done(ANN, 4.95, h.Range(b"a"), refused, 0)]) == []
 
 
 @pytest.mark.parametrize(
-    ("sent_s", "found"), [(5.9, []), (6.1, ["a watch went on without its right"])]
+    ("sent_s", "found"), [(5.9, []), (6.1, ["a watch outlived its permission"])]
 )
 def test_a_watch_may_continue_for_a_second_after_losing_permission(
     sent_s: float, found: list[str]
@@ -138,7 +138,7 @@ def test_users_change_as_they_were_asked_to() -> None:
     grant = done(ROOT, 2.0, GRANT, h.Done(), 1)
     assert check([add], (), None, record) == []
     assert [each.invariant for each in check([], (), None, record)] == [
-        "users changed otherwise than asked"
+        "an auth change differs from its request"
     ]
     assert [each.invariant for each in check([add, grant], (), None, record)] == [
         "a change of users was lost"

@@ -114,7 +114,7 @@ def test_many_equivalent_operations_are_one_candidate(monkeypatch: pytest.Monkey
     last = Operation(1, 1, 1, 2.0, Put(b"end", b""), 3.0, PutResponse(), 23)
     verdict = linear.check([*lost, last])
     assert not verdict.undecided
-    assert [violation.invariant for violation in verdict.violations] == ["nobody wrote a revision"]
+    assert [violation.invariant for violation in verdict.violations] == ["a revision has no write"]
 
 
 def test_a_change_that_no_open_write_can_have_made_is_found_without_a_search(
@@ -126,5 +126,5 @@ def test_a_change_that_no_open_write_can_have_made_is_found_without_a_search(
     read = Operation(1, 1, 1, 2.0, Range(b"k0"), 3.0, RangeResponse((seen,), 1), 20)
     verdict = linear.check([*lost, read])
     assert [str(violation) for violation in verdict.violations] == [
-        "nobody wrote a revision: revision 15"
+        "a revision has no write: revision 15"
     ]

@@ -134,7 +134,7 @@ def test_a_wrong_response_is_a_violation(place: int, response: object) -> None:
     history = both()
     history[place].response = response
     (found,) = linear.check(history).violations
-    assert "answered wrongly" in found.invariant
+    assert "has a wrong response" in found.invariant
 
 
 def heard(*events: V2Response) -> V2Evidence:
@@ -151,7 +151,7 @@ def test_a_gap_may_be_a_node_expiry_unless_a_watch_event_contradicts_it() -> Non
     (found,) = linear.check(
         history, v2=heard(V2Response("delete", node(b"", 3, 2), node(b"1", 2, 2)))
     ).violations
-    assert found.invariant == "nobody wrote a revision"
+    assert found.invariant == "a revision has no write"
 
 
 def test_watch_events_distinguish_two_expired_nodes() -> None:
@@ -197,27 +197,29 @@ def violated(watch: V2Watch, compacted: int = 0) -> list[str]:
 
 def test_a_watch_must_receive_exactly_the_matching_events() -> None:
     assert violated(stream(*EVENTS)) == []
-    assert violated(stream(EVENTS[0], wait_index=0)) == ["a v2 watch was left in silence"]
+    assert violated(stream(EVENTS[0], wait_index=0)) == ["a v2 watch stalled"]
     assert violated(stream(EVENTS[1], poll=True, wait_index=3)) == []
-    assert violated(stream(*EVENTS[:2])) == ["a v2 watch was left in silence"]
-    assert violated(stream(EVENTS[0], EVENTS[2])) == ["a v2 watch left out an event"]
+    assert violated(stream(*EVENTS[:2])) == ["a v2 watch stalled"]
+    assert violated(stream(EVENTS[0], EVENTS[2])) == ["a v2 watch missed an event"]
     assert violated(stream(EVENTS[0], EVENTS[0])) == ["a v2 watch repeated an event"]
-    assert violated(stream(*EVENTS[:2], poll=True)) == ["a v2 watch was told too much"]
+    assert violated(stream(*EVENTS[:2], poll=True)) == ["a v2 watch received an extra event"]
     other = EVENTS[2]._replace(action="set")
-    assert violated(stream(*EVENTS[:2], other)) == ["a v2 watch was told otherwise"]
+    assert violated(stream(*EVENTS[:2], other)) == ["a v2 watch received a wrong event"]
     strange = V2Response("set", node(b"x", 9, 9))
-    assert violated(stream(EVENTS[0], strange)) == ["a v2 watch was told what did not happen"]
+    assert violated(stream(EVENTS[0], strange)) == ["a v2 watch received an event without a write"]
 
 
 @pytest.mark.parametrize("compacted", [0, 4])
 def test_an_event_lacks_nothing_though_it_is_compacted(compacted: int) -> None:
     for bare in (EVENTS[2]._replace(prev=None), EVENTS[2]._replace(node=node(b"3", 4, 0))):
-        assert violated(stream(*EVENTS[:2], bare), compacted) == ["a v2 watch was told otherwise"]
+        assert violated(stream(*EVENTS[:2], bare), compacted) == [
+            "a v2 watch received a wrong event"
+        ]
 
 
 def test_history_is_cleared_only_by_a_compaction() -> None:
     watch = V2Watch(1, KEY, 3, True, is_cleared=True)
-    assert violated(watch, compacted=2) == ["a v2 watch was cleared without need"]
+    assert violated(watch, compacted=2) == ["a v2 watch was cleared without a compaction"]
     assert violated(watch, compacted=3) == []
 
 
@@ -261,18 +263,18 @@ def of_times(
 
 def test_a_node_does_not_expire_early_by_any_clock() -> None:
     assert of_times(15.2) == []
-    assert of_times(14.0) == ["a node ended early"]
+    assert of_times(14.0) == ["a node expired early"]
     assert of_times(14.0, is_seen=False) == []  # that it was this node is a guess
     ahead = ClockSet(1, 12.0, 3600.0)
     assert of_times(14.0, ahead) == []
-    assert of_times(11.5, ahead) == ["a node ended early"]
+    assert of_times(11.5, ahead) == ["a node expired early"]
     behind = ClockSet(1, 12.0, -3600.0)
-    assert of_times(14.0, behind) == ["a node ended early"]
+    assert of_times(14.0, behind) == ["a node expired early"]
 
 
 def test_a_node_that_outlives_its_ttl_without_faults_is_a_violation() -> None:
     assert of_times(99.0, last_get_s=27.0) == []
-    assert of_times(99.0, last_get_s=29.0) == ["a node outlived its time"]
+    assert of_times(99.0, last_get_s=29.0) == ["a node expired late"]
 
 
 def test_conflicting_expiry_times_are_a_violation() -> None:
@@ -281,4 +283,4 @@ def test_conflicting_expiry_times_are_a_violation() -> None:
     assert v2_checker.check_times(history, {}, {}, {}, {}) == []
     history.expirations.append(V2Expiration(KEY, 2, 16.0))
     (found,) = v2_checker.check_times(history, {}, {}, {}, {})
-    assert found.invariant == "a node has two times to end"
+    assert found.invariant == "a node has two expiration times"

@@ -56,7 +56,7 @@ def test_the_node_before_an_event_reveals_which_revision_was_a_refresh(modified:
         found = checked(lost, [expired(5, modified)], wait_index=5)
         assert (found.violations, found.undecided) == ([], False)
     found = checked(puts, [expired(5, 3)], wait_index=5)
-    assert [each.invariant for each in found.violations] == ["a v2 watch was told otherwise"]
+    assert [each.invariant for each in found.violations] == ["a v2 watch received a wrong event"]
 
 
 def test_a_node_in_a_response_fixes_the_revision_of_its_last_write() -> None:
@@ -94,7 +94,7 @@ def test_an_event_without_a_previous_node_means_that_the_node_was_absent() -> No
         found = checked(lost, [event], put, first, wait_index=5)
         assert (found.violations, found.undecided) == ([], False)
     found = checked(puts, [event], put, forever, wait_index=5)
-    assert [each.invariant for each in found.violations] == ["a v2 watch was told otherwise"]
+    assert [each.invariant for each in found.violations] == ["a v2 watch received a wrong event"]
 
 
 def test_a_caught_up_watch_rules_out_changes_that_it_did_not_receive() -> None:

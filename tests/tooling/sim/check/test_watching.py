@@ -83,7 +83,7 @@ def test_a_left_out_message_is_found(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     del watcher.messages[events_at(watcher, 5)]
     watcher.messages = [m for m in watcher.messages if m.kind != "progress"]
-    assert invariant_of(watcher, changes) == "a watch left out an event"
+    assert invariant_of(watcher, changes) == "a watch missed an event"
 
 
 def test_a_repeated_message_is_found(changes: dict[int, list[Event]]) -> None:
@@ -148,7 +148,7 @@ def test_a_changed_event_is_found(changes: dict[int, list[Event]]) -> None:
     event = message.events[0]
     forged = event._replace(kv=event.kv._replace(value=b"forged"))
     watcher.messages[place] = message._replace(events=(forged, *message.events[1:]))
-    assert invariant_of(watcher, changes) == "an event of something that was not written"
+    assert invariant_of(watcher, changes) == "an event without a write"
 
 
 def test_an_event_of_a_foreign_key_is_found(changes: dict[int, list[Event]]) -> None:
@@ -172,7 +172,7 @@ def test_a_previous_value_may_only_be_missing_below_the_compaction(
 def test_a_silent_watch_is_a_violation(changes: dict[int, list[Event]]) -> None:
     watcher = told(changes, Watch(b"a", b"\0", 2), 1)
     del watcher.messages[events_at(watcher, -1) :]
-    assert invariant_of(watcher, changes) == "a watcher was left in silence"
+    assert invariant_of(watcher, changes) == "a watch stalled"
     watcher.messages.append(Message("cancelled", 9.0, 0))
     assert not invariant_of(watcher, changes)
 
@@ -184,10 +184,10 @@ def test_a_watch_may_be_canceled_only_below_the_compact_revision(
     watcher.messages += [Message("created", 0, 20), Message("compacted", 0, 20, (), COMPACTED)]
     assert not invariant_of(watcher, changes)
     watcher.request = watcher.request._replace(start_revision=COMPACTED)
-    assert invariant_of(watcher, changes) == "a watch ended without need"
+    assert invariant_of(watcher, changes) == "a watch was closed without a cause"
     watcher.messages.append(Message("progress", 1, 30))
     watcher.request = watcher.request._replace(start_revision=5)
-    assert invariant_of(watcher, changes) == "a watcher that has ended was told more"
+    assert invariant_of(watcher, changes) == "a response on a closed watch"
 
 
 def test_watch_events_guide_the_replay() -> None:
@@ -230,11 +230,11 @@ def test_a_split_revision_requires_the_fragment_flag() -> None:
 def test_a_fragment_is_followed_by_the_rest() -> None:
     cut = in_fragments(part(b"a", 5, True), Message("progress", 2.0, 5))
     (found,) = watching.check([cut], None)
-    assert found.invariant == "a fragment without the rest"
+    assert found.invariant == "an incomplete fragmented response"
     truth = {5: [Event("put", KeyValue(b"a", b"v", 5, 5, 1))]}
     at_last = in_fragments(part(b"a", 5, True))
     (found,) = watching.check([at_last], truth, alive=[1], final_revision=5)
-    assert found.invariant == "a fragment without the rest"
+    assert found.invariant == "an incomplete fragmented response"
 
 
 @pytest.mark.parametrize("order", [1, -1])
