@@ -123,7 +123,7 @@ class Bursts(State):
 
         if slot.engine is not None and self.random.random() < 0.5:
             # Applying takes no simulated time, so the window would never shrink by itself.
-            slot.engine.proposals.pending.queue._window_bytes = GUARANTEED_BYTES
+            slot.engine.requests.proposals.pending.queue._window_bytes = GUARANTEED_BYTES
         for _ in range(count):
             key = b"%d" % len(self._put_revisions)
             self._put_revisions[key] = 0

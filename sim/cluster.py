@@ -202,16 +202,19 @@ class Run:
         self._lower_limits(engine)
         engine.cycles.hooks.append(self._spend_step)
         process.shares = [engine.scheduler.new_share() for _ in range(SHARES)]
-        self.port.events, self.port.timeline = engine.mailbox, engine.member.applier.timeline
+        self.port.events, self.port.timeline = (
+            engine.replication.mailbox,
+            engine.member.applier.timeline,
+        )
         self.port.version = engine.cluster_version.peer_version
         self.port.answer = engine.peer_requests.handle
         for service in (KvService, LeaseService, ClusterService, MaintenanceService):
             service(engine.runtime).register(self.router)
-        watches = WatchService(engine.hub, engine.runtime)
+        watches = WatchService(engine.watches.hub, engine.runtime)
         watches.register(self.router)
         if slot.users is not None:
             self._serve_users(engine, watches, slot.users)
-        change_listeners = engine.change_listeners
+        change_listeners = engine.watches.listeners
         self.v2 = V2Endpoints(
             host=engine.runtime,
             watchers=change_listeners.v2,
@@ -229,7 +232,7 @@ class Run:
         member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
         member.lessor._checkpoint_interval_s = CHECKPOINT_INTERVAL_S
         if slot.fragment_bytes:
-            engine.hub.fragment_bytes = slot.fragment_bytes
+            engine.watches.hub.fragment_bytes = slot.fragment_bytes
         if slot.has_small_appends:
             member.node.raft.max_msg_size = 0
 
@@ -261,7 +264,7 @@ class Run:
         # A member suspends applying while its watchers have credit for catching up.
         is_suspended = self.ready and slot.schedule.now_s < slot.applies_from_s
         if is_suspended or self._was_suspended:
-            engine._watch_catch_up._credit_s = CREDIT_S_MAX if is_suspended else 0.0
+            engine.watches.catch_up._credit_s = CREDIT_S_MAX if is_suspended else 0.0
             self._was_suspended = is_suspended
         if engine.member.has_unapplied:
             step_s = SUSPENDED_STEP_S if is_suspended else APPLY_STEP_S
@@ -362,12 +365,12 @@ class Run:
         """A clean stop, as by SIGTERM. It runs as an event of the process."""
         if self.engine is not None and not self._is_stopping:
             self._is_stopping = True
-            self.engine.member_changes.leave(self._stop_serving)
+            self.engine.management.member_changes.leave(self._stop_serving)
 
     def _stop_serving(self) -> None:
         engine = self.engine
         assert engine is not None
-        engine.change_listeners.v2.close()
+        engine.watches.listeners.v2.close()
         engine.stop()
         self._finish()
 

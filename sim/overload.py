@@ -54,7 +54,7 @@ class Overload(Bursts):
         slot.disk.latency_s = timeout_s + 3.0
         self._put(slot, 1)
         self._pause(0.05)
-        slot.engine.proposals.pending.queue._window_bytes = GUARANTEED_BYTES
+        slot.engine.requests.proposals.pending.queue._window_bytes = GUARANTEED_BYTES
         self._put(slot, 4 * STEP_REQUESTS)
         for limit_s in (timeout_s + TOLERANCE_S, TOLERANCE_S):
             self._read(slot)

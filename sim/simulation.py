@@ -260,7 +260,7 @@ class Simulation(SimulationState):
         history, now_s = self.history, self.schedule.now_s
         for slot in running(self.slots):
             assert slot.engine is not None
-            if not slot.engine.wal_writer.is_free:
+            if not slot.engine.replication.wal_writer.is_free:
                 continue  # its current term may not be durable yet
             member = slot.engine.member
             if member.is_entry_unfinished:

@@ -46,9 +46,9 @@ class SmallSteps:
             run.engine.cycles.hooks.append(partial(self._take_time, run.process, applier))
         if applier.store.is_writing:
             self.pauses += 1
-            peers = run.engine._sender._peers.values()
+            peers = run.engine.snapshots.sender._peers.values()
             self.pauses_while_sending += any(peer.is_sending for peer in peers)
-            self.pauses_while_receiving += run.engine._receiver.is_busy
+            self.pauses_while_receiving += run.engine.snapshots.receiver.is_busy
             action = self.when_paused.pop(slot.number, None)
             if action is not None:
                 action()

@@ -178,7 +178,7 @@ class LeaseChecks:
         self._elected_s = 0.0
         self._renewed_s: dict[int, float] = {}  # when timely renewals began or ended in `_led_term`
         engine.runtime.filter_proposals(self._proposing)
-        leases: Any = engine.leases
+        leases: Any = engine.requests.leases
         self._renew, self._query = leases.renew_as_leader, leases.time_to_live_as_leader
         leases.renew_as_leader, leases.time_to_live_as_leader = self._renewing, self._querying
 

@@ -125,7 +125,7 @@ class MemberChecks:
         return None
 
     def _check_removals(self) -> None:
-        for change, proposal, may_forward in self._engine.proposals._changes:
+        for change, proposal, may_forward in self._engine.requests.proposals._changes:
             # An automatic removal has no request, and is never forwarded.
             is_requested = change.type == ConfChangeType.REMOVE_NODE and may_forward
             has_responded = self._open_removals.get(change.node_id) == 0
@@ -179,12 +179,12 @@ class MemberChecks:
         return (
             (raft.lead, raft.term, raft.lead_transferee) == (raft.id, term, 0)
             and {raft.id, proposal.from_} <= raft.tracker.progress.keys()
-            and not self._engine.trigger.is_stopped
+            and not self._engine.context.trigger.is_stopped
         )
 
     def _check_forwarded(self) -> None:
         self._forwarded = [each for each in self._forwarded if self._must_accept(*each)]
-        while self._forwarded and not self._engine.mailbox.has_received:
+        while self._forwarded and not self._engine.replication.mailbox.has_received:
             _, message = self._forwarded.pop()
             data = message.entries[0].data
             if not any(entry.data == data for entry in reversed(self._invariants.appended)):

@@ -155,8 +155,10 @@ class Scenario:
             machine.supervise()
             if machine.run and (engine := machine.run.engine):
                 members = engine.member.membership.members()
-                engine.cluster_view.retired = [m.id for m in members if m.name in self._retired]
-                state.automatic.retired.update(engine.cluster_view.retired)
+                engine.management.cluster_view.retired = [
+                    m.id for m in members if m.name in self._retired
+                ]
+                state.automatic.retired.update(engine.management.cluster_view.retired)
         if state.random.random() < WRITE_CHANCE:
             self._write(state.random.choice(self._machines))
         state.process.call_later(POLL_S, self._poll)

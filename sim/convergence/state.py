@@ -140,8 +140,8 @@ class State:
         slot.observe()
         if slot.run is None or (engine := slot.engine) is None:
             return
-        if (port := slot.run.port) and port.events is engine.mailbox:
-            port.events = self.automatic.tap(engine.member, engine.mailbox)
+        if (port := slot.run.port) and port.events is engine.replication.mailbox:
+            port.events = self.automatic.tap(engine.member, engine.replication.mailbox)
         changes = self.automatic.changes
         self.automatic.observe(engine.member, slot.config)
         if changes != self.automatic.changes:

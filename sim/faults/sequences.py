@@ -133,7 +133,7 @@ def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
         if raft.lead == leader.id and follower.id in raft.tracker.progress:
             message = Message(MessageType.SNAP, follower.id, leader.id, raft.term)
             message.snapshot = Snapshot()
-            leader.run.process.call_soon(leader.engine._sender.send, message)
+            leader.run.process.call_soon(leader.engine.snapshots.sender.send, message)
 
     faults.after(0.5, faults.when, has_uncommitted, stall_appends)
     return True
@@ -148,7 +148,9 @@ def force_a_snapshot(faults: Injector, leader: Slot) -> bool:
     last = raft_of(follower).log.last_index()
 
     def is_installing(slot: Slot) -> bool:
-        return slot is follower and slot.engine is not None and slot.engine.is_receiving_snapshot
+        return (
+            slot is follower and slot.engine is not None and slot.engine.snapshots.receiver.is_busy
+        )
 
     def reconnect(_: Slot) -> None:
         faults.cut(set())

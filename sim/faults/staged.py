@@ -34,7 +34,11 @@ def deliver_entries_with_a_snapshot(faults: Injector, leader: Slot) -> bool:
         return progress is not None and progress.pending_snapshot > 0
 
     def is_prepared(slot: Slot) -> bool:
-        return slot is follower and slot.engine is not None and slot.engine._receiver.has_offer
+        return (
+            slot is follower
+            and slot.engine is not None
+            and slot.engine.snapshots.receiver.has_offer
+        )
 
     def reconnect(_: Slot) -> None:
         faults.cut(set())

@@ -18,7 +18,7 @@ def test_a_leader_finds_a_missing_cold_row_and_resigns(seed: int) -> None:
     sim.schedule.run(now_s := 5.0)
     leader = leader_of(sim.slots)
     assert leader is not None and leader.engine is not None
-    assert leader.engine.scrub.age_s < 3 * SCRUB_S
+    assert leader.engine.replication.scrub.age_s < 3 * SCRUB_S
     leader.disk.had_corrupt_row = True
     leader.disk.store.buckets[b"members"].popitem()
     while not leader.is_lost:

@@ -194,14 +194,14 @@ class Net:
         source, node = self.nodes[message.from_], self.nodes.get(message.to)
         arrives = node and node.running and not {sender, node.name} & self._cut
         if arrives:
-            node.engine.mailbox.snapshot_received(message, body)
+            node.engine.replication.mailbox.snapshot_received(message, body)
         if source.running:
-            source.engine.mailbox.snapshot_sent(message.to, bool(arrives))
+            source.engine.replication.mailbox.snapshot_sent(message.to, bool(arrives))
 
     def _deliver(self, sender, message):
         node = self.nodes.get(message.to)
         if node and node.running and not {sender, node.name} & self._cut:
-            node.engine.mailbox.received(message)
+            node.engine.replication.mailbox.received(message)
 
 
 class Port:

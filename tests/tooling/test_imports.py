@@ -34,8 +34,8 @@ INSIDE_CORE = {
 INSIDE_SERVER = (
     *("config", "observability", "process", "audit", "tracing", "peers", "start", "durability"),
     *("snapshots", "cycle", "lease_renewal", "login", "runtime", "integrity", "membership"),
-    *("timers", "autopilot", "peer_requests", "engine", "backup", "metrics", "hosting"),
-    *("client_services", "client_ports", "server"),
+    *("timers", "autopilot", "peer_requests", "components", "engine", "backup", "metrics"),
+    *("hosting", "client_services", "client_ports", "server"),
 )
 PURE_PACKAGES = ("petcd.base.buckets", "petcd.wire", "petcd.core", "petcd.tools.go_template")
 
@@ -189,6 +189,12 @@ def test_packages_that_the_architecture_page_names_have_a_row_there() -> None:
     )
     missing = (named & RANKS.keys()) - packages
     assert not missing, f"contributing/architecture.md has no row for {sorted(missing)}"
+
+
+def test_the_architecture_page_shows_the_order_of_the_parts_of_server() -> None:
+    section = ARCHITECTURE.read_text().split("## The parts of the server")[1].split("\n## ")[0]
+    cells = re.findall(r"^\| (`.*?`) \|", section, re.MULTILINE)
+    assert tuple(re.findall(r"`(\w+)", " ".join(cells))) == INSIDE_SERVER
 
 
 def walked_functions(page: str) -> list[tuple[str, str]]:

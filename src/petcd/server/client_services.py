@@ -103,12 +103,16 @@ class ClientServices:
             gate.intercept,  # learner, leader and permission checks
             None if tenants is None else TenantGate(host, tenants).intercept,
         ]
-        watches = WatchService(engine.hub, host)
-        self.queues = Queues(engine.hub, host)
+        watches = WatchService(engine.watches.hub, host)
+        self.queues = Queues(engine.watches.hub, host)
         observations = Observations(self.queues)
         self._storage = StorageUsage(host, engine.opened.backend)
         self.top = Top(
-            host=host, sampler=sampler, hub=engine.hub, streams=watches.streams, ask=self._ask_top
+            host=host,
+            sampler=sampler,
+            hub=engine.watches.hub,
+            streams=watches.streams,
+            ask=self._ask_top,
         )
         self.router = self._v3(watches, observations)
         self.after_cycle = [watches.refresh, observations.refresh, gate.refresh]
@@ -129,7 +133,7 @@ class ClientServices:
 
     def close(self, reason: str) -> None:
         """End the v2 watches, the waits for locks and elections, and the JSON streams."""
-        self._engine.change_listeners.v2.close()
+        self._engine.watches.listeners.v2.close()
         self.queues.close()
         if self._gateway is not None:
             self._gateway.close(reason)
@@ -148,8 +152,8 @@ class ClientServices:
     def _v2_endpoints(self, wall_ns: Callable[[], int], guests: GuestAccess) -> V2Endpoints:
         return V2Endpoints(
             host=self._engine.runtime,
-            watchers=self._engine.change_listeners.v2,
-            listings=self._engine.change_listeners.listings,
+            watchers=self._engine.watches.listeners.v2,
+            listings=self._engine.watches.listeners.listings,
             clock_ns=wall_ns,
             appends=self._network,
             allows_guests=guests.is_allowed,

@@ -29,9 +29,9 @@ from petcd.base.prometheus import LATENCY_BOUNDS_S, Histogram
 from petcd.base.steps import STEP_ROWS
 from petcd.core.cluster import format_id, kinds
 from petcd.core.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
-from petcd.core.member.quota import Quota
 from petcd.core.mvcc.watch.hub import WatchHub
-from petcd.server.durability.auto_compaction import AutoCompaction
+from petcd.server.config.settings import ServerConfig
+from petcd.server.durability.auto_compaction import auto_compaction
 from petcd.server.membership.cluster_version import ClusterVersion
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Environment, Handle
@@ -84,15 +84,9 @@ class Timers:
         tick: Callable[[], None],
         propose_as_leader: Callable[[list[bytes]], None],
         cluster_version: ClusterVersion,
-        quota: Quota,
-        compaction: AutoCompaction | None,
-        is_retention_given: bool,
+        config: ServerConfig,
         log: LogLines,
-        heartbeat_s: float,
-        commit_interval_s: float,
         commit: Callable[[], None],
-        checkpoint_leases: bool,
-        progress_interval_s: float,
         hub: WatchHub,
     ) -> None:
         self.leases_expired = 0
@@ -104,15 +98,16 @@ class Timers:
         self._tick = tick
         self._propose_as_leader = propose_as_leader
         self._cluster_version = cluster_version
-        self._quota = quota
-        self._compaction = compaction
-        self._is_retention_given = is_retention_given
+        self._quota = runtime.member.applier.quota
+        self._config = config
+        self._compaction = auto_compaction(
+            config.auto_compaction_mode, config.auto_compaction_retention
+        )
         self._log = log
-        self._heartbeat_s = heartbeat_s
-        self._commit_interval_s = commit_interval_s
         self._commit = commit
-        self._checkpoint_leases = checkpoint_leases
-        self._progress_interval_s = progress_interval_s
+        self._progress_interval_s = progress_interval_s(
+            config.watch_progress_interval_s, environment.randrange
+        )
         self._hub = hub
         self._confirming = False
         self._revokes_left = 0  # in the current `LEASE_INTERVAL_S`
@@ -121,8 +116,8 @@ class Timers:
 
     def start(self) -> None:
         """Start all timers."""
-        self._every(TICK, self._heartbeat_s, self._tick)
-        self._every("commit", self._commit_interval_s, self._commit)
+        self._every(TICK, self._config.heartbeat_s, self._tick)
+        self._every("commit", self._config.backend_batch_interval_s, self._commit)
         self._every("progress", self._progress_interval_s, self._hub.progress_tick)
         self._every("watch memory", WATCH_MEMORY_INTERVAL_S, self._hub.retry_postponed)
         self._every("leases", LEASE_INTERVAL_S, self._run_periodic_checks)
@@ -255,7 +250,7 @@ class Timers:
         self._revokes_left -= len(expired)
         self.leases_expired += len(revoked)
         payloads = [self._request(LEASE_REVOKE, LeaseRevokeRequest(ID=i)) for i in revoked]
-        if self._checkpoint_leases:
+        if self._config.lease_checkpoint:
             due = lessor.checkpoints_due(self._loop.time(), CHECKPOINTS_MAX)
             checkpoints = [
                 LeaseCheckpoint(ID=lease_id, remaining_TTL=left_s)
@@ -308,7 +303,7 @@ class Timers:
         if self._compaction is None:
             return
         member, now_s = self._runtime.member, self._loop.time()
-        if not self._is_retention_given and member.applier.migration.keeps_etcd_defaults:
+        if not self._config.is_retention_given and member.applier.migration.keeps_etcd_defaults:
             return
         store = member.store
         revision = self._compaction.revision_due(now_s, store.revision, member.is_leader)

@@ -117,7 +117,7 @@ def test_progress_moves_the_id_of_a_quiet_watch(member, curl, listen) -> None:
 
     async def tick() -> None:
         for _ in range(2):
-            member.server.engine.hub.progress_tick()
+            member.server.engine.watches.hub.progress_tick()
 
     member.on_loop(tick())
     assert source.next() == (revision, "message", None)
@@ -138,7 +138,7 @@ def test_a_member_without_a_leader_asks_a_browser_to_retry(member, listen, monke
 
 def test_a_stream_ends_with_its_member_and_with_its_client(start) -> None:
     running = start()
-    hub = running.server.engine.hub
+    hub = running.server.engine.watches.hub
     sources = [EventSource(*running.address, "/v3/keys/a?watch") for _ in range(2)]
     for source in sources:
         source.next()

@@ -155,7 +155,7 @@ def test_a_watch_sends_one_line_per_response(start, connect) -> None:
 
 def test_a_watch_ends_with_its_client_and_with_the_member(start, connect) -> None:
     running = start()
-    hub = running.server.engine.hub
+    hub = running.server.engine.watches.hub
     watchers = [connect(running), connect(running)]
     for client in watchers:
         client.ask("/v3/watch", '{"create_request":{"key":"Zm9v"}}')
@@ -254,7 +254,7 @@ def test_a_web_socket_receives_and_sends_many_messages(start, connect) -> None:
     assert client.message() == (PONG, b"p")
     client.socket.sendall(sent(CLOSE, b""))
     assert client.message()[0] == CLOSE and client.file.read() == b""
-    assert running.server.engine.hub.stream_count == 0
+    assert running.server.engine.watches.hub.stream_count == 0
 
 
 def test_a_malformed_later_request_closes_a_web_socket_and_its_watches(start, connect) -> None:
@@ -265,7 +265,7 @@ def test_a_malformed_later_request_closes_a_web_socket_and_its_watches(start, co
     assert client.hear()["result"]["created"]
     assert client.hear()["error"]["grpc_code"] == 3
     assert client.message()[0] == CLOSE
-    poll(connect(running), lambda: running.server.engine.hub.stream_count == 0)
+    poll(connect(running), lambda: running.server.engine.watches.hub.stream_count == 0)
 
 
 def test_a_web_socket_serves_one_request_of_other_methods(start, connect) -> None:

@@ -33,7 +33,7 @@ def test_the_client_ca_is_published_without_keys_and_follows_renewals(tmp_path, 
         variables = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": "1"}
         member = statefulset.StatefulSet(config, variables, Mock())
         monkeypatch.setattr(member, "_request", request)
-        engine = Mock(reconciler=Mock(waiting=False))
+        engine = Mock(autopilot=Mock(reconciler=Mock(waiting=False)))
         engine.member.membership.members.return_value = []
         member.follow(engine)
         for count, text in enumerate(("old", "new"), 1):

@@ -205,7 +205,7 @@ class Metered:
         granted = [a.Permission(key=b"/%05d" % n) for n in range(NAMES)]
         engine.opened.backend.put(ROLES, b"0", a.Role(name=b"0", keyPermission=granted).encode())
         engine.opened.backend.put(USERS, b"0", a.User(name=b"0", roles=sorted(names)).encode())
-        engine.hub.skip_to(member.store.revision)
+        engine.watches.hub.skip_to(member.store.revision)
 
     @contextmanager
     def measuring(self, name: str) -> Iterator[None]:

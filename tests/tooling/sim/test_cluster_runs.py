@@ -68,7 +68,7 @@ def test_a_term_that_is_not_yet_durable_is_not_sampled() -> None:
     members.clear()
     engine = slots[0].engine
     assert engine is not None
-    engine.wal_writer._state = WRITING
+    engine.replication.wal_writer._state = WRITING
     sim._sample()
     assert {sample.member for sample in members} == {slot.number for slot in slots[1:]}
 

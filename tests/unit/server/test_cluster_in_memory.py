@@ -89,7 +89,7 @@ def test_the_nospace_alarm_of_a_removed_member_is_cleared(trio):
     trio.run(1.0)
     leader = trio[trio.leader()]
     assert leader.member.alarms.nospace
-    leader.engine.member_changes.remove(trio[gone].id, lambda context, what: None, None)
+    leader.engine.management.member_changes.remove(trio[gone].id, lambda context, what: None, None)
     trio.run(ALARM_PAUSE_S + 2.0)
     assert leader.member.membership.is_removed(trio[gone].id)
     assert not leader.member.alarms.nospace
@@ -235,7 +235,7 @@ def test_no_write_is_lost_during_a_leadership_transfer(trio):
     answers, left, expecting = [], [], []
     for number in range(60):
         if number == 20:
-            trio[first].engine.member_changes.leave(lambda: left.append(True))
+            trio[first].engine.management.member_changes.leave(lambda: left.append(True))
         answers += [trio.put(name, b"%s%d" % (name.encode(), number), b"v") for name in "abc"]
         trio.run(0.0005)
         leaderless = [name for name in "abc" if not trio[name].member.leader_id]

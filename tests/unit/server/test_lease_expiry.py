@@ -161,7 +161,7 @@ def test_the_remaining_ttl_is_reported_over_slow_links(trio):
     congest(trio, 1.0)
     trio.run(5.5)
     outcome = []
-    trio[trio.leader()].engine.leases.time_to_live(1, False, list.append, outcome)
+    trio[trio.leader()].engine.requests.leases.time_to_live(1, False, list.append, outcome)
     trio.run_until(lambda: outcome, 10.0)
     assert outcome == [((54, 60), [])]
 
@@ -207,7 +207,9 @@ def test_an_acknowledged_renewal_holds_across_leader_changes(in_memory_cluster, 
                 cluster[leader].member.node.transfer_leader(cluster[cluster.followers()[0]].id)
         node, lease_id = cluster[rng.choice("abc")], rng.randrange(1, 9)
         if node.running:
-            node.engine.leases.renew(lease_id, acknowledged, (lease_id, cluster.loop.now_s))
+            node.engine.requests.leases.renew(
+                lease_id, acknowledged, (lease_id, cluster.loop.now_s)
+            )
         cluster.run(0.1)
         for lease_id in range(1, 9):
             if step > 10 and len(holders(cluster, lease_id)) < 3:
@@ -304,7 +306,7 @@ def test_the_expiry_of_a_v2_key_does_not_overtake_a_queued_refresh(trio):
     leader = trio[trio.leader()]
     set_v2_key(trio, leader.name, refresh=False)
     trio.run(TTL_S - 0.1)
-    queue = leader.engine.proposals.pending.queue
+    queue = leader.engine.requests.proposals.pending.queue
     queue._admits = lambda lane: False  # as for a connection with a backlog
     refreshed = set_v2_key(trio, leader.name, refresh=True, caller=SimpleNamespace(share=object()))
     del queue._admits

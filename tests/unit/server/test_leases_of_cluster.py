@@ -30,7 +30,7 @@ def grant(cluster, name, lease_id, ttl_s):
 
 def ask(cluster, name, method, *args, limit_s=10.0):
     outcome = []
-    leases = cluster[name].engine.leases
+    leases = cluster[name].engine.requests.leases
     getattr(leases, method)(*args, lambda context, what: outcome.append(what), None)
     cluster.run_until(lambda: outcome, limit_s)
     return outcome[0]
@@ -107,7 +107,7 @@ def test_a_leader_deposed_during_a_pause_acknowledges_no_renewal_itself(trio):
     runtime.propose(request_id, data, lambda context, what: revoked.append(what), None)
     trio.run_until(lambda: revoked)
     answer = []
-    trio[old].engine.leases.renew(7, lambda context, what: answer.append(what), None)
+    trio[old].engine.requests.leases.renew(7, lambda context, what: answer.append(what), None)
     assert trio[old].member.is_leader  # as far as it knows
     trio[old].resume()
     trio.run_until(lambda: answer, 10.0)
@@ -115,7 +115,7 @@ def test_a_leader_deposed_during_a_pause_acknowledges_no_renewal_itself(trio):
 
 
 def renew(cluster, name, answers):
-    cluster[name].engine.leases.renew(7, list.append, answers)
+    cluster[name].engine.requests.leases.renew(7, list.append, answers)
 
 
 def kept_in_the_socket(trio, name, monkeypatch):
@@ -146,7 +146,7 @@ def test_a_deposed_leader_does_not_forward_an_expiry_to_its_successor(trio, monk
     trio[old].resume()
     trio[old].engine.timers._expire_leases(trio.loop.now_s)
     for message in in_its_socket:
-        trio[old].engine.mailbox.received(message)
+        trio[old].engine.replication.mailbox.received(message)
     monkeypatch.undo()
     trio.run(1.0)
     assert not trio[old].member.is_leader and trio[new].member.lessor.exists(7)
@@ -157,7 +157,7 @@ def test_a_leader_deposed_during_a_pause_reports_no_stale_ttl(trio, monkeypatch)
     grant(trio, "a", 7, 3)
     old, answers = trio.leader(), []
     in_its_socket = kept_in_the_socket(trio, old, monkeypatch)
-    leases = trio[old].engine.leases
+    leases = trio[old].engine.requests.leases
     leases.time_to_live(7, False, lambda context, what: answers.append(what), None)
     trio.run(0.05)
     trio[old].pause()
@@ -168,7 +168,7 @@ def test_a_leader_deposed_during_a_pause_reports_no_stale_ttl(trio, monkeypatch)
         trio.run(1.0)
     trio[old].resume()
     for message in confirmation:
-        trio[old].engine.mailbox.received(message)
+        trio[old].engine.replication.mailbox.received(message)
     monkeypatch.undo()
     trio.run_until(lambda: answers)
     (left_s, _), _ = answers[0]
@@ -187,7 +187,7 @@ def test_a_lease_is_renewed_while_a_slow_disk_is_written_to(in_memory_cluster, n
     for number in range(200):
         cluster.put(leader, b"k", b"%d" % number)
         if number % 10 == 0:
-            renew = cluster[leader].engine.leases.renew
+            renew = cluster[leader].engine.requests.leases.renew
             renew(7, lambda context, what: answers.append(what), None)
         cluster.run(0.1)
     assert set(answers) == {6} and len(answers) >= 15
@@ -210,7 +210,7 @@ def test_requests_that_time_out_waiting_for_a_leader_fail_with_no_leader(trio):
     assert isinstance(ask(trio, left, "renew", 7), NoLeader)
     assert isinstance(ask(trio, left, "time_to_live", 7, False), NoLeader)
     promotion = []
-    changes = trio[left].engine.member_changes
+    changes = trio[left].engine.management.member_changes
     changes.promote(7, lambda context, what: promotion.append(what), None)
     trio.run_until(lambda: promotion, 10.0)
     assert isinstance(promotion[0], NoLeader)

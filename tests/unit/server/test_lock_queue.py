@@ -59,7 +59,7 @@ class World:
 
     def serve(self, name):
         engine = self.cluster[name].engine
-        queues = self.queues[name] = Queues(engine.hub, engine.runtime)
+        queues = self.queues[name] = Queues(engine.watches.hub, engine.runtime)
         router = self._routers[name] = Router()
         LockService(queues).register(router)
         ElectionService(queues, Observations(queues)).register(router)
@@ -130,7 +130,7 @@ def test_a_deleted_key_wakes_only_one_waiter(trio):
     for lease in range(1, 101):
         trio.lock("b", lease)
         trio.cluster.run(0.02)
-    hub = trio.cluster["b"].engine.hub
+    hub = trio.cluster["b"].engine.watches.hub
     before = hub.events_total
     trio.delete(b"l/1")
     trio.cluster.run(0.5)
@@ -282,7 +282,7 @@ def test_an_observer_receives_each_leader_and_each_value(trio):
     trio.answer(second)
     trio.cluster.run(0.5)
     assert observer.sent == [b"one", b"more", b"two"]
-    hub = trio.cluster["c"].engine.hub
+    hub = trio.cluster["c"].engine.watches.hub
     assert hub.watcher_count == 1
     observer.leave()
     assert hub.watcher_count == 0

@@ -30,7 +30,7 @@ def test_a_copy_that_cannot_open_a_view_fails_with_the_error(
 ) -> None:
     cluster = in_memory_cluster("a")
     cluster.run_until(cluster.leader)
-    operations = cluster["a"].engine.maintenance
+    operations = cluster["a"].engine.storage.maintenance
     operations._backend = Full(operations._backend)
     outcomes: list[object] = []
     getattr(operations, call)(lambda context, outcome: outcomes.append(outcome), None)
@@ -47,7 +47,7 @@ def test_a_peer_gets_its_snapshot_once_a_view_can_be_had(
     cluster.run(1.0)
     name = lose_one(cluster)
     leader = cluster[cluster.leader()]
-    sender = leader.engine._sender
+    sender = leader.engine.snapshots.sender
     plain, sender._backend = sender._backend, Full(sender._backend)
     cluster.net.heal()
     cluster.run(3.0)

@@ -14,14 +14,16 @@ def test_a_file_is_read_and_closed_while_another_is_being_created(
     cluster.run_until(cluster.leader)
     engine = cluster["a"].engine
     made: list[Any] = []
-    engine.maintenance.export(lambda context, outcome: made.append(outcome), None)
+    engine.storage.maintenance.export(lambda context, outcome: made.append(outcome), None)
     cluster.run_until(lambda: made)
-    engine._jobs._running = True  # for minutes, when the database is large
+    engine.storage.jobs._running = True  # for minutes, when the database is large
     read: list[Any] = []
-    engine.maintenance.read_export(made[0], 8, lambda context, data: read.append(data), None)
+    engine.storage.maintenance.read_export(
+        made[0], 8, lambda context, data: read.append(data), None
+    )
     cluster.run(1.0)
     assert len(read[0]) == 8
-    engine.maintenance.end_export(made[0])
+    engine.storage.maintenance.end_export(made[0])
     cluster.run(1.0)
     assert made[0].file._file.closed
 
@@ -32,7 +34,7 @@ def test_a_password_is_hashed_while_the_backend_keeps_its_workers_busy(
     cluster = in_memory_cluster("a")
     cluster.run_until(cluster.leader)
     engine = cluster["a"].engine
-    engine._environment.backend_worker.submit = lambda *call: Future()  # a disk that hangs
+    engine.context.environment.backend_worker.submit = lambda *call: Future()  # a disk that hangs
     made: list[Any] = []
     engine.runtime.hash_password("p", lambda context, outcome: made.append(outcome), None)
     cluster.run(1.0)

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from petcd.server.config.settings import default_config
 from petcd.server.timers import Timers
 
 HEARTBEAT_S = 0.1
@@ -39,23 +40,17 @@ def loop():
 
 @pytest.fixture
 def timers(loop):
-    environment = SimpleNamespace(loop=loop, wall_ns=lambda: 0)
+    environment = SimpleNamespace(loop=loop, wall_ns=lambda: 0, randrange=lambda n: 0)
     none = Mock()
     timers = Timers(
-        is_retention_given=True,
+        config=default_config("unused", heartbeat_ms=int(HEARTBEAT_S * 1000)),
         environment=environment,
         runtime=none,
         tick=none,
         propose_as_leader=none,
         cluster_version=none,
-        quota=none,
-        compaction=None,
         log=none,
-        heartbeat_s=HEARTBEAT_S,
-        commit_interval_s=9e9,
         commit=none,
-        checkpoint_leases=False,
-        progress_interval_s=9e9,
         hub=none,
     )
     timers.start()

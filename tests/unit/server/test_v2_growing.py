@@ -40,7 +40,7 @@ class Writer:
         node = self._cluster[self._name]
         engine = node.engine
         if self._endpoints is None:
-            listeners = engine.change_listeners
+            listeners = engine.watches.listeners
             self._endpoints = V2Endpoints(
                 host=engine.runtime,
                 watchers=listeners.v2,
@@ -167,7 +167,7 @@ def test_a_v2_entry_in_flight_reaches_an_etcd_member_only_as_data(in_memory_clus
     leader = cluster[cluster.leader()].engine
     request = Request(Method="PUT", Path="/1/late", Val="x")
     leader.member.propose([internal_request(1, V2, request.encode())])
-    leader.trigger.request()
+    leader.context.trigger.request()
     cluster.run_until(lambda: cluster["d"].member.store.get(b"/late") is not None, 60.0)
     assert_alike(cluster, "abcd")
     assert not seen
@@ -180,7 +180,7 @@ def test_v2_nodes_also_expire_on_etcd_members(in_memory_cluster, monkeypatch, is
     cluster = in_memory_cluster("a", "b", "c")
     cluster.run(8.0)
     node = cluster[cluster.leader()]
-    listeners = node.engine.change_listeners
+    listeners = node.engine.watches.listeners
     now_ns = cluster.wall_start_ns + int(cluster.loop.now_s * 1e9)
     endpoints = V2Endpoints(
         host=node.engine.runtime,

@@ -23,8 +23,8 @@ class Members:
         self.users = engine.member.applier.users
         self._endpoints = V2Endpoints(
             host=engine.runtime,
-            watchers=engine.change_listeners.v2,
-            listings=engine.change_listeners.listings,
+            watchers=engine.watches.listeners.v2,
+            listings=engine.watches.listeners.listings,
             clock_ns=lambda: 10**18,
             with_certificates=True,
         )

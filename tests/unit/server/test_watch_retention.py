@@ -54,7 +54,7 @@ class Member:
 class Watcher:
     def __init__(self, member, is_reading=True, **fields):
         self.sink, self.prefix = Sink(), fields["key"]
-        self.stream = member.node.engine.hub.open(self.sink, self)
+        self.stream = member.node.engine.watches.hub.open(self.sink, self)
         self.stream.create(WatchCreateRequest(prev_kv=True, **fields))
         self.sink.room = None if is_reading else 0
 
@@ -84,7 +84,7 @@ def test_watchers_get_all_events_and_previous_values_of_compacted_revisions(memb
         for keys in (JUNK, {"key": b"/config"})
     ]
     if seed % 2:
-        member.node.engine.change_listeners.v2.add(b"/junk", True, True, 0, v2_events.append)
+        member.node.engine.watches.listeners.v2.add(b"/junk", True, True, 0, v2_events.append)
     for count in chance.sample([3, 300, 1_300, 2_500], 3):
         member.fill_and_delete(count)
         for _ in range(chance.randint(1, 3)):

@@ -77,7 +77,7 @@ def level_of(kind: str) -> int:
     The level is 0 for etcd and for petcd versions without levels.
     """
     level = kind.partition("+")[2]
-    return int(level) if level.isdecimal() else 0
+    return int(level) if level.isdecimal() and len(level) < 10 else 0
 
 
 def kind_key(member_id: int) -> bytes:

@@ -66,7 +66,7 @@ class RaftCycles:
         self._wal_writer = wal_writer
         self._wal_truncation = wal_truncation
         self._effects = effects
-        self._applying = applying
+        self.applying = applying
         self._die = die
 
     def should_gather(self) -> bool:
@@ -111,7 +111,7 @@ class RaftCycles:
             self._proposals.flush()
         reads.advance(self._loop.time())
         self._effects.perform()
-        if self._applying.step():
+        if self.applying.step():
             self._effects.perform()  # a membership change can make Raft send messages
         reads.advance(self._loop.time())
         for hook in self.hooks:

@@ -39,7 +39,7 @@ def start_checks(
     alarm = CorruptAlarmHandler(
         host=engine.runtime,
         check=check,
-        committer=engine.committer,
+        committer=engine.storage.committer,
         tasks=engine.tasks,
         log=log,
         is_repaired=engine.opened.is_repaired,

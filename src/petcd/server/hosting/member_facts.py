@@ -96,7 +96,10 @@ class OwnFacts:
     def message(self) -> MemberFacts:
         """Return the current facts."""
         engine, backup = self._engine, self._backup()
-        status, sync_s = status_message(engine.runtime), engine.leadership.measure_sync_s()
+        status, sync_s = (
+            status_message(engine.runtime),
+            engine.management.leadership.measure_sync_s(),
+        )
         ids = [each.id for each in engine.member.membership.members()]
         connected = [each for each in ids if self._network.active_since_s(each) is not None]
         return MemberFacts(
@@ -115,10 +118,11 @@ class OwnFacts:
             has_auth=engine.member.applier.users.enabled,
             is_complete=True,
             scrub=ScrubFacts(
-                age_s=round(engine.scrub.age_s), interval_s=round(self._config.scrub_interval_s)
+                age_s=round(engine.replication.scrub.age_s),
+                interval_s=round(self._config.scrub_interval_s),
             ),
             connected=ConnectedPeers(IDs=connected, known=len(set(ids) - {engine.member.id})),
-            membership_waiting=engine.reconciler.waiting,
+            membership_waiting=engine.autopilot.reconciler.waiting,
             invalid_settings=self._invalid_settings,
             has_open_peer_port=not authenticates_peers(self._config),
         )
@@ -150,12 +154,12 @@ class OwnFacts:
             _gauge(
                 "petcd_wal_sync_recent_seconds",
                 "The median duration of the latest WAL syncs, or the age of a sync that hangs.",
-                engine.leadership.measure_sync_s(),
+                engine.management.leadership.measure_sync_s(),
             ),
             _gauge(
                 "petcd_scrub_age_seconds",
                 "The time since the member last finished verifying all database checksums.",
-                engine.scrub.age_s,
+                engine.replication.scrub.age_s,
             ),
             _gauge(
                 "petcd_scrub_interval_seconds",
@@ -167,7 +171,9 @@ class OwnFacts:
                 "1 while the leader postpones an automatic membership change, with the reason.",
                 "gauge",
                 ("reason",),
-                [((engine.reconciler.waiting,), 1)] if engine.reconciler.waiting else [],
+                [((engine.autopilot.reconciler.waiting,), 1)]
+                if engine.autopilot.reconciler.waiting
+                else [],
             ),
             Family(
                 "petcd_security_setting_invalid",

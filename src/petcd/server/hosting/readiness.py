@@ -67,7 +67,9 @@ async def become_voter(
         return
     async with join_link(config, peers) as link:
         joining = Joining(config, link, log, partial(state.enter, Phase.JOINING))
-        task = asyncio.ensure_future(engine.promotion.run(joining, partial(_catch_up, engine)))
+        task = asyncio.ensure_future(
+            engine.autopilot.promotion.run(joining, partial(_catch_up, engine))
+        )
         try:
             await asyncio.wait((task, removed), return_when=asyncio.FIRST_COMPLETED)
             if task.done():
@@ -78,5 +80,5 @@ async def become_voter(
 
 async def _catch_up(engine: Engine) -> bool:
     rejection: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
-    engine.reads.read(asyncio.Future.set_result, rejection)
+    engine.requests.reads.read(asyncio.Future.set_result, rejection)
     return await asyncio.shield(rejection) is None  # the read ends even after a cancellation

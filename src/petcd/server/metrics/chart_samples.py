@@ -70,7 +70,7 @@ class ChartSampler:
             time_ms=round(self._loop.time() * 1000),
             writes=counts.puts + counts.deletes,
             reads=range_count(self._engine, self._router),
-            wal_syncs=_Durations.of([self._engine.wal_writer.sync_durations_s]),
+            wal_syncs=_Durations.of([self._engine.replication.wal_writer.sync_durations_s]),
             round_trips=_Durations.of(self._peers.round_trips()),
         )
 
@@ -83,8 +83,8 @@ class ChartSampler:
             reads=max(0, now.reads - before.reads),
             wal_sync_us=now.wal_syncs.mean_us(before.wal_syncs),
             round_trip_us=now.round_trips.mean_us(before.round_trips),
-            db_bytes=engine.maintenance.file_bytes(),
-            watchers=engine.hub.watcher_count,
+            db_bytes=engine.storage.maintenance.file_bytes(),
+            watchers=engine.watches.hub.watcher_count,
         )
         self._samples.add(sample)
         self._loop.call_later(INTERVAL_S, self._sample, now)

@@ -45,7 +45,7 @@ def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:
     )
     metrics.add(lambda: durations(engine))
     metrics.add(peers.samples)
-    metrics.add(engine.actions.families)
+    metrics.add(engine.context.actions.families)
     metrics.add(lambda: _automatic_operations(engine))
     metrics.add(lambda: [*facts(engine), *lease_times(engine), *v2_families(engine)])
     return metrics
@@ -76,13 +76,17 @@ def _automatic_operations(engine: Engine) -> list[Family]:
                 "petcd_automatic_operations_enabled",
                 "1 if automatic cluster operations are on, 0 if a member runs etcd or an older "
                 "petcd.",
-                int(engine.gate.is_open),
+                int(engine.context.gate.is_open),
             ),
-            ("petcd_leader_priority", "This member's leader priority.", engine.leadership.priority),
+            (
+                "petcd_leader_priority",
+                "This member's leader priority.",
+                engine.management.leadership.priority,
+            ),
             (
                 "petcd_disk_degraded",
                 "1 if this member's WAL syncs have been slow for two seconds, 0 otherwise.",
-                int(engine.leadership.is_disk_degraded),
+                int(engine.management.leadership.is_disk_degraded),
             ),
         )
     ]

@@ -17,7 +17,7 @@ def gauges(engine: Engine) -> list[Sample]:
 
     Some names end in `_total`, the usual suffix of counters, because etcd names these gauges so.
     """
-    member, pending, timers = engine.member, engine.proposals.pending, engine.timers
+    member, pending, timers = engine.member, engine.requests.proposals.pending, engine.timers
     return [
         (*HAS_LEADER, lambda: int(member.leader_id != 0)),
         (
@@ -48,7 +48,7 @@ def gauges(engine: Engine) -> list[Sample]:
         (
             "etcd_server_snapshot_apply_in_progress_total",
             "1 if the server is applying the incoming snapshot. 0 if none.",
-            lambda: int(engine.is_receiving_snapshot),
+            lambda: int(engine.snapshots.receiver.is_busy),
         ),
         (
             "petcd_loop_longest_stall_seconds",
@@ -60,7 +60,7 @@ def gauges(engine: Engine) -> list[Sample]:
 
 def disk_gauges(engine: Engine) -> list[Sample]:
     """Return the gauges for the WAL and the database file."""
-    maintenance, quota, wal = engine.maintenance, engine.quota, engine.opened.wal
+    maintenance, quota, wal = engine.storage.maintenance, engine.opened.quota, engine.opened.wal
     return [
         (
             "etcd_server_quota_backend_bytes",
@@ -92,7 +92,11 @@ def disk_gauges(engine: Engine) -> list[Sample]:
 
 def counters(engine: Engine) -> list[Sample]:
     """Return the counters for leader changes, failures and slow operations."""
-    member, reads, slow_requests = engine.member, engine.reads, engine.slow_requests
+    member, reads, slow_requests = (
+        engine.member,
+        engine.requests.reads,
+        engine.context.slow_requests,
+    )
     return [
         (
             "etcd_server_leader_changes_seen_total",
@@ -102,7 +106,7 @@ def counters(engine: Engine) -> list[Sample]:
         (
             "etcd_server_proposals_failed_total",
             "The total number of failed proposals seen.",
-            lambda: engine.proposals.pending.failed_total,
+            lambda: engine.requests.proposals.pending.failed_total,
         ),
         (
             "etcd_server_read_indexes_failed_total",
@@ -131,7 +135,7 @@ def counters(engine: Engine) -> list[Sample]:
 
 def facts(engine: Engine) -> list[Family]:
     """Return the metrics for member ID, versions, feature gates, alarms and learner promotions."""
-    member, promotions = engine.member, engine.promotions
+    member, promotions = engine.member, engine.management.promotions
     failed = promotions.failed
     kinds = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}
     alarms = member.alarms.get()
@@ -163,7 +167,7 @@ def facts(engine: Engine) -> list[Family]:
             "Whether or not a feature is enabled. 1 is enabled, 0 is not.",
             "gauge",
             ("name", "stage"),
-            [(feature, int(is_on)) for feature, is_on in engine.features.items()],
+            [(feature, int(is_on)) for feature, is_on in engine.context.config.features.items()],
         ),
         Family(
             "etcd_debugging_server_alarms",
@@ -197,57 +201,57 @@ def durations(engine: Engine) -> list[Family]:
         (
             "etcd_disk_wal_fsync_duration_seconds",
             "The latency distributions of fsync called by WAL.",
-            engine.wal_writer.sync_durations_s,
+            engine.replication.wal_writer.sync_durations_s,
         ),
         (
             "etcd_disk_wal_write_duration_seconds",
             "The latency distributions of write called by WAL.",
-            engine.wal_writer.write_durations_s,
+            engine.replication.wal_writer.write_durations_s,
         ),
         (
             "etcd_disk_backend_commit_duration_seconds",
             "The latency distributions of commit called by backend.",
-            engine.committer.durations_s,
+            engine.storage.committer.durations_s,
         ),
         (
             "etcd_disk_backend_defrag_duration_seconds",
             "The latency distribution of backend defragmentation.",
-            engine.maintenance.defrag_durations_s,
+            engine.storage.maintenance.defrag_durations_s,
         ),
         (
             "etcd_disk_backend_snapshot_duration_seconds",
             "The latency distribution of backend snapshots.",
-            engine.maintenance.export_durations_s,
+            engine.storage.maintenance.export_durations_s,
         ),
         (
             "etcd_mvcc_hash_duration_seconds",
             "The latency distribution of storage hash operation.",
-            engine.maintenance.hash_durations_s,
+            engine.storage.maintenance.hash_durations_s,
         ),
         (
             "etcd_mvcc_hash_rev_duration_seconds",
             "The latency distribution of storage hash by revision operation.",
-            engine.maintenance.hash_kv_durations_s,
+            engine.storage.maintenance.hash_kv_durations_s,
         ),
         (
             "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
             "Bucketed histogram of db compaction pause duration.",
-            engine.maintenance.compaction_pauses_ms,
+            engine.storage.maintenance.compaction_pauses_ms,
         ),
         (
             "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
             "Bucketed histogram of db compaction total duration.",
-            engine.maintenance.compaction_durations_ms,
+            engine.storage.maintenance.compaction_durations_ms,
         ),
         (
             "etcd_debugging_snap_save_total_duration_seconds",
             "The total latency distributions of save called by snapshot.",
-            engine.wal_truncation.durations_s,
+            engine.replication.wal_truncation.durations_s,
         ),
         (
             "etcd_snap_fsync_duration_seconds",
             "The latency distributions of fsync called by snap.",
-            engine.wal_truncation.sync_durations_s,
+            engine.replication.wal_truncation.sync_durations_s,
         ),
         (
             "petcd_loop_delay_seconds",

@@ -19,7 +19,7 @@ _ACTIONS = {"gets": "get", "sets": "set"}
 
 def store_gauges(engine: Engine) -> list[Sample]:
     """Return the gauges for keys, revisions and watchers."""
-    store, hub = engine.member.store, engine.hub
+    store, hub = engine.member.store, engine.watches.hub
     v2_numbers = engine.member.applier.v2.stats.numbers
     return [
         ("etcd_debugging_mvcc_keys_total", "Total number of keys.", lambda: len(store)),
@@ -36,7 +36,7 @@ def store_gauges(engine: Engine) -> list[Sample]:
         (
             "etcd_debugging_mvcc_db_compaction_last",
             "The unix time of the last db compaction. Resets to 0 on start.",
-            lambda: engine.maintenance.compacted_unix_s,
+            lambda: engine.storage.maintenance.compacted_unix_s,
         ),
         (
             "etcd_debugging_mvcc_total_put_size_in_bytes",
@@ -93,7 +93,7 @@ def store_counters(engine: Engine) -> list[Sample]:
         (
             "etcd_debugging_mvcc_events_total",
             "Total number of events sent by this member.",
-            lambda: engine.hub.events_total,
+            lambda: engine.watches.hub.events_total,
         ),
         (
             "etcd_debugging_mvcc_db_compaction_keys_total",

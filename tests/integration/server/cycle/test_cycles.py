@@ -23,7 +23,7 @@ def lone(in_memory_cluster):
     cluster = in_memory_cluster("a")
     cluster.run(1.05)
     cluster.syncs = []
-    cluster["a"].engine.wal_writer._synced = cluster.syncs.append
+    cluster["a"].engine.replication.wal_writer._synced = cluster.syncs.append
     return cluster
 
 
@@ -61,8 +61,8 @@ def test_an_error_in_a_hook_is_fatal_and_no_further_cycle_runs(lone):
         raise failure
 
     node.engine.cycles.hooks.append(fail)
-    node.engine.trigger.run_now()
-    node.engine.trigger.run_now()
+    node.engine.context.trigger.run_now()
+    node.engine.context.trigger.run_now()
     assert node.deaths == [failure]
     node.deaths.clear()
 
@@ -118,7 +118,7 @@ def test_a_write_that_ends_after_the_member_stopped_is_left_to_the_next_start(lo
     node = lone["a"]
     node.slow_sync_s = 0.05
     arrive(lone, 1)
-    lone.run_until(lambda: node.engine.wal_writer.is_writing)
+    lone.run_until(lambda: node.engine.replication.wal_writer.is_writing)
     applied = node.member.applied_index
     node.engine.stop()
     lone.run_until(lambda: not node.engine.is_busy)
@@ -156,7 +156,7 @@ class Told(SlowRequests):
 )
 def test_slow_entries_and_slow_calls_are_reported(lone, sync_s, apply_s, applies, answers):
     node = lone["a"]
-    told = node.engine.applying._slow_requests = Told()
+    told = node.engine.cycles.applying._slow_requests = Told()
     node.slow_sync_s, apply = sync_s, node.member.applier.apply
 
     def slow_apply(data, index):

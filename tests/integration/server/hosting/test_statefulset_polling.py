@@ -37,7 +37,8 @@ def test_a_scale_down_stops_counting_while_the_api_server_hangs(monkeypatch):
     reconciler, api = Reconciler(), HangingApi()
 
     async def follow():
-        api.follow(SimpleNamespace(member=member, reconciler=reconciler, cluster_view=reconciler))
+        group = SimpleNamespace(reconciler=reconciler, cluster_view=reconciler)
+        api.follow(SimpleNamespace(member=member, autopilot=group, management=group))
         await async_wait_until(lambda: api.requests == 2)
 
     asyncio.run(follow())

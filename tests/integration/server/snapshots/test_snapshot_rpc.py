@@ -85,7 +85,7 @@ def test_a_snapshot_holds_everything_acknowledged_before_it(start: Any, tmp_path
 def test_concurrent_snapshots_are_limited(start: Any) -> None:
     """Stalled clients keep files on the disk, so the next client is asked to retry later."""
     member = start()
-    operations = member.server.engine.maintenance
+    operations = member.server.engine.storage.maintenance
     held: list[Any] = []
 
     async def hold() -> None:

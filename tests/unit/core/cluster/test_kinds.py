@@ -56,3 +56,4 @@ def test_a_list_that_came_from_etcd_says_nothing_of_started_members():
 
 def test_earlier_versions_and_etcd_have_level_0():
     assert [level_of(kind) for kind in (NOW, EARLIER, ETCD, "0.1.0+x")] == [LEVEL, 0, 0, 0]
+    assert level_of("0.1.0+" + "9" * 5000) == 0  # too long for int()

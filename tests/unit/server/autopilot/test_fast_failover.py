@@ -37,7 +37,9 @@ def followers_by_id(cluster):
 
 def hint(cluster, names, leader, delays_s=()):
     for name, delay_s in itertools.zip_longest(names, delays_s, fillvalue=0.0):
-        cluster.loop.call_later(delay_s, cluster[name].engine.mailbox.refused, cluster[leader].id)
+        cluster.loop.call_later(
+            delay_s, cluster[name].engine.replication.mailbox.refused, cluster[leader].id
+        )
 
 
 def kill_leader(cluster, delays_s=()):
@@ -78,7 +80,7 @@ def term(cluster):
 
 
 def failovers(cluster, names):
-    return [cluster[name].engine.failover.action.total for name in names]
+    return [cluster[name].engine.replication.failover.action.total for name in names]
 
 
 # -- speed -----------------------------------------------------------------------------------------
@@ -142,7 +144,7 @@ def test_a_split_vote_is_repeated_before_the_election_timeout(trio, monkeypatch)
     hint(trio, followers, leader)
     trio.run(0.0001)
     trio[followers[1]].member.node.campaign()
-    trio[followers[1]].engine.trigger.request()
+    trio[followers[1]].engine.context.trigger.request()
     write(trio, followers[0], FAST_S)
     assert term(trio) == before + 2
 
@@ -250,7 +252,7 @@ def test_an_etcd_learner_turns_fast_failover_off(trio):
 
 def test_a_leader_of_unknown_kind_is_replaced_only_after_the_timeout(trio, monkeypatch):
     for name in trio.followers():
-        assert trio[name].engine.gate.is_open
+        assert trio[name].engine.context.gate.is_open
         monkeypatch.setattr(trio[name].member.membership, "kind_of", lambda member_id: None)
     assert_waits_for_the_timeout(trio)
 
@@ -284,7 +286,7 @@ def test_a_deposed_leader_serves_no_stale_read(trio):
 
 def test_a_deposed_leader_does_not_reuse_its_last_confirmation_for_a_renewal(trio):
     propose(trio, "a", LEASE_GRANT, LeaseGrantRequest(ID=7, TTL=60))
-    outcomes, leases = [], trio[trio.leader()].engine.leases
+    outcomes, leases = [], trio[trio.leader()].engine.requests.leases
     leases.renew(7, lambda context, what: outcomes.append(what), None)
     trio.run_until(lambda: outcomes)
     _, new = depose_running_leader(trio)
@@ -302,7 +304,7 @@ def test_a_lease_outlives_a_renewal_that_a_deposed_leader_acknowledges_late(trio
     ttl_s = 3
     propose(trio, "a", LEASE_GRANT, LeaseGrantRequest(ID=7, TTL=ttl_s))
     trio.run(2.5)
-    leases, confirmed, outcomes = trio[trio.leader()].engine.leases, [], []
+    leases, confirmed, outcomes = trio[trio.leader()].engine.requests.leases, [], []
     respond, leases._confirmed = leases._confirmed, lambda *of: confirmed.append(of)
     sent_s = trio.loop.now_s
     leases.renew(7, list.append, outcomes)

@@ -62,7 +62,7 @@ class Piloted(Cluster):
         return outcomes
 
     def move(self, to):
-        changes = self[self.leader()].engine.member_changes
+        changes = self[self.leader()].engine.management.member_changes
         changes.move_leader(self[to].id, lambda context, outcome: None, None)
         self.run_until(lambda: self.leader() == to)
 
@@ -300,7 +300,7 @@ def test_a_slow_disk_overrides_move_leader():
 def test_a_leader_that_shuts_down_chooses_by_priority_and_does_not_lead_again(priorities):
     cluster = Piloted(*priorities)
     term = cluster.term
-    cluster["a"].engine.member_changes.leave(lambda: None)
+    cluster["a"].engine.management.member_changes.leave(lambda: None)
     cluster.run(10)
     assert (cluster.leader(), cluster.term) == ("abc"[priorities.index(2)], term + 1)
 

@@ -30,7 +30,7 @@ class LongEntry:
 
     def __init__(self, cluster, name):
         self.node, self._is_over = cluster[name], False
-        applier, trigger = self.node.member.applier, self.node.engine.trigger
+        applier, trigger = self.node.member.applier, self.node.engine.context.trigger
         apply, run_now = applier.apply, trigger.run_now
 
         def steps(outcome):
@@ -67,7 +67,7 @@ def propose(node, field_number, request, caller=None):
 
 def renew(node, lease_id):
     outcome = []
-    node.engine.leases.renew(lease_id, list.append, outcome)
+    node.engine.requests.leases.renew(lease_id, list.append, outcome)
     return outcome
 
 
@@ -75,10 +75,13 @@ def test_the_leader_keeps_leading_and_committing_but_its_database_does_not_commi
     leader, follower = trio.leader(), trio.followers()[0]
     term, entry = trio[leader].member.term, LongEntry(trio, leader)
     trio.run(0.1)
-    synced, applied = entry.node.engine.committer.synced_index, entry.node.member.applied_index
+    synced, applied = (
+        entry.node.engine.storage.committer.synced_index,
+        entry.node.member.applied_index,
+    )
 
     async def sync():
-        await entry.node.engine.committer.synced()
+        await entry.node.engine.storage.committer.synced()
         entry.outcome.append("synced")
 
     entry.node.engine.tasks.start(sync())
@@ -87,7 +90,7 @@ def test_the_leader_keeps_leading_and_committing_but_its_database_does_not_commi
     assert type(put[0]) is int and not read and not entry.outcome
     assert trio.leader() == leader and trio[leader].member.term == term
     assert entry.node.member.applied_index == applied
-    assert entry.node.engine.committer.synced_index == synced
+    assert entry.node.engine.storage.committer.synced_index == synced
     entry.end()
     trio.run(0.1)
     assert entry.outcome == [put[0] - 1, "synced"] and read[0]
@@ -112,8 +115,10 @@ def test_a_renewal_waits_only_for_entries_about_its_own_lease(trio):
 
 def test_a_member_does_not_campaign_with_an_unapplied_membership_change(trio):
     leader, entry = trio[trio.leader()], LongEntry(trio, trio.followers()[0])
-    change = ConfChange(ConfChangeType.REMOVE_NODE, 99, b"", leader.engine.proposals.ids.take())
-    leader.engine.proposals.propose_change(change, list.append, [])
+    change = ConfChange(
+        ConfChangeType.REMOVE_NODE, 99, b"", leader.engine.requests.proposals.ids.take()
+    )
+    leader.engine.requests.proposals.propose_change(change, list.append, [])
     trio.run(0.5)
     entry.node.member.node.campaign()
     assert entry.node.member.state_name == "StateFollower"
@@ -130,9 +135,9 @@ def test_a_snapshot_waits_for_the_apply_queue(trio):
     put_many(trio, 100)
     trio.run(1.0)
     trio.net.heal()
-    trio.run_until(lambda: entry.node.engine.is_receiving_snapshot)
+    trio.run_until(lambda: entry.node.engine.snapshots.receiver.is_busy)
     trio.run(1.0)
-    assert entry.node.engine.is_receiving_snapshot
+    assert entry.node.engine.snapshots.receiver.is_busy
     entry.end()
     trio.run(1.0)
     assert entry.node.member.store.revision == trio[trio.leader()].member.store.revision
@@ -145,7 +150,7 @@ def test_a_clean_stop_finishes_the_entry(trio):
     trio.run_until(lambda: not engine.is_busy)
     entry.end()
     engine.finish()
-    assert engine.committer.synced_index == load_applied(engine.opened.backend)[0] == index
+    assert engine.storage.committer.synced_index == load_applied(engine.opened.backend)[0] == index
 
 
 def test_many_small_entries_are_applied_in_bounded_steps(trio):

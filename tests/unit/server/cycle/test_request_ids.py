@@ -94,7 +94,7 @@ def test_an_equal_entry_of_etcd_or_a_released_member_is_not_the_members_own(trio
     outcomes = propose(node, LEASE_GRANT, GRANT)
     if not is_queued:
         trio.run(0.1)
-    node.engine.proposals.pending.deliver([(SAME_ID, data, "foreign")])
+    node.engine.requests.proposals.pending.deliver([(SAME_ID, data, "foreign")])
     assert not outcomes
 
 
@@ -109,7 +109,7 @@ def test_a_restarted_member_does_not_get_the_result_of_its_earlier_process(trio)
     trio.start(name)
     trio.run_until(lambda: trio[name].published)
     (earlier,) = [message for message in delayed if message.type == MessageType.PROP]
-    leader.engine.mailbox.received(earlier)
+    leader.engine.replication.mailbox.received(earlier)
     outcomes = propose(trio[name], TXN, TAKE_LOCK)
     trio.run_until(lambda: outcomes)  # The leader does not drop the second proposal as a copy.
     assert not outcomes[0].succeeded
@@ -118,7 +118,9 @@ def test_a_restarted_member_does_not_get_the_result_of_its_earlier_process(trio)
 def test_a_membership_change_does_not_get_the_result_of_a_request_with_its_id(trio):
     outcomes, follower = [], trio[trio.followers()[0]]
     change = ConfChange(ConfChangeType.REMOVE_NODE, 99, b"", SAME_ID)
-    follower.engine.proposals.propose_change(change, lambda _, found: outcomes.append(found), None)
+    follower.engine.requests.proposals.propose_change(
+        change, lambda _, found: outcomes.append(found), None
+    )
     propose(trio[trio.leader()], LEASE_GRANT, GRANT)
     trio.run_until(lambda: outcomes)
     assert type(outcomes[0]).__name__ == "MemberNotFound"
@@ -146,7 +148,7 @@ def test_a_read_index_for_an_earlier_process_confirms_no_read(trio, monkeypatch)
     leader = trio[trio.leader()].member
     late = Message(MessageType.READ_INDEX_RESP, trio[name].id, index=1)
     late.from_, late.term, late.entries = leader.id, leader.term, [Entry(data=contexts[0])]
-    trio[name].engine.mailbox.received(late)
+    trio[name].engine.replication.mailbox.received(late)
     trio.run(0.1)
     assert not outcomes
 
@@ -163,6 +165,6 @@ def test_a_grant_gets_another_id_if_the_chosen_lease_exists(trio, monkeypatch):
 
 def test_a_forwarded_proposal_without_entries_is_dropped(trio):
     leader, follower = trio[trio.leader()], trio[trio.followers()[0]]
-    leader.engine.mailbox.received(Message(MessageType.PROP, leader.id, follower.id))
+    leader.engine.replication.mailbox.received(Message(MessageType.PROP, leader.id, follower.id))
     trio.run(0.1)
     assert leader.running and not leader.deaths

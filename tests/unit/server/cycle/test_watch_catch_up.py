@@ -30,7 +30,7 @@ class Load:
     def __init__(self, cluster, name: str) -> None:
         self._cluster, self._node = cluster, cluster[name]
         cluster.run_until(lambda: self._node.published)
-        self.hub, self.store = self._node.engine.hub, self._node.member.store
+        self.hub, self.store = self._node.engine.watches.hub, self._node.member.store
         self._node.work_s = lambda: self.store.revision * WRITE_S + self.hub.events_total * EVENT_S
         self.write(HISTORY)
 

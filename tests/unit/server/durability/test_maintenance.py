@@ -46,7 +46,7 @@ def test_a_failed_compaction_step_stops_the_member_and_resumes_after_a_restart(
     alone: Any, part: str
 ) -> None:
     node = alone["a"]
-    operations = node.engine.maintenance
+    operations = node.engine.storage.maintenance
 
     class Broken:
         compacting = True
@@ -75,7 +75,7 @@ def test_a_failed_compaction_step_stops_the_member_and_resumes_after_a_restart(
 
 def defragment(cluster: Any) -> list[object]:
     outcomes: list[object] = []
-    operations = cluster["a"].engine.maintenance
+    operations = cluster["a"].engine.storage.maintenance
     operations.defragment(lambda context, outcome: outcomes.append(outcome), None)
     return outcomes
 
@@ -96,7 +96,7 @@ class Backend:
 
 
 def test_a_defragmentation_that_cannot_swap_the_files_ends_the_member(alone: Any) -> None:
-    operations = alone["a"].engine.maintenance
+    operations = alone["a"].engine.storage.maintenance
     failure = StorageFailed("db", "Input/output error")
     operations._backend = Backend(operations._backend, "end_defragment", failure)
     defragment(alone)
@@ -106,7 +106,7 @@ def test_a_defragmentation_that_cannot_swap_the_files_ends_the_member(alone: Any
 
 
 def test_a_defragmentation_that_has_no_space_for_its_copy_changes_nothing(alone: Any) -> None:
-    operations = alone["a"].engine.maintenance
+    operations = alone["a"].engine.storage.maintenance
     plain = operations._backend
     failure = CopyFailed("db", "No space left on device")
     operations._backend = Backend(plain, "write_defragment", failure)
@@ -131,7 +131,7 @@ def test_compactions_and_defragmentations_leave_a_line_in_the_log(
         def info(self, message: str, **fields: object) -> None:
             lines.append(message)
 
-    monkeypatch.setattr(node.engine.maintenance, "_log", Lines())
+    monkeypatch.setattr(node.engine.storage.maintenance, "_log", Lines())
     compact(alone, 9)
     alone.run_until(lambda: node.member.store.finished_compact_revision == 9)
     outcomes = defragment(alone)

@@ -19,7 +19,7 @@ def ask(cluster, asked, name, *, url="", replaces=0, wants_vote=True):
         wants_vote=wants_vote,
     )
     outcome = []
-    cluster[asked].engine.joins.join(request, lambda _, what: outcome.append(what), None)
+    cluster[asked].engine.autopilot.joins.join(request, lambda _, what: outcome.append(what), None)
     cluster.run_until(lambda: outcome, 10.0)
     return outcome[0]
 
@@ -30,7 +30,7 @@ def names(cluster):
 
 
 def count(cluster, name, action):
-    (family,) = cluster[name].engine.actions.families()
+    (family,) = cluster[name].engine.context.actions.families()
     return dict(family.samples)[(action,)]
 
 
@@ -94,7 +94,9 @@ def test_a_new_leader_counts_the_silence_from_zero(in_memory_cluster):
     cluster.stop(wiped)
     cluster.run(10.0)
     for source, target in ((first, second), (second, first)):
-        cluster[source].engine.member_changes.move_leader(cluster[target].id, print, None)
+        cluster[source].engine.management.member_changes.move_leader(
+            cluster[target].id, print, None
+        )
         cluster.run(0.5)
     assert cluster.leader() == first
     assert "must not have heard" in str(ask(cluster, first, wiped, replaces=cluster[wiped].id))
@@ -170,7 +172,7 @@ def test_retired_members_are_removed_once_they_stop_and_down_to_the_minimum(in_m
     cluster = in_memory_cluster(*FIVE)
     cluster.run(3.0)
     leader, retired = cluster[cluster.leader()], cluster.followers()[:3]
-    ids = leader.engine.cluster_view.retired = [cluster[name].id for name in retired]
+    ids = leader.engine.management.cluster_view.retired = [cluster[name].id for name in retired]
     for name, size in zip(retired, (4, 3, 3), strict=True):
         cluster.stop(name)
         cluster.run(10.0)

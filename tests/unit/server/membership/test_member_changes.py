@@ -37,7 +37,7 @@ def trio(in_memory_cluster):
 def do(cluster, name, method, *args, limit_s=10.0):
     """Ask a member for a change and wait for the outcome."""
     outcome = []
-    changes = cluster[name].engine.member_changes
+    changes = cluster[name].engine.management.member_changes
     getattr(changes, method)(*args, lambda context, what: outcome.append(what), None)
     cluster.run_until(lambda: outcome, limit_s)
     return outcome[0]
@@ -214,7 +214,7 @@ def test_leadership_moves_to_the_member_that_was_named(trio):
 def test_a_leader_that_stops_cleanly_transfers_leadership(trio):
     leader = trio.leader()
     left = []
-    trio[leader].engine.member_changes.leave(lambda: left.append(True))
+    trio[leader].engine.management.member_changes.leave(lambda: left.append(True))
     trio.run_until(lambda: left, 2.0)
     assert trio.leader() not in (None, leader)
 
@@ -272,7 +272,7 @@ def test_a_leader_that_removed_itself_from_two_serves_no_stale_read(in_memory_cl
     other = cluster.followers()[0]
     transfers = {MessageType.TIMEOUT_NOW}
     cluster.net.dropped_kinds |= transfers
-    cluster[old].engine.conf_changes._strict = False
+    cluster[old].engine.management.conf_changes._strict = False
     do(cluster, old, "remove", cluster[old].id)
     assert cluster[old].member.is_leader and not cluster[old].member.is_removed
     cluster.net.dropped_kinds -= transfers
@@ -295,7 +295,7 @@ def test_concurrent_removals_never_remove_the_last_voter(in_memory_cluster, stri
     leader, other = cluster.leader(), cluster.followers()[0]
     # The leader first hands over to the other one, who is gone by then.
     for name in (leader, other):
-        changes = cluster[leader].engine.member_changes
+        changes = cluster[leader].engine.management.member_changes
         changes.remove(cluster[name].id, lambda context, what: outcomes.append(what), None)
     cluster.run_until(lambda: len(outcomes) == 2, 20.0)
     assert sum(isinstance(outcome, list) for outcome in outcomes) == 1
@@ -334,7 +334,7 @@ def test_a_change_that_a_new_leader_dropped_in_silence_is_proposed_again(trio):
     raft.pending_conf_index = raft.log.applied + 3
     gone = trio[trio.followers()[1]].id
     outcome = []
-    changes = trio[asked].engine.member_changes
+    changes = trio[asked].engine.management.member_changes
     changes.remove(gone, lambda context, what: outcome.append(what), None)
     trio.run(0.5)
     assert not outcome
@@ -379,7 +379,7 @@ def test_two_concurrent_removals_do_not_break_the_quorum(in_memory_cluster):
     four.run(1.0)
     leader, outcomes = four.leader(), []
     for name in four.followers():
-        changes = four[leader].engine.member_changes
+        changes = four[leader].engine.management.member_changes
         changes.remove(four[name].id, lambda context, what: outcomes.append(what), None)
     four.run_until(lambda: len(outcomes) == 2, 10.0)
     assert isinstance(outcomes[1], TimedOut)
@@ -399,7 +399,7 @@ def test_a_removal_that_was_checked_with_another_list_is_checked_again(in_memory
     outcomes = []
     membership = four[asked].member.membership
     membership.members, up_to_date = lambda: known, membership.members
-    changes = four[asked].engine.member_changes
+    changes = four[asked].engine.management.member_changes
     changes.remove(four[asked].id, lambda context, what: outcomes.append(what), None)
     membership.members = up_to_date
     four.run_until(lambda: outcomes, 10.0)
@@ -414,7 +414,7 @@ def test_a_leader_that_stops_does_not_wait_long_for_a_successor_that_is_gone(tri
     """As when all members of a cluster are stopped together."""
     ended = []
     leader = trio.leader()
-    trio[leader].engine.member_changes.leave(lambda: ended.append(True))
+    trio[leader].engine.management.member_changes.leave(lambda: ended.append(True))
     for name in trio.followers():
         trio[name].pause()
     trio.run_until(lambda: ended, 2.5)
@@ -423,7 +423,7 @@ def test_a_leader_that_stops_does_not_wait_long_for_a_successor_that_is_gone(tri
 def test_a_leader_that_stops_tries_again_when_the_call_to_take_over_is_lost(trio):
     leader, left = trio.leader(), []
     trio.net.dropped_kinds = {MessageType.TIMEOUT_NOW}
-    trio[leader].engine.member_changes.leave(lambda: left.append(True))
+    trio[leader].engine.management.member_changes.leave(lambda: left.append(True))
     trio.run(0.5)
     trio.net.dropped_kinds = set()
     trio.run_until(lambda: left, 2.0)

@@ -28,7 +28,7 @@ def join(cluster, name, *, wants_vote=True, replaces=0):
     request = JoinRequest(
         peerURLs=[f"http://{name}:2380"], name=name, wants_vote=wants_vote, replaces=replaces
     )
-    outcome = outcome_of(cluster, leader(cluster).joins.join, request)
+    outcome = outcome_of(cluster, leader(cluster).autopilot.joins.join, request)
     if not isinstance(outcome, Exception):
         cluster.join(name, *outcome)
         cluster.run(3.0)
@@ -37,11 +37,11 @@ def join(cluster, name, *, wants_vote=True, replaces=0):
 
 def add_only(cluster, name, engine):
     request = JoinRequest(peerURLs=[f"http://{name}:2380"], name=name, wants_vote=True)
-    return outcome_of(cluster, engine.joins.join, request)
+    return outcome_of(cluster, engine.autopilot.joins.join, request)
 
 
 def promote(cluster, name):
-    call = leader(cluster).member_changes.promote
+    call = leader(cluster).management.member_changes.promote
     return isinstance(outcome_of(cluster, call, cluster[name].id), list)
 
 
@@ -61,12 +61,14 @@ def test_a_new_machine_is_swapped_for_a_dead_voter(trio):
     trio.stop(dead)
     trio.run(3.0)
     join(trio, "d")
-    assert not promote(trio, "d") and "unresponsive voter" in leader(trio).reconciler.waiting
+    assert (
+        not promote(trio, "d") and "unresponsive voter" in leader(trio).autopilot.reconciler.waiting
+    )
     trio.run(8.0)
     assert promote(trio, "d")
     trio.run(8.0)
-    assert dead not in names(leader(trio)) and not leader(trio).reconciler.waiting
-    outcome_of(trio, leader(trio).member_changes.remove, trio[other].id)
+    assert dead not in names(leader(trio)) and not leader(trio).autopilot.reconciler.waiting
+    outcome_of(trio, leader(trio).management.member_changes.remove, trio[other].id)
     membership = leader(trio).member.membership
     assert membership.was_removed_automatically(trio[dead].id)
     assert membership.is_removed(trio[other].id)
@@ -86,8 +88,11 @@ def test_one_broken_direction_prevents_a_promotion(trio, link, is_loopback):
 
     trio.net.ask = broken
     join(trio, "d")
-    assert not promote(trio, "d") and "has not reached" in leader(trio).reconciler.waiting
-    waiting, members = leader(trio).reconciler.waiting, leader(trio).member.membership.members()
+    assert not promote(trio, "d") and "has not reached" in leader(trio).autopilot.reconciler.waiting
+    waiting, members = (
+        leader(trio).autopilot.reconciler.waiting,
+        leader(trio).member.membership.members(),
+    )
     assert not re.search(r"http|\b[abcd]\b", waiting)  # the metrics publish this text
     named = with_names(waiting, [(m.id, m.name, m.peer_urls) for m in members])
     assert named == f"d: {link[0]} has not reached {link[1]} at http://{link[1]}:2380"
@@ -167,7 +172,7 @@ def test_members_with_different_learner_limits_agree(trio):
     trio.run(8.0)
     join(trio, "s", wants_vote=False)
     for engine, size in ((leader(trio), 4), (raised.engine, 5)):
-        engine.member_changes.add(["http://t:2380"], True, lambda *_: None, None)
+        engine.management.member_changes.add(["http://t:2380"], True, lambda *_: None, None)
         trio.run(2.0)
         assert {len(names(trio[name].engine)) for name in "abcs"} == {size}
 
@@ -178,7 +183,7 @@ def test_an_older_member_gets_a_snapshot_in_place_of_an_entry_it_would_reject(tr
     assert promote(trio, "d")
     monkeypatch.setattr(kinds, "LEVEL", 4)
     monkeypatch.setattr("petcd.core.member.membership_changes.annotation", lambda *_: None)
-    outcome_of(trio, leader(trio).member_changes.remove, trio["s"].id)
+    outcome_of(trio, leader(trio).management.member_changes.remove, trio["s"].id)
     trio.stop("s")
     join(trio, "old")
     trio.run(5.0)

@@ -20,7 +20,7 @@ def test_a_response_just_before_the_quorum_check_ends_the_silence(cluster):
     cluster.run(4.0)
     cluster.run_until(lambda: raft.election_elapsed == raft.election_timeout - 1)
     response = Message(MessageType.HEARTBEAT_RESP, leader.id, quiet.id, raft.term)
-    leader.engine.mailbox.received(response)
+    leader.engine.replication.mailbox.received(response)
     cluster.run(5.0)
     assert not leader.member.membership.is_removed(quiet.id)
     cluster.run_until(lambda: leader.member.membership.is_removed(quiet.id))
@@ -34,10 +34,10 @@ def test_a_deposed_leader_does_not_forward_its_queued_removal(
     monkeypatch.setattr(leader.member.membership, "supports", lambda level: not has_older_members)
     target, other = (cluster[name] for name in cluster.followers())
     outcomes = []
-    removal = leader.engine.conf_changes.remove_checked(target.id, lambda: None)
+    removal = leader.engine.management.conf_changes.remove_checked(target.id, lambda: None)
     leader.engine.tasks.serve(removal, list.append, outcomes)
     later_term = Message(MessageType.APP_RESP, leader.id, other.id, leader.member.term + 1)
-    leader.engine.mailbox.received(later_term)
+    leader.engine.replication.mailbox.received(later_term)
     cluster.run(8.0)
     assert not other.member.membership.is_removed(target.id)
     assert [type(outcome) for outcome in outcomes] == [NotLeader]

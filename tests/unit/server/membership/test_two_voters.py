@@ -19,7 +19,7 @@ def test_a_power_loss_as_the_removed_voter_exits_leaves_a_quorum(
     leader.member.propose_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, removed.id, b"", 1))
     if removed_role == "next leader":
         leader.member.node.transfer_leader(removed.id)
-    leader.engine.trigger.request()
+    leader.engine.context.trigger.request()
     for step in range(100 if is_loaded else 0):
         cluster.loop.call_later(step * 0.01, cluster.put, remaining.name, b"load", b"")
 

@@ -47,7 +47,7 @@ class Rig:
         """Make a member look like etcd, or like the petcd release `kind`, to the other members."""
         node = self.cluster[name]
         node.engine.cluster_version.maybe_decide = lambda: None
-        node.engine._publication._is_repeating = True  # prevents further publications
+        node.engine.management.publication._is_repeating = True  # prevents further publications
         self.reported[name] = version
         attributes = Attributes(name=name, client_urls=["http://x:1"])
         request = PublishRequest(
@@ -203,7 +203,7 @@ def test_a_member_with_a_database_from_etcd_learns_that_the_others_run_petcd(rig
         else:
             node.engine.opened.backend.delete(CLUSTER, kind_key(member.id))
     rig.cluster.run(1.0)
-    node.engine.committer.commit_now()
+    node.engine.storage.committer.commit_now()
     rig.restart(rig.first)
     assert node.member.membership.v2_writes == REFUSED
     rig.cluster.run(2.0)

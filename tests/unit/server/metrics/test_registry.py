@@ -43,7 +43,7 @@ def test_a_histogram_is_cumulative(in_memory_cluster) -> None:
     engine = in_memory_cluster("a")["a"].engine
     metrics = observe_member(engine, NetworkCounters(0xA))
     for duration_s in (0.0005, 0.003, 99.0):
-        engine.wal_truncation.sync_durations_s.observe(duration_s)
+        engine.replication.wal_truncation.sync_durations_s.observe(duration_s)
     name = "etcd_snap_fsync_duration_seconds"
     found = lines(metrics)
     assert f'{name}_bucket{{le="0.001"}} 1' in found

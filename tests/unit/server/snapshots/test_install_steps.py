@@ -34,7 +34,7 @@ def test_leases_are_loaded_before_the_installation_and_old_state_is_freed_after(
         grant_with_key(cluster, lease_id)
     put_many(cluster, 60)
     work, installs = [], []
-    attach, decode, receiver = Lessor.attach, lessor._decode, node.engine._receiver
+    attach, decode, receiver = Lessor.attach, lessor._decode, node.engine.snapshots.receiver
     monkeypatch.setattr(Lessor, "attach", lambda *of: work.append(of) or attach(*of))
     monkeypatch.setattr(lessor, "_decode", lambda *of: work.append(of) or decode(*of))
     install, old_leases = receiver.install, node.member.lessor._leases

@@ -75,7 +75,7 @@ def installs(cluster: Any) -> list[tuple[str, int]]:
     """Who installed which index; fills as it happens."""
     seen: list[tuple[str, int]] = []
     for node in cluster.nodes.values():
-        truncation, name = node.engine.wal_truncation, node.name
+        truncation, name = node.engine.replication.wal_truncation, node.name
         plain = truncation.installed
 
         def installed(index: int, plain: Any = plain, name: str = name) -> None:
@@ -165,7 +165,7 @@ def test_the_log_is_not_truncated_until_a_snapshot_receiver_has_caught_up(trio: 
     leader = trio[trio.leader()]
     seen = installs(trio)
     trio.net.heal()
-    trio.run_until(lambda: leader.engine._sender.wants(1))
+    trio.run_until(lambda: leader.engine.snapshots.sender.wants(1))
     first = leader.member.raft_storage.first_index()
     while not seen:
         put_many(trio, 5)
@@ -177,14 +177,14 @@ def test_the_log_is_not_truncated_until_a_snapshot_receiver_has_caught_up(trio: 
 
 def delay_loading(node: Any, delay_s: float) -> list[Any]:
     """Delay each snapshot after it is loaded. Return a list that receives the loaded snapshots."""
-    plain, loaded = node.engine._receiver._load, []
+    plain, loaded = node.engine.snapshots.receiver._load, []
 
     async def load(*arguments: Any) -> Any:
         loaded.append(await plain(*arguments))
         await node.engine.tasks.sleep(delay_s)
         return loaded[-1]
 
-    node.engine._receiver._load = load
+    node.engine.snapshots.receiver._load = load
     return loaded
 
 
@@ -243,14 +243,14 @@ def test_the_log_is_not_retained_indefinitely_for_a_large_snapshot(
     if not is_connected:
         trio.net.cut(name)
     trio.run(CATCH_UP_S + 1.0)
-    assert leader.engine._sender.wants(leader.member.applied_index) == is_connected
+    assert leader.engine.snapshots.sender.wants(leader.member.applied_index) == is_connected
     trio.run(CATCH_UP_S)
-    assert not leader.engine._sender.wants(leader.member.applied_index)
+    assert not leader.engine.snapshots.sender.wants(leader.member.applied_index)
 
 
 def test_a_disconnected_snapshot_receiver_does_not_retain_the_log_indefinitely(trio: Any) -> None:
     name = lose_one(trio)
-    sender = trio[trio.leader()].engine._sender
+    sender = trio[trio.leader()].engine.snapshots.sender
     delivered = []
     plain = trio.net._deliver_snapshot
 
@@ -283,7 +283,7 @@ def watch(node: Any, key: bytes, since: int) -> list[WatchResponse]:
             for response in responses:
                 self.send(response)
 
-    stream = node.engine.hub.open(Sink())
+    stream = node.engine.watches.hub.open(Sink())
     stream.receive(WatchRequest(create_request=WatchCreateRequest(key=key, start_revision=since)))
     return heard
 
@@ -316,13 +316,13 @@ def test_a_snapshot_that_is_older_or_known_changes_nothing(trio: Any) -> None:
     assert len(taken) == 1
     seen = installs(trio)
     for _ in range(2):
-        node.engine.mailbox.snapshot_received(*taken[0])
+        node.engine.replication.mailbox.snapshot_received(*taken[0])
         trio.run(1.0)
     put_many(trio, 5)
-    node.engine.mailbox.snapshot_received(*taken[0])
+    node.engine.replication.mailbox.snapshot_received(*taken[0])
     trio.run(1.0)
     assert seen == []
-    assert node.store.staged is None and not node.engine.committer._held
+    assert node.store.staged is None and not node.engine.storage.committer._held
     agree(trio)
     assert leader.running
 
@@ -339,21 +339,21 @@ def test_entries_that_arrive_while_it_is_prepared_make_a_snapshot_superfluous(tr
     trio.net.post_snapshot = lambda sender, message, body: taken.append((message, body))
     term = leader.member.term
     wish = Message(MessageType.SNAP, node.id, leader.id, term, snapshot=Snapshot())
-    leader.engine._sender.send(wish)
+    leader.engine.snapshots.sender.send(wish)
     trio.run(0.5)
     ((message, body),) = taken
     assert message.snapshot.metadata.index > node.member.applied_index
-    receiver = node.engine._receiver
+    receiver = node.engine.snapshots.receiver
     delay_loading(node, 3.0)
     receiver.is_coming = lambda index: False
     seen = installs(trio)
-    node.engine.mailbox.snapshot_received(message, body)
+    node.engine.replication.mailbox.snapshot_received(message, body)
     trio.net.heal()
     trio.run(2.0)
     assert node.store.staged is not None
     assert message.snapshot.metadata.index <= node.member.applied_index
     trio.run(3.0)
-    assert node.store.staged is None and not node.engine.committer._held
+    assert node.store.staged is None and not node.engine.storage.committer._held
     assert seen == []
     agree(trio)
 
@@ -367,11 +367,11 @@ def crash_at(node: Any, step: str) -> None:
     engine = node.engine
     where, _, call = step.partition(" ")
     owner = {
-        "stage": engine._snapshots,
+        "stage": engine.storage.snapshots,
         "save_snapshot": node.wal,
         "sync": node.wal,
-        "install": engine._snapshots,
-        "installed": engine.wal_truncation,
+        "install": engine.storage.snapshots,
+        "installed": engine.replication.wal_truncation,
     }[call]
     plain = getattr(type(owner), call)
 
@@ -388,7 +388,7 @@ def crash_at(node: Any, step: str) -> None:
 
         owner.save_snapshot = arm
     elif isinstance(owner, MemorySnapshots):
-        engine._receiver._store = _Crashing(owner, call, crash)
+        engine.snapshots.receiver._store = _Crashing(owner, call, crash)
     else:
         setattr(owner, call, crash)
 
@@ -446,7 +446,7 @@ def test_a_snapshot_without_a_body_is_ignored(trio: Any) -> None:
     name = trio.followers()[0]
     leader, node = trio[trio.leader()].member, trio[name]
     message = Message(MessageType.SNAP, node.id, leader.id, leader.term)
-    node.engine.mailbox.received(message)
+    node.engine.replication.mailbox.received(message)
     trio.run(1.0)
     put_many(trio, 3)
     agree(trio)
@@ -477,13 +477,13 @@ def test_auth_is_enforced_after_installing_a_snapshot_with_auth_enabled(trio: An
     assert not node.member.applier.users.enabled
     trio.net.heal()
     trio.run(5.0)
-    assert node.member.applier.users.enabled and node.engine.callers.are_checked
+    assert node.member.applier.users.enabled and node.engine.runtime.callers.are_checked
 
 
 def test_a_member_removed_during_a_transfer_does_not_retain_the_log(trio: Any) -> None:
     name = lose_one(trio)
     leader = trio[trio.leader()]
-    sender = leader.engine._sender
+    sender = leader.engine.snapshots.sender
     trio.net.heal()
     trio.run_until(lambda: sender.wants(1))
     leader.member.membership.remove(trio[name].id)

@@ -65,10 +65,10 @@ class Trio:
         self.name = lose_one(cluster)
         leader, receiver = cluster[cluster.leader()], cluster[self.name]
         self.leader = leader.member
-        self.sender = leader.engine._sender
+        self.sender = leader.engine.snapshots.sender
         self.at_leader = self.sender._store = Bodies(self.sender._store)
-        self.at_receiver = Bodies(receiver.engine._receiver._store)
-        receiver.engine._receiver._store = self.at_receiver
+        self.at_receiver = Bodies(receiver.engine.snapshots.receiver._store)
+        receiver.engine.snapshots.receiver._store = self.at_receiver
         self.sent: list[tuple[float, Any]] = []
         self.refuses = False
         self._deliver = cluster.net._deliver_snapshot
@@ -77,7 +77,7 @@ class Trio:
     def _arrive(self, sender: str, message: Message, body: Any) -> None:
         self.sent.append((self.cluster.loop.now_s, body))
         if self.refuses:
-            self.cluster[sender].engine.mailbox.snapshot_sent(message.to, False)
+            self.cluster[sender].engine.replication.mailbox.snapshot_sent(message.to, False)
         else:
             self._deliver(sender, message, body)
 
