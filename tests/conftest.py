@@ -135,10 +135,14 @@ def pytest_collection_finish(session):
     gc.enable()
 
 
-@pytest.fixture(scope="module")
-def no_idle_servers(_petcd_servers):
-    """Stops the servers that earlier tests left for reuse. Their threads allocate memory, which a
-    test that measures the whole process would count."""
+@pytest.fixture(scope="module", autouse=True)
+def _no_idle_servers(_petcd_servers):
+    """Stops the servers of petcd's pytest fixtures after each file.
+
+    Their heartbeats would take CPU time during all later files. Their threads also allocate memory,
+    which a test that measures the whole process would count.
+    """
+    yield
     _petcd_servers.close()
 
 

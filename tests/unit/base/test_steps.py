@@ -68,8 +68,6 @@ from petcd.wire.v2request import Request
 from petcd.wire.watch import FilterType, WatchCreateRequest
 from tests.support.large_entries import ENTRIES, entry_steps
 
-pytestmark = pytest.mark.usefixtures("no_idle_servers")
-
 SOURCE = Path(petcd.__file__).parent
 # tests/integration/server/test_step_bounds.py measures these modules with real requests.
 REQUEST_PATH = (

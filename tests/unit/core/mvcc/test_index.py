@@ -15,8 +15,6 @@ from petcd.core.mvcc.entry import pack_entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.index import KeyIndex
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 
-pytestmark = pytest.mark.usefixtures("no_idle_servers")
-
 
 def test_an_entry_survives_packing_at_the_limits_of_every_field():
     revisions = (0, 1, 2, (1 << 44) - 1, 1 << 44, (1 << 63) - 1)

@@ -12,8 +12,6 @@ from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest
 
-pytestmark = pytest.mark.usefixtures("no_idle_servers")
-
 KEYS = 25_000
 
 

@@ -24,8 +24,6 @@ from petcd.storage.bbolt.page import (
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.bbolt.writer import write_bolt
 
-pytestmark = pytest.mark.usefixtures("no_idle_servers")
-
 Content = dict[bytes, list[Row]]
 
 
