@@ -20,6 +20,7 @@ from collections import deque
 
 # The numbers of seccomp, fsync and fdatasync.
 SYSTEM_CALLS = {"x86_64": (317, 74, 75), "aarch64": (277, 82, 83)}
+PIDFD_OPEN = 434  # on all architectures
 PR_SET_NO_NEW_PRIVS = 38
 SET_MODE_FILTER, FLAG_SPEC_ALLOW, FLAG_NEW_LISTENER = 1, 4, 8
 BPF_LOAD, BPF_JUMP_IF_EQUAL, BPF_RETURN = 0x20, 0x15, 0x06
@@ -48,6 +49,14 @@ def install_filter() -> int:
     return listener
 
 
+def open_pidfd() -> int:
+    """Return a descriptor for this process. Python builds for old kernels lack `os.pidfd_open`."""
+    pidfd: int = ctypes.CDLL(None, use_errno=True).syscall(PIDFD_OPEN, os.getpid(), 0)
+    if pidfd < 0:
+        sys.exit(f"cannot delay syncs: pidfd_open failed: {os.strerror(ctypes.get_errno())}")
+    return pidfd
+
+
 def read_delay_s(path: str) -> float:
     with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
         return float(file.read() or 0)
@@ -73,7 +82,7 @@ def delay_syncs(path: str, *, listener: int, pidfd: int) -> None:
 
 
 def main(path: str, *command: str) -> None:
-    listener, pidfd = install_filter(), os.pidfd_open(os.getpid())
+    listener, pidfd = install_filter(), open_pidfd()
     if os.fork():
         os.execvp(command[0], command)
     delay_syncs(path, listener=listener, pidfd=pidfd)
