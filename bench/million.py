@@ -32,7 +32,7 @@ from testkit.requests import (
     million_key,
     million_page,
 )
-from testkit.servers import Server
+from testkit.servers import PRECISE_POLL_S, Server
 
 LOAD_CONNECTIONS, LOAD_STREAMS = 4, 4
 PAGE_LIMIT = 500
@@ -56,7 +56,7 @@ async def million(server: Server, keys: int, say: Say) -> Values:
     values["disk-loaded"] = server.disk_bytes()
     say("restarting")
     server.stop()
-    values["restart"] = await server.start()
+    values["restart"] = await server.start(poll_s=PRECISE_POLL_S)
     await asyncio.sleep(SETTLE_S)
     values["rss-restarted"] = server.usage().rss_bytes
     values["rss-restarted-anonymous"] = server.usage().anonymous_bytes

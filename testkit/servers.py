@@ -28,7 +28,8 @@ ROOT = Path(__file__).resolve().parents[1]
 SCRATCH = ROOT / ".cache" / "bench"  # on the disk of the checkout, where a user's data would be
 START_TIMEOUT_S = 120.0  # a restart with a million keys takes seconds
 STOP_TIMEOUT_S = 30.0
-POLL_S = 0.005
+POLL_S = 0.05
+PRECISE_POLL_S = 0.005  # for measuring a start; polling this often takes a tenth of a core
 QUOTA_BYTES = 8 << 30  # enough for a million keys and their history
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
@@ -152,7 +153,7 @@ class Server:
             )
         return self.process
 
-    async def start(self, timeout_s: float = START_TIMEOUT_S) -> float:
+    async def start(self, timeout_s: float = START_TIMEOUT_S, poll_s: float = POLL_S) -> float:
         """Starts the process and returns the seconds until a range request succeeds."""
         begin = time.perf_counter()
         process = self.spawn()
@@ -170,7 +171,7 @@ class Server:
                 raise ServerFailed(f"{self.kind} ended with code {code}: {self.log()}")
             if time.perf_counter() - begin > timeout_s:
                 raise ServerFailed(f"{self.kind} does not serve after {timeout_s:.0f} s")
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(poll_s)
 
     def log(self) -> str:
         """Returns the last line of the server's log."""

@@ -15,7 +15,7 @@ from bench.h2load import LoadFailed
 from testkit.clusters import UNREACHABLE, Cluster, leader_of
 from testkit.member import Member
 from testkit.requests import PUT, RANGE, one_put, one_range
-from testkit.servers import Server
+from testkit.servers import PRECISE_POLL_S, Server
 
 SLOW_SYNC_S = 0.2
 TARGET_S = 5.0
@@ -97,7 +97,7 @@ async def kill_and_return(cluster: Cluster, preferred: Server) -> tuple[float, f
     preferred.kill()
     await cluster.leader()
     async with load([one for one in cluster.members if one is not preferred]) as requests:
-        startup_s = await preferred.start()
+        startup_s = await preferred.start(poll_s=PRECISE_POLL_S)
         took_s = startup_s + await until_leader(cluster, lambda found: found is preferred)
     return startup_s, took_s, requests
 

@@ -20,7 +20,7 @@ from bench.scale.keys import write_keys
 from petcd.wire.kv import RangeRequest, RangeResponse
 from testkit.clusters import call
 from testkit.requests import MILLION_PREFIX, RANGE, prefix_end
-from testkit.servers import Server, ServerFailed
+from testkit.servers import PRECISE_POLL_S, Server, ServerFailed
 
 QUOTA_FLAG = f"--quota-backend-bytes={256 << 30}"
 PHASE_TIMEOUT_S = 3600.0
@@ -87,7 +87,7 @@ class Trial:
     async def _restart(self, server: Server) -> None:
         server.stop()
         async with self._peak_memory("while restarting", server):
-            took_s = await server.start(PHASE_TIMEOUT_S)
+            took_s = await server.start(PHASE_TIMEOUT_S, PRECISE_POLL_S)
         self._report("Restart", f"{took_s:.1f} s")
         await self._memory("after the restart", server)
 

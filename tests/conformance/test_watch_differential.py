@@ -124,8 +124,7 @@ class Both:
             watching.close()
 
     def write(self, step: Step) -> None:
-        waits = [peer.begin(step.path, step.request, step.response) for peer in self.peers]
-        answers = [wait() for wait in waits]
+        answers = [peer.call(step.path, step.request, step.response) for peer in self.peers]
         petcd, etcd = (comparable(step, *answer)[0] for answer in answers)
         assert petcd == etcd, (str(step), answers)
         self.history.learn(step, answers[1].message)
@@ -155,7 +154,7 @@ class Both:
         while time.monotonic() - begin < QUIET_LIMIT_S:
             time.sleep(0.02)
             counts = [
-                sum(map(len, watching.events().values())) + len(watching.words())
+                sum(len(response.events) or 1 for response in watching.responses)
                 for watching in self.watchings
             ]
             now = time.monotonic()

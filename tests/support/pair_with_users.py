@@ -152,10 +152,13 @@ class PairWithUsers(Pair):
     def _ask_both(self, step: Step) -> tuple[object, object]:
         if step.path in STREAMS:
             return self.ask(self.petcd, step), self.ask(self.etcd, step)
-        waits = [self.begin(peer, step) for peer in (self.petcd, self.etcd)]
-        petcd, etcd = (wait() for wait in waits)
+        petcd, etcd = self._call(self.petcd, step), self._call(self.etcd, step)
         self.last = etcd.message
         return comparable(step, *petcd), comparable(step, *etcd)
+
+    def _call(self, peer: Peer, step: Step) -> Answer:
+        token = self._tokens_of(step.who)[peer is self.etcd]
+        return peer.call(step.path, step.request, step.response, token)
 
     def begin(self, peer: Peer, step: Step) -> Callable[[], Answer]:
         """Send a call to one server. The returned function waits for the response."""
@@ -168,7 +171,7 @@ class PairWithUsers(Pair):
         if step.path == WATCH and peer is self.petcd:
             return _of_watch(self.watches.begin(step, token))
         if step.path not in STREAMS:
-            return comparable(step, *self.begin(peer, step)())
+            return comparable(step, *self._call(peer, step))
         stream = peer.stream(step.path, step.response, token, CALL_TIMEOUT_S)
         stream.send(step.request)
         answer = next(iter(stream), None)

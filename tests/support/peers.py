@@ -28,6 +28,17 @@ class Answer(NamedTuple, Generic[M]):
     message: M | None
 
 
+def _metadata(token: str) -> list[tuple[str, str]] | None:
+    return [("token", token)] if token else None
+
+
+def _answer(receive: Callable[[], bytes], response: type[M]) -> Answer[M]:
+    try:
+        return Answer(0, "", response.decode(receive()))
+    except grpc.RpcError as error:
+        return Answer(error.code().value[0], error.details() or "", None)
+
+
 class Peer:
     """A running server and a channel to it."""
 
@@ -48,26 +59,19 @@ class Peer:
         self, path: str, request: Message, response: type[M], token: str = ""
     ) -> Callable[[], Answer[M]]:
         """Sends a call; what is returned waits for the response."""
-        metadata = [("token", token)] if token else None
         call = self.channel.unary_unary(path)
-        future = call.future(request.encode(), CALL_TIMEOUT_S, metadata)
-
-        def answer() -> Answer[M]:
-            try:
-                return Answer(0, "", response.decode(future.result()))
-            except grpc.RpcError as error:
-                return Answer(error.code().value[0], error.details() or "", None)
-
-        return answer
+        future = call.future(request.encode(), CALL_TIMEOUT_S, _metadata(token))
+        return lambda: _answer(future.result, response)
 
     def call(self, path: str, request: Message, response: type[M], token: str = "") -> Answer[M]:
-        return self.begin(path, request, response, token)()
+        """Makes a blocking call. It is cheaper than `begin`, for which grpcio starts a thread."""
+        call = self.channel.unary_unary(path)
+        return _answer(lambda: call(request.encode(), CALL_TIMEOUT_S, _metadata(token)), response)
 
     def stream(
         self, path: str, response: type[M], token: str = "", timeout_s: float | None = None
     ) -> "Stream[M]":
-        metadata = [("token", token)] if token else None
-        return Stream(self.channel, path, response, timeout=timeout_s, metadata=metadata)
+        return Stream(self.channel, path, response, timeout=timeout_s, metadata=_metadata(token))
 
     def restart(self) -> None:
         self.channel.close()

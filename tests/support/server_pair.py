@@ -22,10 +22,9 @@ class Pair:
             self.close = stack.pop_all().close
 
     def both(self, step: Step) -> tuple[object, object]:
-        waits = [
-            peer.begin(step.path, step.request, step.response) for peer in (self.petcd, self.etcd)
-        ]
-        petcd, etcd = (wait() for wait in waits)
+        petcd, etcd = (
+            peer.call(step.path, step.request, step.response) for peer in (self.petcd, self.etcd)
+        )
         self.last = etcd.message
         return comparable(step, *petcd), comparable(step, *etcd)
 
