@@ -2,9 +2,10 @@
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from sim_runs import ROOT, TIMEOUT_S, simulate
+from sim_runs import JOBS, ROOT, TIMEOUT_S, simulate
 
 from sim.suites import SUITES
 
@@ -20,6 +21,15 @@ def test_every_seeded_bug_is_detected(suite: str) -> None:
 def test_every_checked_in_patch_is_caught() -> None:
     patches = sorted(ROOT.glob("sim/mutations/*.patch"))
     assert patches
-    mutate = [sys.executable, "-m", "tools.mutation", "--simulator-only", "--jobs=2", *patches]
-    ended = subprocess.run(["nice", "-n", "19", *mutate], cwd=ROOT, timeout=TIMEOUT_S)
-    assert ended.returncode == 0
+    # test_campaign.py checks that the same runs pass without a patch.
+    options = ["--simulator-only", "--assume-passing", "--jobs=1"]
+    mutate = ["nice", "-n", "19", sys.executable, "-m", "tools.mutation", *options]
+
+    def check(shard: int) -> int:
+        command = [*mutate, *patches[shard::JOBS]]
+        ended = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, timeout=TIMEOUT_S)
+        print(ended.stdout.decode())
+        return ended.returncode
+
+    with ThreadPoolExecutor(JOBS) as pool:
+        assert list(pool.map(check, range(JOBS))) == [0] * JOBS

@@ -38,7 +38,7 @@ class Checks:
     def __init__(self, workspace: Workspace, options: Namespace, processes: ExitStack) -> None:
         self._workspace = workspace
         self._options = options
-        self._simulator = Simulator(workspace, options.jobs)
+        self._simulator = Simulator(workspace, options.jobs, assume_passing=options.assume_passing)
         needs_map = not options.patches and not options.simulator_only
         self._line_map = LineMap(workspace) if needs_map else None
         files = self._line_map.files() if self._line_map else []

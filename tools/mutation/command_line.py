@@ -60,6 +60,12 @@ def build_parser() -> argparse.ArgumentParser:
         action="store_true",
         help="write the failing runs to each patch as `Caught by:` lines, to be tried first",
     )
+    add(
+        "--assume-passing",
+        action="store_true",
+        help="repeat only one recorded run of each suite without its patch; use this option only "
+        "if `./dev sim ci` passes",
+    )
     add = parser.add_argument_group("generated mutants").add_argument
     add("--sample", type=count, metavar="N", help=f"the number of mutants (default: {SAMPLE})")
     add("--seed", type=int, metavar="N", help="selects the sample (default: 1)")

@@ -35,9 +35,10 @@ def replay_command(run: Run) -> str:
 class Simulator:
     """Runs the simulator in a workspace, and remembers the results on the unmutated code."""
 
-    def __init__(self, workspace: Workspace, jobs: int) -> None:
+    def __init__(self, workspace: Workspace, jobs: int, *, assume_passing: bool) -> None:
         self._workspace = workspace
         self._jobs = jobs
+        self._assume_passing = assume_passing
         self._runs = sim_process.all_runs()
         self._passing: set[Run] = set()
         self.unreliable: set[Run] = set()
@@ -45,6 +46,9 @@ class Simulator:
     def find_catches(self, mutant: Mutant, count: int, budget_s: float) -> list[Result]:
         """Returns up to `count` runs that catch `mutant`, within `budget_s` of CPU time."""
         left = [run for run in self._runs if run not in self.unreliable]
+        # If a recorded run no longer fails, another run of the same suite probably does.
+        suites = {name.split()[0] for name in mutant.caught_by}
+        left.sort(key=lambda run: run.suite not in suites)
         catches: list[Result] = []
         while left and len(catches) < count and budget_s > 0:
             hinted = [run for run in left if name_of(run) in mutant.caught_by]
@@ -67,6 +71,8 @@ class Simulator:
             with self._workspace.mutated(mutant):
                 if self._passes(run):
                     return False
+        elif self._assume_passing and any(each.suite == run.suite for each in self._passing):
+            return True  # One passing run has shown that the suite works in this workspace.
         if run not in self._passing:
             (self._passing if self._passes(run) else self.unreliable).add(run)
         return run in self._passing

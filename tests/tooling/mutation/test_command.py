@@ -102,6 +102,13 @@ def test_a_recorded_run_is_tried_first_and_is_only_a_hint(project):
     assert (code, re.findall(r"wrong quorum\s+in seed (\d)", output)) == (0, ["2", "1"])
 
 
+def test_assume_passing_repeats_runs_without_the_patch_until_one_passes(project):
+    for name in "ab":
+        (project / name).write_text(f"Caught by: cluster 0\n{mutant('True').diff(project)}")
+    code, _, output = mutate(project, "--simulator-only", "--assume-passing", "a", "b")
+    assert (code, re.findall(r"\sin seed (\d)", output)) == (0, ["1", "1"])
+
+
 def test_invalid_code_and_a_simulator_that_dies_are_errors_and_no_catches(project):
     conditions = {"a": "(", "b": "typo", "c": "0\nimport typo", "d": "__import__('os')._exit(1)"}
     assert mutate(project, "--simulator-only", **conditions)[:2] == (2, ["ERROR"] * 4)
