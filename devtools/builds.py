@@ -9,7 +9,7 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
+import sysconfig
 import zipfile
 from pathlib import Path
 
@@ -24,7 +24,7 @@ DIST = ROOT / "dist"
 
 def sources_stamp(*names: str) -> str:
     """Returns a hash of these files and directories, including data such as the console's pages."""
-    digest = hashlib.sha256(sys.version.encode())
+    digest = hashlib.sha256(sysconfig.get_config_var("SOABI").encode())
     roots = [ROOT / name for name in names]
     for path in (path for root in roots for path in [root, *sorted(root.rglob("*"))]):
         if path.is_file() and path.parent.name != "__pycache__":

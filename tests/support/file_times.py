@@ -1,4 +1,6 @@
-"""A pytest plugin that lists the slowest test files at the end of a run, or all with `-v`.
+"""A pytest plugin that lists the slowest test files at the end of a run.
+
+With `-v` and in CI, it lists all files and the tests that took the most CPU time.
 
 CPU time includes the child processes that have exited. Unlike elapsed time, it barely depends on
 what else the machine is doing.
@@ -10,6 +12,7 @@ from collections import Counter
 import pytest
 
 FILES_SHOWN = 20
+TESTS_SHOWN = 40
 
 
 def cpu_s() -> float:
@@ -20,6 +23,7 @@ class FileTimes:
     def __init__(self) -> None:
         self.elapsed_s: Counter[str] = Counter()
         self.cpu_s: Counter[str] = Counter()
+        self.test_cpu_s: Counter[str] = Counter()
         self.cpu_before_s = cpu_s()
 
     def pytest_collection_finish(self) -> None:
@@ -36,12 +40,19 @@ class FileTimes:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         path = report.nodeid.partition("::")[0]
         self.elapsed_s[path] += report.duration
-        self.cpu_s[path] += getattr(report, "cpu_s", 0.0)  # absent if the worker crashed
+        used_s = getattr(report, "cpu_s", 0.0)  # absent if the worker crashed
+        self.cpu_s[path] += used_s
+        self.test_cpu_s[report.nodeid] += used_s
 
     def pytest_terminal_summary(self, terminalreporter, config: pytest.Config) -> None:
+        is_detailed = config.option.verbose >= 0 or os.environ.get("CI") == "true"  # -q is default
+        if is_detailed and self.test_cpu_s:
+            terminalreporter.section("slowest tests (CPU)")
+            for name, used_s in self.test_cpu_s.most_common(TESTS_SHOWN):
+                terminalreporter.line(f"{used_s:7.1f} s  {name[:200]}")
         if len(self.elapsed_s) < 2:
             return
         terminalreporter.section("slowest files (elapsed, CPU)")
-        count = None if config.option.verbose >= 0 else FILES_SHOWN  # the default is -q
+        count = None if is_detailed else FILES_SHOWN
         for path, elapsed_s in self.elapsed_s.most_common(count):
             terminalreporter.line(f"{elapsed_s:7.1f} s {self.cpu_s[path]:7.1f} s  {path}")

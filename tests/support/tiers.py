@@ -36,6 +36,8 @@ PUBLIC_PACKAGES = (
 # leads because it runs at low priority and uses the CPU time that the other tests leave.
 LONG_FIRST = (
     "simulation/test_campaign.py",
+    "integration/server/test_step_bounds.py",  # also counts objects faster in a small heap
+    "tooling/sim/test_cluster_runs.py",
     "robustness/test_migration.py",
     "robustness/test_hazards.py",
     "robustness/test_kubernetes.py",
