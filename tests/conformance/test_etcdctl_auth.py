@@ -1,34 +1,12 @@
 """`auth`, `user` and `role`: the real etcdctl and ours, at the real etcd and at petcd."""
 
-import io
-from collections.abc import Sequence
 
 import pytest
 from etcdctl_auth_script import AUTH_SCRIPT
-from etcdctl_runs import Run, Seen, StartServer, assert_same, etcdctl_of_server
-
-from petcd.cli.ctl.console import Console
-from petcd.cli.etcdctl import run as run_etcdctl
+from etcdctl_runs import Run, RunHere, Seen, StartServer, assert_same, etcdctl_of_server
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 CHEAP_PASSWORDS = "--bcrypt-cost=4"
-
-
-class RunHere(Run):
-    """Our etcdctl in this process, which saves the start of a hundred programs."""
-
-    def _once(
-        self,
-        words: Sequence[str],
-        stdin: str | None,
-        env: dict[str, str],
-        timeout_s: float = 0,
-    ) -> tuple[int, bytes, bytes]:
-        out, err = io.BytesIO(), io.BytesIO()
-        console = Console(io.BytesIO((stdin or "").encode()), out, err)
-        code = run_etcdctl(words, env, console)
-        return code, out.getvalue(), err.getvalue()
-
 
 # etcd 3.5.1 grants a range that ends before it begins; later versions reject it, as petcd does.
 GRANTED_BY_OLD_ONES = "role grant-permission r1 read k5 k1"

@@ -1,17 +1,18 @@
 """The same command lines with the real etcdctl and with ours, against the real etcd and petcd.
 
 Everything is compared with the real program at the real server: stdout, stderr and exit code.
+petcd's etcdctl runs as a process at petcd, and mostly in the test's process at each etcd version.
 """
 
 import pytest
-from etcdctl_runs import Run, Seen, StartServer, assert_same, etcdctl_of_server
+from etcdctl_runs import Run, RunHere, Seen, StartServer, assert_same, etcdctl_of_server
 from etcdctl_script import SCRIPT
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 
 
-def played(start_server: StartServer, ctl: str, server: str) -> list[Seen]:
-    run = Run(ctl, start_server(server))
+def played(start_server: StartServer, ctl: str, server: str, run_by: type[Run] = Run) -> list[Seen]:
+    run = run_by(ctl, start_server(server))
     run.identities()
     return run.play(SCRIPT)
 
@@ -24,7 +25,7 @@ def reference(start_server: StartServer) -> list[Seen]:
 def test_our_etcdctl_at_etcd_gives_the_same(
     start_server: StartServer, reference: list[Seen]
 ) -> None:
-    assert_same(reference, played(start_server, "petcd", "etcd"))
+    assert_same(reference, played(start_server, "petcd", "etcd", RunHere))
 
 
 def test_etcdctl_at_petcd_gives_the_same(start_server: StartServer, reference: list[Seen]) -> None:

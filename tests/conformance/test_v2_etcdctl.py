@@ -21,6 +21,7 @@ from v2_calls import Player, put
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 
+FLAGS = ("--enable-v2=true", "--bcrypt-cost=4")
 COMBINATIONS = [("petcd", "etcd"), ("etcd", "petcd"), ("petcd", "petcd")]
 IDS = ["our-etcdctl-at-etcd", "etcdctl-at-petcd", "our-etcdctl-at-petcd"]
 HELP_TOPICS = (
@@ -86,9 +87,7 @@ def runs() -> Iterator[dict[tuple[str, str], Run]]:
     """A server of its own for each combination of etcdctl and server."""
     with contextlib.ExitStack() as stack:
         yield {
-            (ctl, kind): Run(
-                ctl, stack.enter_context(contextlib.closing(start(kind, "--enable-v2=true")))
-            )
+            (ctl, kind): Run(ctl, stack.enter_context(contextlib.closing(start(kind, *FLAGS))))
             for ctl, kind in [("etcd", "etcd"), *COMBINATIONS]
         }
 

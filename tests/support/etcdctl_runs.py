@@ -5,6 +5,7 @@ replaced by names, everything else must be equal byte for byte.
 """
 
 import contextlib
+import io
 import json
 import os
 import re
@@ -21,6 +22,8 @@ from pathlib import Path
 import etcd_versions
 from external_tools import etcd_kind
 
+from petcd.cli import etcdctl
+from petcd.cli.ctl.console import Console
 from petcd.wire.varint import uvarint
 from testkit.servers import Server, binaries_of
 
@@ -37,6 +40,8 @@ ALWAYS_HIDDEN = (
 )
 
 DIFFERENCES_SHOWN = 8
+# With these words, etcdctl starts programs, handles signals or configures logging.
+NEEDS_OWN_PROCESS = frozenset(("watch", "lock", "elect", "snapshot", "check", "--debug"))
 
 EXACT, HELP, FOLLOW = "exact", "help", "follow"
 
@@ -250,6 +255,24 @@ class Run:
         for pattern in hidden:
             text = re.sub(pattern, "<hidden>", text)
         return text
+
+
+class RunHere(Run):
+    """Calls petcd's etcdctl in this process, which saves the start of Python for each step."""
+
+    def _once(
+        self,
+        words: Sequence[str],
+        stdin: str | None,
+        env: dict[str, str],
+        timeout_s: float = COMMAND_TIMEOUT_S,
+    ) -> tuple[int, bytes, bytes]:
+        if not NEEDS_OWN_PROCESS.isdisjoint(words):
+            return super()._once(words, stdin, env, timeout_s)
+        out, err = io.BytesIO(), io.BytesIO()
+        console = Console(io.BytesIO((stdin or "").encode()), out, err)
+        code = etcdctl.run(words, env, console)
+        return code, out.getvalue(), err.getvalue()
 
 
 class _LineReader:
