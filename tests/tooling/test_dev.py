@@ -101,14 +101,14 @@ def test_a_failed_installation_is_told_in_one_line(log: str, words: str) -> None
 @pytest.mark.parametrize(
     ("arguments", "made_of"),
     [
-        (["--seed", "7"], ["compiled-sim"]),
+        (["--seed", "7"], ["compiled"]),
         (["--bugs"], []),
         (["ci", "--reach"], []),
         (["recipes"], ["compiled"]),
         (["--bug=some"], []),
     ],
 )
-def test_the_simulator_is_the_compiled_one_but_for_the_museum(
+def test_the_simulator_uses_compiled_code_unless_it_patches_or_traces(
     monkeypatch: pytest.MonkeyPatch, arguments: list[str], made_of: list[str]
 ) -> None:
     calls: list[tuple[list[str], dict[str, str]]] = []
@@ -118,24 +118,24 @@ def test_the_simulator_is_the_compiled_one_but_for_the_museum(
     monkeypatch.delenv("PYTHONPATH", raising=False)
     commands.sim(arguments)
     [(command, env)] = calls
-    assert command[1:] == ["-P", "-m", "sim", *arguments]
+    assert command[1:] == ["-m", "sim", *arguments]
     copies = [str(environment.CACHE / name) for name in made_of]
     assert env["PYTHONPATH"].split(":") == [*copies, str(ROOT)]
 
 
-@pytest.mark.parametrize("changed", ["sim/simulation.py", "src/petcd/console.js"])
+@pytest.mark.parametrize("changed", ["src/petcd/version.py", "src/petcd/console.js"])
 def test_what_is_compiled_is_used_until_a_source_changes(
     changed: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(builds, "ROOT", tmp_path)
-    monkeypatch.setattr(builds, "COMPILED_SIM", tmp_path / "made")
-    for folder in ("src/petcd", "sim", "made"):
+    monkeypatch.setattr(builds, "COMPILED", tmp_path / "made")
+    for folder in ("src/petcd", "made"):
         (tmp_path / folder).mkdir(parents=True)
-    assert not builds.has_compiled_sim()
-    (tmp_path / "made" / "stamp").write_text(builds.sources_stamp("src/petcd", "sim"))
-    assert builds.has_compiled_sim()
+    assert not builds.has_compiled_petcd()
+    (tmp_path / "made" / "stamp").write_text(builds.sources_stamp("src/petcd"))
+    assert builds.has_compiled_petcd()
     (tmp_path / changed).touch()
-    assert not builds.has_compiled_sim()
+    assert not builds.has_compiled_petcd()
 
 
 def test_packages_miss_their_tools_before_anything_is_made(

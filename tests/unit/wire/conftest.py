@@ -8,6 +8,7 @@ the two builders that make both messages of the same values.
 
 from __future__ import annotations
 
+import functools
 import importlib
 import pkgutil
 from collections.abc import Iterator
@@ -155,6 +156,7 @@ SCALARS: dict[int, SearchStrategy[Any]] = {
 }
 
 
+@functools.cache
 def _scalar(field: FieldDescriptor) -> SearchStrategy[Any]:
     if field.enum_type is None:
         return SCALARS[field.type]
@@ -163,6 +165,7 @@ def _scalar(field: FieldDescriptor) -> SearchStrategy[Any]:
     return known if field.enum_type.is_closed else known | edges(-(1 << 31), (1 << 31) - 1)
 
 
+@functools.cache  # Hypothesis validates each new strategy
 @st.composite
 def message_values(draw: DrawFn, descriptor: Descriptor, depth: int) -> dict[str, Any]:
     chosen: dict[str, str] = {}
