@@ -94,6 +94,8 @@ def _typos(words: Words, known: Words) -> int:
 
 def distance(one: str, other: str, *, swaps: bool = False) -> int:
     """Return the Levenshtein distance. With `swaps`, a swap of adjacent letters is one edit."""
+    while one and other and one[0] == other[0]:  # A common prefix needs no edit.
+        one, other = one[1:], other[1:]
     before = above = list(range(len(other) + 1))
     for row, ch in enumerate(one, 1):
         line = [row]
