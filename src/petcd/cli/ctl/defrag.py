@@ -33,15 +33,13 @@ def run(session: Session) -> None:
     failed = False
     for endpoint in endpoints_of(session):
         try:
-            channel = session.open_channel([endpoint])
-            session.call(
-                methods.DEFRAGMENT, DefragmentRequest(), DefragmentResponse, channel=channel
+            session.call_endpoint(
+                endpoint, methods.DEFRAGMENT, DefragmentRequest(), DefragmentResponse
             )
         except ClientError as error:
             failed = True
             session.console.error_line(f"Failed to defragment etcd member[{endpoint}] ({error})")
             continue
-        channel.close()
         session.console.line(f"Finished defragmenting etcd member[{endpoint}]")
     if failed:
         raise Ended(ERROR)

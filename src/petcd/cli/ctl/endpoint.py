@@ -108,15 +108,13 @@ def run_status(session: Session) -> None:
     failed = False
     for endpoint in endpoints_of(session):
         try:
-            channel = session.open_channel([endpoint])
-            response = session.call(
-                methods.STATUS, StatusRequest(), StatusResponse, repeatable=True, channel=channel
+            response = session.call_endpoint(
+                endpoint, methods.STATUS, StatusRequest(), StatusResponse, repeatable=True
             )
         except ClientError as error:
             failed = True
             session.console.error_line(f"Failed to get the status of endpoint {endpoint} ({error})")
             continue
-        channel.close()
         found.append((endpoint, response))
     session.printer.endpoint_status(found)
     if failed:
@@ -130,15 +128,13 @@ def run_hashkv(session: Session) -> None:
     request = HashKVRequest(revision=session.flags.integer("rev"))
     for endpoint in endpoints_of(session):
         try:
-            channel = session.open_channel([endpoint])
-            response = session.call(
-                methods.HASH_KV, request, HashKVResponse, repeatable=True, channel=channel
+            response = session.call_endpoint(
+                endpoint, methods.HASH_KV, request, HashKVResponse, repeatable=True
             )
         except ClientError as error:
             last = error
             session.console.error_line(f"Failed to get the hash of endpoint {endpoint} ({error})")
             continue
-        channel.close()
         found.append((endpoint, response))
     session.printer.endpoint_hashkv(found)
     if last is not None:

@@ -361,6 +361,22 @@ class Session:
             raise
         return decode(response, body)
 
+    def call_endpoint(
+        self,
+        endpoint: str,
+        path: bytes,
+        request: Message,
+        response: type[_Response],
+        *,
+        repeatable: bool = False,
+    ) -> _Response:
+        """Send a unary request on a temporary channel to `endpoint`. Raises ClientError."""
+        channel = self.open_channel([endpoint])
+        try:
+            return self.call(path, request, response, repeatable=repeatable, channel=channel)
+        finally:
+            channel.close()
+
 
 def _with_token(token: str) -> Credentials:
     """Return credentials that send `token` and never log in. Raises CommandError."""
