@@ -8,9 +8,9 @@ remaining voter without a quorum for good. etcd has this fault. petcd prevents i
 * A leader never commits its own removal, but transfers the leadership to the other voter.
 * The application sends no message until the commit index of the removal is durable.
 
-Both only delay a step, so Raft's safety is unaffected. Neither waits for anything but the remaining
-voter, which every quorum of two voters needs anyway. With three or more voters, the remaining
-voters are a quorum of the old configuration too.
+Both only delay a step, so Raft's safety is unaffected. After the first, nothing commits until the
+remaining voter has won an election. The rule holds only if both voters follow it.
+Of three or more voters, the rest are a quorum of the old voters too.
 """
 
 from petcd.core.raft.changes import decode_v1

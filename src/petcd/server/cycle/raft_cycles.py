@@ -88,7 +88,7 @@ class RaftCycles:
             self._proposals.tick()
             self._reads.fail_if_disk_hangs(self._wal_writer.busy_s, self._loop.time())
         except Exception as error:  # fatal, like an exception in a cycle
-            self._fail(error)
+            self.fail(error)
         self._trigger.request()
 
     def run(self) -> None:
@@ -96,7 +96,7 @@ class RaftCycles:
         try:
             self._run_steps()
         except Exception as error:  # a broken invariant or a failed write is fatal
-            self._fail(error)
+            self.fail(error)
             return
         if self._has_more():
             self._trigger.request()
@@ -106,6 +106,8 @@ class RaftCycles:
         writer.finish()
         if writer.is_free:
             self._wal_truncation.maybe_finish()
+        if self._trigger.is_stopped:  # the coroutine of a WAL truncation has failed
+            return
         self._mailbox.step_received(writer.is_free and not member.has_unapplied)
         if writer.is_free:
             self._proposals.flush()
@@ -126,6 +128,7 @@ class RaftCycles:
             return self._effects.has_urgent
         return self._proposals.can_flush or self._member.node.has_ready()
 
-    def _fail(self, error: Exception) -> None:
+    def fail(self, error: BaseException) -> None:
+        """Run no further cycle, and report a fatal error."""
         self._trigger.stop()
         self._die(error)

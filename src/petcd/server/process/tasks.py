@@ -34,6 +34,7 @@ class Promise(Generic[ResultT]):
 
     def __init__(self) -> None:
         self.is_resolved = False
+        self.waiter = ""  # the name of the operation that awaits the promise
         self._outcome: ResultT | Exception | None = None
         self._wake: Callable[[], None] | None = None
 
@@ -126,6 +127,7 @@ class Tasks:
                 if not awaited.is_resolved:
                     assert awaited._wake is None, "two coroutines await one promise"
                     awaited._wake = partial(self._advance, operation, end, awaited)
+                    awaited.waiter = getattr(operation, "__qualname__", "")
                     self._suspended[operation] = awaited
                     return
                 value, awaited._outcome = awaited._outcome, None

@@ -12,7 +12,7 @@ from petcd.server.cycle.raft_cycles import RaftCycles
 def idle_cycles():
     cycles, mocks = isolated(RaftCycles)
     mocks.member.has_unapplied = mocks.reads.has_work = mocks.proposals.can_flush = False
-    mocks.effects.has_urgent = mocks.mailbox.has_received = False
+    mocks.effects.has_urgent = mocks.mailbox.has_received = mocks.trigger.is_stopped = False
     mocks.member.node.has_ready = lambda: False
     return cycles, mocks
 

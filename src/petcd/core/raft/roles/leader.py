@@ -324,7 +324,7 @@ def check_quorum(r: Raft) -> None:
 
 def transfer_before_removal(r: Raft) -> None:
     """Let the other of two voters commit this leader's removal. `two_voters` has the reason."""
-    if must_transfer(r):
+    if r.lead_transferee == NONE and must_transfer(r):
         (other,) = r.tracker.config.voters.incoming - {r.id}
         _start_transfer(r, other, r.tracker.progress[other])
 
