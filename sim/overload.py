@@ -35,7 +35,7 @@ class Overload(Bursts):
         """Raises InvariantViolation."""
         scenarios = (
             *(self.hung_disk, self.memory_shortage, self.shutdown),
-            *(self.many_leases, self.large_lease, self.apply_backlog),
+            *(self.many_leases, self.large_lease, self.apply_backlog, self.stalled_replication),
         )
         scenario = scenarios[number % len(scenarios)]
         self.counts[scenario.__name__.replace("_", " ")] += 1
@@ -129,15 +129,28 @@ class Overload(Bursts):
     def apply_backlog(self, leader: Slot, follower: Slot) -> None:
         """A leader renews no lease whose revocation is at the end of a long apply queue."""
         self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=60))
-        leader.applies_from_s = float("inf")
-        self._pause(0.2)
-        self._put(follower, ENTRIES_MAX + self.random.randint(10, 100))
+        for member in self._members():  # each step takes simulated time
+            member.entries_per_step = 1 if member.is_leader else ENTRIES_MAX
+        self._put(follower, ENTRIES_MAX + self.random.randint(600, 800))
         is_revoked = self._call(follower, methods.LEASE_REVOKE, lease.LeaseRevokeRequest(ID=1))
         _require(is_revoked, "a slow leader blocks its followers", follower.info.name)
-        leader.applies_from_s = self.schedule.now_s + 0.5
         response = self._call(leader, methods.LEASE_KEEP_ALIVE, lease.LeaseKeepAliveRequest(ID=1))
         ttl_s = lease.LeaseKeepAliveResponse.decode(response).TTL
         _require(not ttl_s, "a revoked lease was renewed", ttl_s)
+
+    def stalled_replication(self, leader: Slot, follower: Slot) -> None:
+        """A leader expires no lease whose ID is reused at the end of a long uncommitted tail."""
+        self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=2))
+        for port in self.wires.ports.values():
+            port.hold_appends(self.random.uniform(3.0, 4.0))
+        self._put(leader, ENTRIES_MAX + self.random.randint(10, 100))
+        self._pause(0.1)
+        self._send(leader, methods.LEASE_REVOKE, lease.LeaseRevokeRequest(ID=1), lambda _: None)
+        self._pause(0.1)
+        self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=60))
+        self._wait("a request has no response", self._is_settled)
+        exists = all(member.lessor.exists(1) for member in self._members())
+        _require(exists, "a lease expired before its deadline", 1)
 
     def _call(self, slot: Slot, path: bytes, request: Message) -> bytes:
         """Wait for all open requests and this one. Return its response, or b"" after an error."""
@@ -169,7 +182,8 @@ def _disabled(owner: object, name: str, violation: str, seed: int) -> BugSearch:
 
 
 BUGS = {
+    "expiries ignore the log": _disabled(UnappliedLeases, "may_be_revoked", "its deadline", 6),
     "deletes need free memory": _disabled(pending_requests, "is_essential", "wrong writes", 1),
     "renewals overtake a backlog": _disabled(UnappliedLeases, "may_be_committed", "was renewed", 5),
-    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 6),
+    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 7),
 }

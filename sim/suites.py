@@ -63,6 +63,8 @@ SUITES = {
             *_staged(105, "replaced-while-writing", 5, "none"),
             *_staged(109, "reelected-after-long-tail", 3, "shared-leases"),
             *_staged(113, "outdated-member-change", 4, "none"),
+            *_staged(117, "deposed-during-expiry", 3, "v2"),
+            *_staged(121, "one-of-two-removed", 2, "none"),
         ),
         options=(*Options._fields, "history"),
     ),
@@ -81,7 +83,7 @@ SUITES = {
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
-        ci=seeds(9),
+        ci=seeds(12),
         options=("history",),
     ),
     "initial-auth": Suite(
@@ -112,7 +114,7 @@ SUITES = {
     "overload": Suite(
         "sim.overload",
         "a member with a hung disk, too little memory or a long backlog degrades safely",
-        ci=seeds(6),
+        ci=seeds(7),
     ),
     "recipes": Suite(
         "sim.recipes.suite",

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from random import Random
 
+from petcd.base.steps import STEP_REQUESTS
 from petcd.core.cluster import MemberInfo
 from petcd.core.cluster.kinds import kind_of_petcd
 from petcd.core.cluster.membership import promotion
@@ -48,6 +49,7 @@ class Entries:
             self._compaction: 0.4,
             self._lease: 3,
             self._v2: 10,
+            self._v2_sequence: 0.3,
             self._alarm: 0.3,
             self._users: 2,
             self._conf_change: 1,
@@ -146,6 +148,22 @@ class Entries:
             request.Time = now_ns * happens(0.95)
             request.Expiration = (now_ns + random.randint(-1, 40) * SECOND_NS) * happens(0.5)
         return self._wrap(fields.V2, request)
+
+    def _v2_sequence(self) -> Entry:
+        """Create a directory with a TTL, and prepare requests of both APIs that depend on it."""
+        random, now_ns = self._random, (1_900_000_000 + self._request_id) * SECOND_NS
+        directory = partial(Request, Path="/1/e", Dir=True, Time=now_ns)
+        lease_id = LEASE_BASE | self._state.store.revision + 1
+        puts = [kv.PutRequest(key=b"/e/%d" % n) for n in range(STEP_REQUESTS + 2)]
+        following: list[tuple[int, Message]] = [
+            (fields.TXN, kv.TxnRequest(success=[kv.RequestOp(request_put=put) for put in puts])),
+            (fields.PUT, kv.PutRequest(key=b"plain", lease=lease_id)),
+            (fields.LEASE_REVOKE, lease.LeaseRevokeRequest(ID=lease_id)),
+            (fields.V2, directory(Method="DELETE")),
+        ]
+        self._prepared = random.sample(following, 2)
+        self._prepared.append((fields.V2, directory(Method="DELETE", Recursive=True)))
+        return self._wrap(fields.V2, directory(Method="PUT", Expiration=now_ns + 9 * SECOND_NS))
 
     def _alarm(self) -> Entry:
         return self._alarm_request(self._random.choice((0, 1, 1, 1, 2)), self._random.randrange(3))

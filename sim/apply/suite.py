@@ -18,7 +18,7 @@ from petcd.storage.memory import MemoryStore
 from petcd.wire.kv import KeyValue
 from sim.apply.entries import Entries
 from sim.apply.replica import TERM, Replica
-from sim.apply.v2_checks import check_access, check_polls
+from sim.apply.v2_checks import check_access, check_polls, check_stream
 from sim.check.invariants import InvariantViolation
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
@@ -106,7 +106,9 @@ def _check_v2(replica: Replica) -> None:
     events, replica.recent_events = replica.recent_events, []
     compacted = replica.member.store.compact_revision
     check_access(replica.member.applier, events)
-    check_polls(replica.watchers, [event for event in events if event.index > compacted])
+    retained = [event for event in events if event.index > compacted]
+    check_polls(replica.watchers, retained)
+    check_stream(replica.watchers, retained)
 
 
 def _check_leases(member: Member) -> None:

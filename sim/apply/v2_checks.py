@@ -1,7 +1,7 @@
 """Checks what a replica shows to v2 clients.
 
 * The v2 API reveals a value exactly if the user could read its key with the v3 API.
-* Long polls that read the history return the events that a live watcher has received.
+* Long polls and streams that read the history return the events that a live watcher has received.
 """
 
 from __future__ import annotations
@@ -50,6 +50,17 @@ def check_access(state: Applier, events: Sequence[Event]) -> None:
         for node, shown in ((event.node, watched.node), (event.prev, written.prev)):
             if node and shown and shown.value != (node.value if may_read(node.path) else None):
                 raise InvariantViolation("v2 ignores a permission", f"{event}: {shown}")
+
+
+def check_stream(watchers: V2Watchers, events: Sequence[Event]) -> None:
+    """Stream `events`, which are the latest events that a live watcher of all keys got."""
+    received: list[Event | None] = []
+    watch = watchers.add(b"/", True, True, events[0].index if events else 0, received.append)
+    while watchers.catch_up_step():
+        pass
+    watchers.remove(watch)
+    if repr(received) != repr(events):
+        raise InvariantViolation("a stream differs from a live watch", f"{received}, {events}")
 
 
 def check_polls(watchers: V2Watchers, events: Sequence[Event]) -> None:

@@ -101,6 +101,8 @@ STAGED_FAULTS: dict[str, Fault] = {
     "replaced-while-writing": _on_leader(staged.replace_entries_during_a_write),
     "reelected-after-long-tail": _on_leader(staged.reelect_after_a_long_tail),
     "outdated-member-change": _on_leader(staged.repeat_a_removal_on_a_lagging_member),
+    "deposed-during-expiry": _on_leader(staged.depose_during_an_expiry_pass),
+    "one-of-two-removed": _on_leader(staged.remove_one_of_two_voters),
 }
 _ALL_FAULTS = FAULTS | STAGED_FAULTS
 

@@ -103,6 +103,44 @@ def repeat_a_removal_on_a_lagging_member(faults: Injector, leader: Slot) -> bool
     return True
 
 
+def remove_one_of_two_voters(faults: Injector, leader: Slot) -> bool:
+    """Cut the remaining voter's power as soon as the other voter has applied its own removal."""
+    admin, follower = faults.admin, draw_follower(faults, leader)
+    if admin is None or follower is None or len(faults.sim.slots) != 2:
+        return False
+    removed, remaining = faults.random.sample((leader, follower), 2)
+    faults.cut(between([leader.id], [follower.id]), 0.02)  # loses a leadership transfer
+    admin.ask(leader, methods.MEMBER_REMOVE, MemberRemoveRequest(ID=removed.id).encode())
+    faults.when(
+        lambda slot: slot is removed and slot.engine is not None and slot.engine.member.is_removed,
+        lambda _: faults.crash(remaining, power_lost=True),
+    )
+    return True
+
+
+def depose_during_an_expiry_pass(faults: Injector, leader: Slot) -> bool:
+    """Transfer leadership while the leader waits for the confirmation to expire a v2 key."""
+    admin, successor = faults.admin, draw_follower(faults, leader)
+    if admin is None or successor is None:
+        return False
+
+    def is_confirming(slot: Slot) -> bool:
+        assert slot.engine is not None
+        timers = slot.engine.timers
+        return (
+            slot is leader and timers._confirming and timers._has_expired_v2_node(timers._wall_ns())
+        )
+
+    def depose(_: Slot) -> None:
+        if faults.wires.cut:
+            return
+        faults.cut(between([leader.id], faults.others(leader.id)), 0.005)
+        faults.after(0.006, admin.transfer_leadership, successor)
+
+    faults.when(is_confirming, depose)
+    return True
+
+
 def _append_entries(faults: Injector, leader: Slot, count: int) -> None:
     assert faults.admin is not None
     for _ in range(count):
