@@ -65,6 +65,7 @@ SUITES = {
             *_staged(113, "outdated-member-change", 4, "none"),
             *_staged(117, "deposed-during-expiry", 3, "v2"),
             *_staged(121, "one-of-two-removed", 2, "none"),
+            *_staged(125, "one-of-two-removed", 2, "refused-ports"),
         ),
         options=(*Options._fields, "history"),
     ),

@@ -8,7 +8,8 @@
                  membership change; Raft counts no entry as applied before it is
     membership   a change applies to the voters that it was checked with; removed IDs stay removed;
                  only the sole voter acts without confirmations; no removal is proposed once its
-                 request has a response
+                 request has a response; one of two voters applies its own removal only after the
+                 other has synced the commit index
     campaigns    a vote request describes a term and a log that are on disk
 
 `invariants` checks Raft itself, and `lease_rules` checks leases. A hook that runs inside the member
@@ -214,7 +215,12 @@ class MemberChecks:
         if self._config is None or self._invariants.last_change(entry.index - 1) > applied_before:
             return  # the voters before this change were not observed
         voters = sorted(self._config.voters.ids())
-        fields = json.loads(ConfChange.decode(entry.data).context or b"{}")
+        own_id, change = self._member.id, ConfChange.decode(entry.data)
+        if len(voters) == 2 and change.node_id == own_id and self._member.is_removed:
+            commit = min(self._invariants.durable(each).commit for each in voters)
+            if own_id in voters and commit < entry.index:
+                self.report("one of two voters learns of its removal first", f"{entry}, {commit}")
+        fields = json.loads(change.context or b"{}")
         if fields.get("checkedWithVoters", voters) != voters:
             self.report("a membership change was checked with other voters", f"{entry}, {voters}")
 

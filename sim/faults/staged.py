@@ -109,11 +109,17 @@ def remove_one_of_two_voters(faults: Injector, leader: Slot) -> bool:
     if admin is None or follower is None or len(faults.sim.slots) != 2:
         return False
     removed, remaining = faults.random.sample((leader, follower), 2)
-    faults.cut(between([leader.id], [follower.id]), 0.02)  # loses a leadership transfer
+
+    def crash(_: Slot) -> None:
+        faults.crash(remaining, power_lost=True)
+
+    remaining.disk.sync_s = lambda: 0.01
+    faults.wires.stalled_streams.add((leader.id, follower.id))  # loses a leadership transfer
+    faults.after(0.02, faults.wires.stalled_streams.clear)
     admin.ask(leader, methods.MEMBER_REMOVE, MemberRemoveRequest(ID=removed.id).encode())
     faults.when(
         lambda slot: slot is removed and slot.engine is not None and slot.engine.member.is_removed,
-        lambda _: faults.crash(remaining, power_lost=True),
+        crash,
     )
     return True
 
