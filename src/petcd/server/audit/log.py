@@ -156,9 +156,7 @@ class AuditLog:
             )
 
     def _read(
-        self,
-        read: "Future[AuditLogResponse]",
-        done: Callable[[AuditLogResponse | OSError], None],
+        self, read: "Future[AuditLogResponse]", done: Callable[[AuditLogResponse | OSError], None]
     ) -> None:
         self._readers -= 1
         error = read.exception()

@@ -23,10 +23,7 @@ from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_sockets import authenticates_peers, bypasses_client_auth
 from petcd.server.peers.rafthttp.http_errors import ERROR_HEADERS, send_error
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID
-from petcd.server.peers.rafthttp.port_handler import (
-    members_handler,
-    path_of,
-)
+from petcd.server.peers.rafthttp.port_handler import members_handler, path_of
 from petcd.server.peers.state_download import STATE_PATH
 from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
 from petcd.version import PETCD_VERSION

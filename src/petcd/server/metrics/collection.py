@@ -94,13 +94,7 @@ def _automatic_operations(engine: Engine) -> list[Family]:
 
 def _traffic(listener: Listener) -> list[Family]:
     return [
-        Family(
-            f"etcd_network_client_grpc_{way}_bytes_total",
-            text,
-            "counter",
-            (),
-            [((), count)],
-        )
+        Family(f"etcd_network_client_grpc_{way}_bytes_total", text, "counter", (), [((), count)])
         for way, text, count in (
             (
                 "received",

@@ -46,12 +46,7 @@ class Logger:
     """
 
     def __init__(
-        self,
-        *,
-        level: str,
-        style: str,
-        outputs: tuple[str, ...],
-        rotation: Rotation | None = None,
+        self, *, level: str, style: str, outputs: tuple[str, ...], rotation: Rotation | None = None
     ) -> None:
         """`level` is a key of LEVELS, `style` is "json" or "console", and `rotation` applies to
         files.

@@ -16,10 +16,7 @@ from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.start.bootstrap import read_members, restart
-from petcd.server.start.bootstrap_expect import (
-    confirm_members,
-    with_members,
-)
+from petcd.server.start.bootstrap_expect import confirm_members, with_members
 from petcd.server.start.first_start import check_restored
 from petcd.server.start.force_check import check_forced
 from petcd.server.start.identity import MustRejoin, check_identity

@@ -191,12 +191,7 @@ class NetworkCounters:
             ]
             texts: list[tuple[str, str, str, str]] = [
                 ("success", "counter", "successes", f"{total} of successful snapshot {way}s"),
-                (
-                    "inflights_total",
-                    "gauge",
-                    "in_flight",
-                    f"{total} of inflight snapshot {way}s",
-                ),
+                ("inflights_total", "gauge", "in_flight", f"{total} of inflight snapshot {way}s"),
                 ("failures", "counter", "failures", f"{total} of snapshot {way} failures"),
                 (
                     "total_duration_seconds",

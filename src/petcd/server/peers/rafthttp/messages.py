@@ -25,14 +25,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.core.raft.types import (
-    ConfState,
-    Entry,
-    Message,
-    MessageType,
-    Snapshot,
-    SnapshotMetadata,
-)
+from petcd.core.raft.types import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from petcd.server.peers.rafthttp.errors import MalformedPeerData
 from petcd.wire import raftpb
 from petcd.wire.fast.hot import parse_raft_entry, raft_entry

@@ -99,11 +99,7 @@ class DiscoverySession:
     """Runs the discovery protocol against a registry, for one member or proxy."""
 
     def __init__(
-        self,
-        registry: Registry,
-        where: str,
-        log: Log,
-        sleep: Callable[[float], Awaitable[None]],
+        self, registry: Registry, where: str, log: Log, sleep: Callable[[float], Awaitable[None]]
     ) -> None:
         """`where` is the discovery URL or token, used only in log messages."""
         self._registry = registry
