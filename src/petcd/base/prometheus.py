@@ -65,6 +65,29 @@ class Family:
     samples: list[tuple[tuple[str, ...], float | Histogram]]
 
 
+# One value, (label values, value) pairs, or None for a metric without a sample.
+Values = float | Histogram | Sequence[tuple[tuple[str, ...], float | Histogram]] | None
+
+
+def gauge(name: str, text: str, values: Values, *, by: tuple[str, ...] = ()) -> Family:
+    """Return a gauge with the help text `text` and the label names `by`."""
+    return Family(name, text, "gauge", by, _samples(values))
+
+
+def counter(name: str, text: str, values: Values, *, by: tuple[str, ...] = ()) -> Family:
+    """Return a counter with the help text `text` and the label names `by`."""
+    return Family(name, text, "counter", by, _samples(values))
+
+
+def histogram(name: str, text: str, values: Values, *, by: tuple[str, ...] = ()) -> Family:
+    """Return a histogram with the help text `text` and the label names `by`."""
+    return Family(name, text, "histogram", by, _samples(values))
+
+
+def _samples(values: Values) -> list[tuple[tuple[str, ...], float | Histogram]]:
+    return [((), values)] if isinstance(values, (int, float, Histogram)) else list(values or ())
+
+
 def text_of(families: Iterable[Family]) -> bytes:
     """Encode metric families in the text format, omitting those without samples."""
     lines: list[str] = []

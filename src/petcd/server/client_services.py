@@ -47,7 +47,7 @@ from petcd.server.engine import Engine
 from petcd.server.hosting.client_limits import transport_limits
 from petcd.server.hosting.doctor import Doctor
 from petcd.server.login.guest_access import GuestAccess
-from petcd.server.metrics.chart_samples import ChartSampler
+from petcd.server.metrics.chart_samples import start_sampling
 from petcd.server.metrics.overload_samples import tenant_families
 from petcd.server.metrics.registry import Metrics
 from petcd.server.observability.log import Logger
@@ -177,13 +177,7 @@ class ClientServices:
         samples = Samples(
             host, self._loop.time, heartbeat_ms=config.heartbeat_ms, election_ms=config.election_ms
         )
-        ChartSampler(
-            samples=samples,
-            engine=self._engine,
-            peers=self._network.counters,
-            router=self.router,
-            loop=self._loop,
-        ).start()
+        start_sampling(samples, self._engine, self._network.counters, self.router, self._loop)
         router, lookups = Router(), Lookups(host)
         router.serve(rpcs.USAGE, Usage=self._storage.handler)
         router.serve(

@@ -1,6 +1,6 @@
 """Logs and counts automatic actions, so that an operator can tell what a member did and why."""
 
-from petcd.base.prometheus import Family
+from petcd.base.prometheus import Family, counter
 from petcd.server.observability.log import LogLines
 
 
@@ -41,12 +41,6 @@ class Actions:
 
     def families(self) -> list[Family]:
         """Return the counter of automatic actions."""
-        return [
-            Family(
-                "petcd_automatic_actions_total",
-                "The total number of automatic cluster operations that this member started.",
-                "counter",
-                ("action",),
-                [((name,), action.total) for name, action in sorted(self._by_name.items())],
-            )
-        ]
+        text = "The total number of automatic cluster operations that this member started."
+        totals = [((name,), action.total) for name, action in sorted(self._by_name.items())]
+        return [counter("petcd_automatic_actions_total", text, totals, by=("action",))]

@@ -9,7 +9,7 @@ import time
 from functools import partial
 from random import random
 
-from petcd.base.prometheus import Family
+from petcd.base.prometheus import Family, counter, gauge
 from petcd.core.cluster import format_id
 from petcd.core.mvcc.hashing import HashKV
 from petcd.server.backup.batches import Base, Batch
@@ -321,5 +321,5 @@ class BackupService:
 
 
 def _family(name: str, description: str, value: float) -> Family:
-    kind = "counter" if name.endswith("_total") else "gauge"
-    return Family(f"petcd_backup_{name}", description, kind, (), [((), value)])
+    kind = counter if name.endswith("_total") else gauge
+    return kind(f"petcd_backup_{name}", description, value)

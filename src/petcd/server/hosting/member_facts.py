@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from petcd.api.v3.maintenance import status_message
-from petcd.base.prometheus import Family
+from petcd.base.prometheus import Family, gauge
 from petcd.core.cluster import format_id
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
@@ -96,10 +96,8 @@ class OwnFacts:
     def message(self) -> MemberFacts:
         """Return the current facts."""
         engine, backup = self._engine, self._backup()
-        status, sync_s = (
-            status_message(engine.runtime),
-            engine.management.leadership.measure_sync_s(),
-        )
+        status = status_message(engine.runtime)
+        sync_s = engine.management.leadership.measure_sync_s()
         ids = [each.id for each in engine.member.membership.members()]
         connected = [each for each in ids if self._network.active_since_s(each) is not None]
         return MemberFacts(
@@ -130,74 +128,65 @@ class OwnFacts:
     def families(self) -> list[Family]:
         """Return the facts that no other metric reports."""
         engine, config = self._engine, self._config
+        waiting = engine.autopilot.reconciler.waiting
         return [
-            _gauge(
+            gauge(
                 "petcd_auth_enabled",
                 "1 if authentication is enabled, 0 otherwise.",
                 int(engine.member.applier.users.enabled),
             ),
-            _gauge(
+            gauge(
                 "petcd_peer_port_open",
                 "1 if the peer port accepts callers without a peer certificate, 0 otherwise.",
                 int(not authenticates_peers(config)),
             ),
-            _gauge(
+            gauge(
                 "petcd_heartbeat_interval_seconds",
                 "The value of --heartbeat-interval.",
                 config.heartbeat_ms / 1000,
             ),
-            _gauge(
+            gauge(
                 "petcd_election_timeout_seconds",
                 "The value of --election-timeout.",
                 config.election_ms / 1000,
             ),
-            _gauge(
+            gauge(
                 "petcd_wal_sync_recent_seconds",
                 "The median duration of the latest WAL syncs, or the age of a sync that hangs.",
                 engine.management.leadership.measure_sync_s(),
             ),
-            _gauge(
+            gauge(
                 "petcd_scrub_age_seconds",
                 "The time since the member last finished verifying all database checksums.",
                 engine.replication.scrub.age_s,
             ),
-            _gauge(
+            gauge(
                 "petcd_scrub_interval_seconds",
                 "The value of --scrub-interval.",
                 config.scrub_interval_s,
             ),
-            Family(
+            gauge(
                 "petcd_membership_waiting",
                 "1 while the leader postpones an automatic membership change, with the reason.",
-                "gauge",
-                ("reason",),
-                [((engine.autopilot.reconciler.waiting,), 1)]
-                if engine.autopilot.reconciler.waiting
-                else [],
+                [((waiting,), 1)] if waiting else [],
+                by=("reason",),
             ),
-            Family(
+            gauge(
                 "petcd_security_setting_invalid",
                 "1 for each security setting that is not in effect as written.",
-                "gauge",
-                ("setting",),
                 [((name,), 1) for name in self._invalid_settings],
+                by=("setting",),
             ),
-            Family(
+            gauge(
                 "petcd_peer_round_trip_recent_seconds",
                 "The smoothed round-trip time to each peer.",
-                "gauge",
-                ("To",),
                 [((format_id(to),), s) for to, s in self._network.round_trips_s().items()],
+                by=("To",),
             ),
-            Family(
+            gauge(
                 "petcd_certificate_expiry_timestamp_seconds",
                 "The Unix time at which a certificate expires, by the flag that names its file.",
-                "gauge",
-                ("use",),
                 [((each.use,), each.unix_s) for each in self._certificates()],
+                by=("use",),
             ),
         ]
-
-
-def _gauge(name: str, text: str, value: float | None) -> Family:
-    return Family(name, text, "gauge", (), [] if value is None else [((), value)])

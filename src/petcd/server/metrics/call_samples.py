@@ -7,7 +7,7 @@ series would have no earlier sample.
 
 from collections.abc import Callable
 
-from petcd.base.prometheus import Family, Histogram, doubling
+from petcd.base.prometheus import LATENCY_BOUNDS_S, Family, Histogram, counter, histogram
 from petcd.transport.grpc_status import CODE_NAMES
 from petcd.transport.router import BIDI, CLIENT_STREAM, SERVER_STREAM, UNARY, Method, Router
 
@@ -20,7 +20,7 @@ _TYPES = {
 _LABELS = ("grpc_type", "grpc_service", "grpc_method")
 # The default buckets of go-grpc-prometheus.
 _BOUNDS_S = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0]
-# The `type` labels and the buckets of etcd 3.7's request duration histogram.
+# The `type` labels of etcd 3.7's request duration histogram.
 _REQUESTS = {
     "Range": "Range",
     "Put": "Put",
@@ -30,52 +30,47 @@ _REQUESTS = {
     "LeaseGrant": "LeaseGrant",
     "LeaseRevoke": "LeaseRevoke",
 }
-_REQUEST_BOUNDS_S = doubling(0.001, 14)
 
 
 class CallTimes:
     """Latency histograms per method, enabled by `--metrics extensive`."""
 
     def __init__(self, router: Router) -> None:
-        self._histograms: dict[bytes, Histogram] = {}
+        self._histograms: dict[tuple[str, ...], Histogram] = {}
         self._requests: dict[tuple[str, str], Histogram] = {}
         for method in router.methods():
-            self._histograms[method.path] = Histogram(_BOUNDS_S)
             method.observe_s = self._observer(method)
 
     def _observer(self, method: Method) -> Callable[[float, int], None]:
-        histogram, kind = self._histograms[method.path], _REQUESTS.get(method.name)
+        durations = self._histograms[_names(method)] = Histogram(_BOUNDS_S)
+        kind = _REQUESTS.get(method.name)
         if kind is None:
-            return lambda duration_s, code: histogram.observe(duration_s)
-        ended = [Histogram(_REQUEST_BOUNDS_S), Histogram(_REQUEST_BOUNDS_S)]
+            return lambda duration_s, code: durations.observe(duration_s)
+        ended = [Histogram(LATENCY_BOUNDS_S), Histogram(LATENCY_BOUNDS_S)]
         self._requests[kind, "true"], self._requests[kind, "false"] = ended
 
         def observe(duration_s: float, code: int) -> None:
-            histogram.observe(duration_s)
+            durations.observe(duration_s)
             ended[code != 0].observe(duration_s)
 
         return observe
 
-    def families(self, router: Router) -> list[Family]:
+    def families(self) -> list[Family]:
         """Return the latency histograms by method, and by request type and success."""
-        requests = Family(
+        requests = histogram(
             "etcd_server_request_duration_seconds",
             "Response latency distribution in seconds for each type.",
-            "histogram",
-            ("type", "success"),
             [(labels, found) for labels, found in self._requests.items() if any(found.counts)],
+            by=("type", "success"),
         )
-        return [self._handling(router), requests]
-
-    def _handling(self, router: Router) -> Family:
-        return Family(
+        handling = histogram(
             "grpc_server_handling_seconds",
             "Histogram of response latency (seconds) of gRPC that had been application-level "
             "handled by the server.",
-            "histogram",
-            _LABELS,
-            [(_names(method), self._histograms[method.path]) for method in router.methods()],
+            list(self._histograms.items()),
+            by=_LABELS,
         )
+        return [handling, requests]
 
 
 def call_families(router: Router) -> list[Family]:
@@ -83,37 +78,33 @@ def call_families(router: Router) -> list[Family]:
     methods = [(_names(method), method) for method in router.methods()]
     return [
         _by_version(router),
-        Family(
+        counter(
             "grpc_server_started_total",
             "Total number of RPCs started on the server.",
-            "counter",
-            _LABELS,
             [(names, method.started) for names, method in methods],
+            by=_LABELS,
         ),
-        Family(
+        counter(
             "grpc_server_handled_total",
             "Total number of RPCs completed on the server, regardless of success or failure.",
-            "counter",
-            (*_LABELS, "grpc_code"),
             [
                 ((*names, CODE_NAMES[code]), count)
                 for names, method in methods
                 for code, count in enumerate(method.handled)
             ],
+            by=(*_LABELS, "grpc_code"),
         ),
-        Family(
+        counter(
             "grpc_server_msg_received_total",
             "Total number of RPC stream messages received on the server.",
-            "counter",
-            _LABELS,
             [(names, method.msg_received) for names, method in methods],
+            by=_LABELS,
         ),
-        Family(
+        counter(
             "grpc_server_msg_sent_total",
             "Total number of gRPC stream messages sent by the server.",
-            "counter",
-            _LABELS,
             [(names, method.msg_sent) for names, method in methods],
+            by=_LABELS,
         ),
     ]
 
@@ -124,12 +115,11 @@ def _by_version(router: Router) -> Family:
         kind = "unary" if method.kind == UNARY else "stream"
         for version, calls in method.started_by.items():
             found[kind, version] = found.get((kind, version), 0) + calls.count
-    return Family(
+    return counter(
         "etcd_server_client_requests_total",
         "The total number of client requests per client version.",
-        "counter",
-        ("type", "client_api_version"),
         sorted(found.items()),
+        by=("type", "client_api_version"),
     )
 
 

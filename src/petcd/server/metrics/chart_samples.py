@@ -42,40 +42,23 @@ class _Totals(NamedTuple):
     round_trips: _Durations
 
 
-class ChartSampler:
-    """Adds a sample to `samples` every `INTERVAL_S`, from `start` until the loop ends."""
+def start_sampling(
+    samples: Samples, engine: Engine, peers: NetworkCounters, router: Router, loop: Loop
+) -> None:
+    """Add a sample to `samples` every `INTERVAL_S`, until the loop ends."""
 
-    def __init__(
-        self,
-        *,
-        samples: Samples,
-        engine: Engine,
-        peers: NetworkCounters,
-        router: Router,
-        loop: Loop,
-    ) -> None:
-        self._samples = samples
-        self._engine = engine
-        self._peers = peers
-        self._router = router
-        self._loop = loop
-
-    def start(self) -> None:
-        """Begin an interval."""
-        self._loop.call_later(INTERVAL_S, self._sample, self._totals())
-
-    def _totals(self) -> _Totals:
-        counts = self._engine.member.store.counts
+    def totals() -> _Totals:
+        counts = engine.member.store.counts
         return _Totals(
-            time_ms=round(self._loop.time() * 1000),
+            time_ms=round(loop.time() * 1000),
             writes=counts.puts + counts.deletes,
-            reads=range_count(self._engine, self._router),
-            wal_syncs=_Durations.of([self._engine.replication.wal_writer.sync_durations_s]),
-            round_trips=_Durations.of(self._peers.round_trips()),
+            reads=range_count(engine, router),
+            wal_syncs=_Durations.of([engine.replication.wal_writer.sync_durations_s]),
+            round_trips=_Durations.of(peers.round_trips()),
         )
 
-    def _sample(self, before: _Totals) -> None:
-        now, engine = self._totals(), self._engine
+    def take_sample(before: _Totals) -> None:
+        now = totals()
         sample = Sample(
             time_ms=now.time_ms,
             span_ms=now.time_ms - before.time_ms,
@@ -86,5 +69,7 @@ class ChartSampler:
             db_bytes=engine.storage.maintenance.file_bytes(),
             watchers=engine.watches.hub.watcher_count,
         )
-        self._samples.add(sample)
-        self._loop.call_later(INTERVAL_S, self._sample, now)
+        samples.add(sample)
+        loop.call_later(INTERVAL_S, take_sample, now)
+
+    loop.call_later(INTERVAL_S, take_sample, totals())

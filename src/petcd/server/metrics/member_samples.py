@@ -3,132 +3,122 @@
 Metrics about keys, watches and leases are in `store_samples`.
 """
 
-from petcd.base.prometheus import Family
+from petcd.base.prometheus import Family, counter, gauge, histogram
 from petcd.core.cluster import format_id
 from petcd.server.engine import Engine
-from petcd.server.metrics.registry import Sample
 from petcd.wire.maintenance import AlarmType
 
 HAS_LEADER = ("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.")
 
 
-def gauges(engine: Engine) -> list[Sample]:
-    """Return the Raft and event loop gauges.
+def gauges(engine: Engine) -> list[Family]:
+    """Return the gauges for Raft, the event loop, the WAL and the database file.
 
     Some names end in `_total`, the usual suffix of counters, because etcd names these gauges so.
     """
     member, pending, timers = engine.member, engine.requests.proposals.pending, engine.timers
+    maintenance, wal = engine.storage.maintenance, engine.opened.wal
     return [
-        (*HAS_LEADER, lambda: int(member.leader_id != 0)),
-        (
+        gauge(*HAS_LEADER, int(member.leader_id != 0)),
+        gauge(
             "etcd_server_is_leader",
             "Whether or not this member is a leader. 1 if is, 0 otherwise.",
-            lambda: int(member.is_leader),
+            int(member.is_leader),
         ),
-        (
+        gauge(
             "etcd_server_is_learner",
             "Whether or not this member is a learner. 1 if is, 0 otherwise.",
-            lambda: int(member.node.raft.is_learner),
+            int(member.node.raft.is_learner),
         ),
-        (
+        gauge(
             "etcd_server_proposals_committed_total",
             "The total number of consensus proposals committed.",
-            lambda: member.committed_index,
+            member.committed_index,
         ),
-        (
+        gauge(
             "etcd_server_proposals_applied_total",
             "The total number of consensus proposals applied.",
-            lambda: member.applied_index,
+            member.applied_index,
         ),
-        (
+        gauge(
             "etcd_server_proposals_pending",
             "The current number of pending proposals to commit.",
-            lambda: len(pending.by_id),
+            len(pending.by_id),
         ),
-        (
+        gauge(
             "etcd_server_snapshot_apply_in_progress_total",
             "1 if the server is applying the incoming snapshot. 0 if none.",
-            lambda: int(engine.snapshots.receiver.is_busy),
+            int(engine.snapshots.receiver.is_busy),
         ),
-        (
+        gauge(
             "petcd_loop_longest_stall_seconds",
             "The longest delay of a heartbeat tick on the event loop since the member started.",
-            lambda: timers.latest_s,
+            timers.latest_s,
         ),
-    ]
-
-
-def disk_gauges(engine: Engine) -> list[Sample]:
-    """Return the gauges for the WAL and the database file."""
-    maintenance, quota, wal = engine.storage.maintenance, engine.opened.quota, engine.opened.wal
-    return [
-        (
+        gauge(
             "etcd_server_quota_backend_bytes",
             "Current backend storage quota size in bytes.",
-            lambda: quota.bytes_max,
+            engine.runtime.quota_bytes,
         ),
-        (
+        gauge(
             "etcd_disk_defrag_inflight",
             "Whether or not defrag is active on the member. 1 means active, 0 means not.",
-            lambda: int(maintenance.is_defragmenting),
+            int(maintenance.is_defragmenting),
         ),
-        (
+        gauge(
             "etcd_disk_wal_write_bytes_total",
             "Total number of bytes written in WAL.",
-            lambda: wal.bytes_written,
+            wal.bytes_written,
         ),
-        (
+        gauge(
             "etcd_mvcc_db_total_size_in_bytes",
             "Total size of the underlying database physically allocated in bytes.",
-            maintenance.file_bytes,
+            maintenance.file_bytes(),
         ),
-        (
+        gauge(
             "etcd_mvcc_db_total_size_in_use_in_bytes",
             "Total size of the underlying database logically in use in bytes.",
-            maintenance.in_use_bytes,
+            maintenance.in_use_bytes(),
         ),
     ]
 
 
-def counters(engine: Engine) -> list[Sample]:
+def counters(engine: Engine) -> list[Family]:
     """Return the counters for leader changes, failures and slow operations."""
-    member, reads, slow_requests = (
-        engine.member,
-        engine.requests.reads,
-        engine.context.slow_requests,
-    )
+    member, reads = engine.member, engine.requests.reads
+    slow_requests = engine.context.slow_requests
     return [
-        (
+        counter(
             "etcd_server_leader_changes_seen_total",
             "The number of leader changes seen.",
-            lambda: member.leader_changes,
+            member.leader_changes,
         ),
-        (
+        counter(
             "etcd_server_proposals_failed_total",
             "The total number of failed proposals seen.",
-            lambda: engine.requests.proposals.pending.failed_total,
+            engine.requests.proposals.pending.failed_total,
         ),
-        (
+        counter(
             "etcd_server_read_indexes_failed_total",
             "The total number of failed read indexes seen.",
-            lambda: reads.failed_total,
+            reads.failed_total,
         ),
-        (
+        counter(
             "etcd_server_slow_read_indexes_total",
             "The total number of pending read indexes not in sync with leader's or timed out read "
             "index requests.",
-            lambda: reads.slow_total,
+            reads.slow_total,
         ),
-        (
+        counter(
             "etcd_server_slow_apply_total",
             "The total number of slow apply requests (likely overloaded from slow disk).",
-            lambda: slow_requests.slow_applies,
+            slow_requests.slow_applies,
         ),
-        (
+        counter(
             "etcd_server_heartbeat_send_failures_total",
             "The total number of leader heartbeat send failures (likely overloaded from slow "
             "disk).",
-            lambda: slow_requests.late_heartbeats,
+            slow_requests.late_heartbeats,
         ),
     ]
 
@@ -141,122 +131,113 @@ def facts(engine: Engine) -> list[Family]:
     alarms = member.alarms.get()
     version = member.membership.version
     return [
-        Family(
+        gauge(
             "etcd_server_id",
             "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
-            "gauge",
-            ("server_id",),
             [((format_id(member.id),), 1)],
+            by=("server_id",),
         ),
-        Family(
+        gauge(
             "etcd_server_version",
             "Which version is running. 1 for 'server_version' label with current version.",
-            "gauge",
-            ("server_version",),
             [((member.membership.server_version,), 1)],
+            by=("server_version",),
         ),
-        Family(
+        gauge(
             "etcd_cluster_version",
             "Which version is running. 1 for 'cluster_version' label with current cluster version",
-            "gauge",
-            ("cluster_version",),
             [((version.rpartition(".")[0],), 1)] if version else [],
+            by=("cluster_version",),
         ),
-        Family(
+        gauge(
             "etcd_server_feature_enabled",
             "Whether or not a feature is enabled. 1 is enabled, 0 is not.",
-            "gauge",
-            ("name", "stage"),
             [(feature, int(is_on)) for feature, is_on in engine.context.config.features.items()],
+            by=("name", "stage"),
         ),
-        Family(
+        gauge(
             "etcd_debugging_server_alarms",
             "Alarms for every member in cluster. 1 for 'server_id' label with current ID. "
             "2 for 'alarm_type' label with type of this alarm",
-            "gauge",
-            ("server_id", "alarm_type"),
             [((format_id(a.memberID), kinds.get(a.alarm, "NONE")), 1) for a in alarms],
+            by=("server_id", "alarm_type"),
         ),
-        Family(
+        counter(
             "etcd_server_learner_promote_successes",
             "The total number of successful learner promotions while this member is leader.",
-            "counter",
-            (),
-            [((), promotions.total)],
+            promotions.total,
         ),
-        Family(
+        counter(
             "etcd_server_learner_promote_failures",
             "The total number of failed learner promotions (likely learner not ready) while this "
             "member is leader.",
-            "counter",
-            ("Reason",),
             [((reason,), count) for reason, count in sorted(failed.items())],
+            by=("Reason",),
         ),
     ]
 
 
 def durations(engine: Engine) -> list[Family]:
     """Return the histograms in which the member's components record their durations."""
-    histograms = (
-        (
+    return [
+        histogram(
             "etcd_disk_wal_fsync_duration_seconds",
             "The latency distributions of fsync called by WAL.",
             engine.replication.wal_writer.sync_durations_s,
         ),
-        (
+        histogram(
             "etcd_disk_wal_write_duration_seconds",
             "The latency distributions of write called by WAL.",
             engine.replication.wal_writer.write_durations_s,
         ),
-        (
+        histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "The latency distributions of commit called by backend.",
             engine.storage.committer.durations_s,
         ),
-        (
+        histogram(
             "etcd_disk_backend_defrag_duration_seconds",
             "The latency distribution of backend defragmentation.",
             engine.storage.maintenance.defrag_durations_s,
         ),
-        (
+        histogram(
             "etcd_disk_backend_snapshot_duration_seconds",
             "The latency distribution of backend snapshots.",
             engine.storage.maintenance.export_durations_s,
         ),
-        (
+        histogram(
             "etcd_mvcc_hash_duration_seconds",
             "The latency distribution of storage hash operation.",
             engine.storage.maintenance.hash_durations_s,
         ),
-        (
+        histogram(
             "etcd_mvcc_hash_rev_duration_seconds",
             "The latency distribution of storage hash by revision operation.",
             engine.storage.maintenance.hash_kv_durations_s,
         ),
-        (
+        histogram(
             "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
             "Bucketed histogram of db compaction pause duration.",
             engine.storage.maintenance.compaction_pauses_ms,
         ),
-        (
+        histogram(
             "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
             "Bucketed histogram of db compaction total duration.",
             engine.storage.maintenance.compaction_durations_ms,
         ),
-        (
+        histogram(
             "etcd_debugging_snap_save_total_duration_seconds",
             "The total latency distributions of save called by snapshot.",
             engine.replication.wal_truncation.durations_s,
         ),
-        (
+        histogram(
             "etcd_snap_fsync_duration_seconds",
             "The latency distributions of fsync called by snap.",
             engine.replication.wal_truncation.sync_durations_s,
         ),
-        (
+        histogram(
             "petcd_loop_delay_seconds",
             "The distribution of event loop delay, sampled once per heartbeat interval.",
             engine.timers.delays_s,
         ),
-    )
-    return [Family(name, text, "histogram", (), [((), each)]) for name, text, each in histograms]
+    ]

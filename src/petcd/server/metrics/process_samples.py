@@ -8,7 +8,7 @@ import platform
 import resource
 from functools import cache
 
-from petcd.base.prometheus import Family
+from petcd.base.prometheus import Family, counter, gauge
 
 # Field positions in /proc/self/stat, counted from the first field after the command name, because
 # that name may contain spaces. See proc(5).
@@ -30,38 +30,36 @@ def _usage() -> list[Family]:
     with open("/proc/self/stat", "rb") as file:
         fields = file.read().rpartition(b")")[2].split()
     ticks_per_s = os.sysconf("SC_CLK_TCK")
-    resident_bytes = int(fields[_RESIDENT_PAGES]) * resource.getpagesize()
+    resident_bytes = float(fields[_RESIDENT_PAGES]) * resource.getpagesize()
     cpu_ticks = int(fields[_USER_TICKS]) + int(fields[_SYSTEM_TICKS])
     return [
-        _gauge(
+        gauge(
             "process_virtual_memory_bytes",
             "Virtual memory size in bytes.",
-            int(fields[_VIRTUAL_BYTES]),
+            float(fields[_VIRTUAL_BYTES]),
         ),
-        _gauge("process_resident_memory_bytes", "Resident memory size in bytes.", resident_bytes),
-        _gauge(
+        gauge("process_resident_memory_bytes", "Resident memory size in bytes.", resident_bytes),
+        gauge(
             "process_start_time_seconds",
             "Start time of the process since unix epoch in seconds.",
             _booted_s() + int(fields[_START_TICKS]) / ticks_per_s,
         ),
-        Family(
+        counter(
             "process_cpu_seconds_total",
             "Total user and system CPU time spent in seconds.",
-            "counter",
-            (),
-            [((), cpu_ticks / ticks_per_s)],
+            cpu_ticks / ticks_per_s,
         ),
     ]
 
 
 def _files() -> list[Family]:
-    used = len(os.listdir("/proc/self/fd"))
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    used = float(len(os.listdir("/proc/self/fd")))
+    limit = float(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
     return [
-        _gauge("process_open_fds", "Number of open file descriptors.", used),
-        _gauge("os_fd_used", "The number of used file descriptors.", used),
-        _gauge("process_max_fds", "Maximum number of open file descriptors.", limit),
-        _gauge("os_fd_limit", "The file descriptor limit.", limit),
+        gauge("process_open_fds", "Number of open file descriptors.", used),
+        gauge("os_fd_used", "The number of used file descriptors.", used),
+        gauge("process_max_fds", "Maximum number of open file descriptors.", limit),
+        gauge("os_fd_limit", "The file descriptor limit.", limit),
     ]
 
 
@@ -69,7 +67,7 @@ def _python() -> Family:
     version = platform.python_version()
     values = (version, platform.python_implementation(), *platform.python_version_tuple())
     labels = ("version", "implementation", "major", "minor", "patchlevel")
-    return Family("python_info", "Python platform information", "gauge", labels, [(values, 1)])
+    return gauge("python_info", "Python platform information", [(values, 1)], by=labels)
 
 
 @cache
@@ -77,7 +75,3 @@ def _booted_s() -> int:
     """Return the system's boot time in seconds since the Unix epoch."""
     with open("/proc/stat", "rb") as file:
         return next((int(line.split()[1]) for line in file if line.startswith(b"btime ")), 0)
-
-
-def _gauge(name: str, text: str, value: float) -> Family:
-    return Family(name, text, "gauge", (), [((), float(value))])

@@ -6,22 +6,18 @@ not apply are omitted: the Go runtime, bbolt pages, and peer metrics if there ar
 Source: etcd 3.5's metric list, including names, help texts, labels and bucket bounds.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
-from petcd.base.prometheus import Family, text_of
+from petcd.base.prometheus import Family, counter, text_of
 from petcd.server.metrics.process_samples import process_families
 
-Sample = tuple[str, str, Callable[[], float]]
 Source = Callable[[], list[Family]]
 
 
 class Metrics:
     """The registry of one member."""
 
-    def __init__(self, *, gauges: list[Sample], counters: list[Sample]) -> None:
-        """Each item of `gauges` and `counters` is (name, help text, value function)."""
-        self._gauges = gauges
-        self._counters = counters
+    def __init__(self) -> None:
         self._sources: list[Source] = []
         self._scrapes = 0
 
@@ -32,19 +28,11 @@ class Metrics:
     def render(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
         self._scrapes += 1
-        return text_of(self._families())
-
-    def _families(self) -> Iterator[Family]:
-        for kind, samples in (("gauge", self._gauges), ("counter", self._counters)):
-            for name, text, value in samples:
-                yield Family(name, text, kind, (), [((), value())])
-        for source in self._sources:
-            yield from source()
-        yield from process_families()
-        yield Family(
+        families = [family for source in (*self._sources, process_families) for family in source()]
+        scrapes = counter(
             "promhttp_metric_handler_requests_total",
             "Total number of scrapes by HTTP status code.",
-            "counter",
-            ("code",),
             [(("200",), self._scrapes)],
+            by=("code",),
         )
+        return text_of([*families, scrapes])

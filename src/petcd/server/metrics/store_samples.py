@@ -4,10 +4,11 @@ As in etcd, the counters cover the operations that this member has applied or se
 started. In petcd both APIs share one store, so the mvcc counters include v2 operations.
 """
 
-from petcd.base.prometheus import Family, Histogram, doubling
+from collections.abc import Sequence
+
+from petcd.base.prometheus import Family, Histogram, counter, doubling, gauge, histogram
 from petcd.core.member.v2.stats import OPERATIONS
 from petcd.server.engine import Engine
-from petcd.server.metrics.registry import Sample
 from petcd.transport.router import Router
 
 _RANGE = b"/etcdserverpb.KV/Range"
@@ -15,115 +16,109 @@ _TTL_BOUNDS_S = doubling(1.0, 24)
 # Maps v2 operation names to etcd's `action` labels, where the two differ. Recursive reads count as
 # `get`; petcd has no separate `getRecursive` series.
 _ACTIONS = {"gets": "get", "sets": "set"}
+_READS = "Total number of reads action by (get/getRecursive), local to this member."
+_READS_FAILED = "Failed read actions by (get/getRecursive), local to this member."
+_WRITES = "Total number of writes (e.g. set/compareAndDelete) seen by this member."
+_WRITES_FAILED = "Failed write actions (e.g. set/compareAndDelete), seen by this member."
 
 
-def store_gauges(engine: Engine) -> list[Sample]:
+def store_gauges(engine: Engine) -> list[Family]:
     """Return the gauges for keys, revisions and watchers."""
     store, hub = engine.member.store, engine.watches.hub
-    v2_numbers = engine.member.applier.v2.stats.numbers
+    v2_numbers = engine.member.applier.v2.stats.numbers()
     return [
-        ("etcd_debugging_mvcc_keys_total", "Total number of keys.", lambda: len(store)),
-        (
-            "etcd_debugging_mvcc_current_revision",
-            "The current revision of store.",
-            lambda: store.revision,
+        gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.", len(store)),
+        gauge(
+            "etcd_debugging_mvcc_current_revision", "The current revision of store.", store.revision
         ),
-        (
+        gauge(
             "etcd_debugging_mvcc_compact_revision",
             "The revision of the last compaction in store.",
-            lambda: store.compact_revision,
+            store.compact_revision,
         ),
-        (
+        gauge(
             "etcd_debugging_mvcc_db_compaction_last",
             "The unix time of the last db compaction. Resets to 0 on start.",
-            lambda: engine.storage.maintenance.compacted_unix_s,
+            engine.storage.maintenance.compacted_unix_s,
         ),
-        (
+        gauge(
             "etcd_debugging_mvcc_total_put_size_in_bytes",
             "The total size of put kv pairs seen by this member.",
-            lambda: store.counts.put_bytes,
+            store.counts.put_bytes,
         ),
-        (
+        gauge(
             "etcd_debugging_mvcc_watch_stream_total",
             "Total number of watch streams.",
-            lambda: hub.stream_count,
+            hub.stream_count,
         ),
-        (
-            "etcd_debugging_mvcc_watcher_total",
-            "Total number of watchers.",
-            lambda: hub.watcher_count,
-        ),
-        (
+        gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers.", hub.watcher_count),
+        gauge(
             "etcd_debugging_mvcc_slow_watcher_total",
             "Total number of unsynced slow watchers.",
-            lambda: hub.slow_watcher_count,
+            hub.slow_watcher_count,
         ),
-        (
+        gauge(
             "etcd_debugging_auth_revision",
             "The current revision of auth store.",
-            lambda: engine.member.applier.users.revision,
+            engine.member.applier.users.revision,
         ),
-        (
+        gauge(
             "etcd_debugging_store_watchers",
             "Count of currently active watchers.",
-            lambda: v2_numbers()["watchers"],
+            v2_numbers["watchers"],
         ),
     ]
 
 
-def store_counters(engine: Engine) -> list[Sample]:
+def store_counters(engine: Engine) -> list[Family]:
     """Return the counters for key and lease operations."""
     store, lessor = engine.member.store, engine.member.lessor
     return [
-        (
-            "etcd_mvcc_put_total",
-            "Total number of puts seen by this member.",
-            lambda: store.counts.puts,
+        counter(
+            "etcd_mvcc_put_total", "Total number of puts seen by this member.", store.counts.puts
         ),
-        (
+        counter(
             "etcd_mvcc_delete_total",
             "Total number of deletes seen by this member.",
-            lambda: store.counts.deletes,
+            store.counts.deletes,
         ),
-        (
-            "etcd_mvcc_txn_total",
-            "Total number of txns seen by this member.",
-            lambda: store.counts.txns,
+        counter(
+            "etcd_mvcc_txn_total", "Total number of txns seen by this member.", store.counts.txns
         ),
-        (
+        counter(
             "etcd_debugging_mvcc_events_total",
             "Total number of events sent by this member.",
-            lambda: engine.watches.hub.events_total,
+            engine.watches.hub.events_total,
         ),
-        (
+        counter(
             "etcd_debugging_mvcc_db_compaction_keys_total",
             "Total number of db keys compacted.",
-            lambda: store.compacted_rows,
+            store.compacted_rows,
         ),
-        (
+        counter(
             "etcd_debugging_server_lease_expired_total",
             "The total number of expired leases.",
-            lambda: engine.timers.leases_expired,
+            engine.timers.leases_expired,
         ),
-        (
+        counter(
             "etcd_debugging_lease_granted_total",
             "The total number of granted leases.",
-            lambda: lessor.granted_total,
+            lessor.granted_total,
         ),
-        (
+        counter(
             "etcd_debugging_lease_revoked_total",
             "The total number of revoked leases.",
-            lambda: lessor.revoked_total,
+            lessor.revoked_total,
         ),
-        (
+        counter(
             "etcd_debugging_lease_renewed_total",
             "The number of renewed leases seen by the leader.",
-            lambda: lessor.renewed_total,
+            lessor.renewed_total,
         ),
-        (
+        counter(
             "etcd_debugging_store_expires_total",
             "Total number of expired keys.",
-            lambda: engine.member.applier.v2.stats.numbers()["expireCount"],
+            engine.member.applier.v2.stats.numbers()["expireCount"],
         ),
     ]
 
@@ -140,52 +135,36 @@ def range_families(engine: Engine, router: Router) -> list[Family]:
     count = range_count(engine, router)
     text = "Total number of ranges seen by this member."
     return [
-        Family(f"etcd{debugging}_mvcc_range_total", text, "counter", (), [((), count)])
+        counter(f"etcd{debugging}_mvcc_range_total", text, count)
         for debugging in ("", "_debugging")
     ]
 
 
-def lease_times(engine: Engine) -> list[Family]:
+def lease_times(engine: Engine) -> Family:
     """Return the histogram of granted lease TTLs."""
     lessor = engine.member.lessor
     times = Histogram(_TTL_BOUNDS_S)
     bounded = len(_TTL_BOUNDS_S)
     times.counts = [*lessor.ttl_counts[:bounded], sum(lessor.ttl_counts[bounded:])]
     times.sum = lessor.ttl_sum_s
-    text = "Bucketed histogram of lease TTLs."
-    return [Family("etcd_debugging_lease_ttl_total", text, "histogram", (), [((), times)])]
+    return histogram("etcd_debugging_lease_ttl_total", "Bucketed histogram of lease TTLs.", times)
 
 
 def v2_families(engine: Engine) -> list[Family]:
     """Return the counters of total and failed v2 API operations, by action."""
     numbers = engine.member.applier.v2.stats.numbers()
     reads, writes = OPERATIONS[:1], OPERATIONS[1:]
+
+    def actions(name: str, text: str, operations: Sequence[str], outcomes: Sequence[str]) -> Family:
+        samples = [
+            ((_ACTIONS.get(each, each),), sum(numbers[each + outcome] for outcome in outcomes))
+            for each in operations
+        ]
+        return counter(f"etcd_debugging_store_{name}", text, samples, by=("action",))
+
     return [
-        _actions("reads_total", _READS, reads, numbers, ("Success", "Fail")),
-        _actions("reads_failed_total", _READS_FAILED, reads, numbers, ("Fail",)),
-        _actions("writes_total", _WRITES, writes, numbers, ("Success", "Fail")),
-        _actions("writes_failed_total", _WRITES_FAILED, writes, numbers, ("Fail",)),
+        actions("reads_total", _READS, reads, ("Success", "Fail")),
+        actions("reads_failed_total", _READS_FAILED, reads, ("Fail",)),
+        actions("writes_total", _WRITES, writes, ("Success", "Fail")),
+        actions("writes_failed_total", _WRITES_FAILED, writes, ("Fail",)),
     ]
-
-
-_READS = "Total number of reads action by (get/getRecursive), local to this member."
-_READS_FAILED = "Failed read actions by (get/getRecursive), local to this member."
-_WRITES = "Total number of writes (e.g. set/compareAndDelete) seen by this member."
-_WRITES_FAILED = "Failed write actions (e.g. set/compareAndDelete), seen by this member."
-
-
-def _actions(
-    name: str,
-    text: str,
-    operations: tuple[str, ...],
-    numbers: dict[str, int],
-    outcomes: tuple[str, ...],
-) -> Family:
-    samples: list[tuple[tuple[str, ...], float | Histogram]] = [
-        (
-            (_ACTIONS.get(operation, operation),),
-            sum(numbers[operation + outcome] for outcome in outcomes),
-        )
-        for operation in operations
-    ]
-    return Family(f"etcd_debugging_store_{name}", text, "counter", ("action",), samples)

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Protocol
 
-from petcd.base.prometheus import Family
+from petcd.base.prometheus import Family, gauge
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.joining import Applicant
@@ -118,15 +118,8 @@ class MemberState:
     def families(self) -> list[Family]:
         """Return the state as a metric."""
         text = "1 for the startup step that this member is in, 0 for the other steps."
-        return [
-            Family(
-                "petcd_member_state",
-                text,
-                "gauge",
-                ("state",),
-                [((str(phase),), int(phase is self._phase)) for phase in Phase],
-            )
-        ]
+        samples = [((str(phase),), int(phase is self._phase)) for phase in Phase]
+        return [gauge("petcd_member_state", text, samples, by=("state",))]
 
 
 def _label(member: MemberInfo) -> str:

@@ -19,7 +19,7 @@ def test_peer_metrics_have_the_names_and_labels_of_etcd() -> None:
     peer.sent_bytes = 700
     peer.round_trips.observe(0.0003)
     peer.snapshot_sends.successes = 2
-    metrics = Metrics(gauges=[], counters=[])
+    metrics = Metrics()
     metrics.add(counters.samples)
     found = lines(metrics)
     assert 'etcd_network_active_peers{Local="a",Remote="b2"} 1' in found
@@ -34,7 +34,7 @@ def test_peer_metrics_have_the_names_and_labels_of_etcd() -> None:
 
 
 def test_a_sole_member_exports_no_peer_metrics() -> None:
-    metrics = Metrics(gauges=[], counters=[])
+    metrics = Metrics()
     metrics.add(NetworkCounters(0xA).samples)
     assert not any("etcd_network" in line for line in lines(metrics))
 
@@ -59,7 +59,7 @@ def a_router() -> Router:
 
 
 def test_each_method_has_a_sample_for_each_code_before_the_first_call() -> None:
-    metrics, router = Metrics(gauges=[], counters=[]), a_router()
+    metrics, router = Metrics(), a_router()
     metrics.add(lambda: call_families(router))
     found = lines(metrics)
     for code in CODE_NAMES:
@@ -70,7 +70,7 @@ def test_each_method_has_a_sample_for_each_code_before_the_first_call() -> None:
 
 
 def test_calls_are_counted_under_their_code() -> None:
-    metrics, router = Metrics(gauges=[], counters=[]), a_router()
+    metrics, router = Metrics(), a_router()
     metrics.add(lambda: call_families(router))
     method = router.methods()[0]
     method.calls_of(b"3.5.33").count, method.calls_of(None).count = 1, 3
@@ -96,9 +96,9 @@ def test_clients_cannot_fill_the_memory_with_versions() -> None:
 
 
 def test_the_times_of_calls_are_kept_by_method() -> None:
-    metrics, router = Metrics(gauges=[], counters=[]), a_router()
+    metrics, router = Metrics(), a_router()
     times = CallTimes(router)
-    metrics.add(lambda: times.families(router))
+    metrics.add(times.families)
     observe_s = router.methods()[0].observe_s
     assert observe_s is not None
     observe_s(0.007, 0)
@@ -114,15 +114,11 @@ def test_the_times_of_calls_are_kept_by_method() -> None:
 
 
 def test_file_descriptor_metrics_are_exported_under_both_names() -> None:
-    found = dict(
-        line.split(" ")
-        for line in lines(Metrics(gauges=[], counters=[]))
-        if not line.startswith("#")
-    )
+    found = dict(line.split(" ") for line in lines(Metrics()) if not line.startswith("#"))
     assert int(float(found["os_fd_used"])) > 2 and found["os_fd_limit"] == found["process_max_fds"]
 
 
 def test_scrapes_are_counted() -> None:
-    metrics = Metrics(gauges=[], counters=[])
+    metrics = Metrics()
     metrics.render()
     assert 'promhttp_metric_handler_requests_total{code="200"} 2' in lines(metrics)

@@ -4,58 +4,49 @@ The `server` package converts the samples to metrics on each scrape. Member IDs 
 hexadecimal.
 """
 
-from __future__ import annotations
+from dataclasses import dataclass, field
 
-from petcd.base.prometheus import Family, Histogram
+from petcd.base.prometheus import (
+    LATENCY_BOUNDS_S,
+    Family,
+    Histogram,
+    counter,
+    doubling,
+    gauge,
+    histogram,
+)
 from petcd.core.cluster import format_id
 from petcd.server.peers.rafthttp.append_stats import AppendRate, FollowerStats
 
-ROUND_TRIP_BOUNDS_S = [0.0001 * 2**n for n in range(16)]
-SNAPSHOT_BOUNDS_S = [0.1 * 2**n for n in range(10)]
-SYNC_BOUNDS_S = [0.001 * 2**n for n in range(14)]
+ROUND_TRIP_BOUNDS_S = doubling(0.0001, 16)
+SNAPSHOT_BOUNDS_S = doubling(0.1, 10)
 
 
-class PeerCounters:
-    """The counters of one remote member."""
-
-    __slots__ = (
-        "active",
-        "disconnected",
-        "follower",
-        "known",
-        "received_bytes",
-        "received_failures",
-        "round_trips",
-        "sent_bytes",
-        "sent_failures",
-        "snapshot_receives",
-        "snapshot_sends",
-    )
-
-    def __init__(self) -> None:
-        self.known = False
-        self.active = False
-        self.disconnected = 0
-        self.sent_bytes = 0
-        self.received_bytes = 0
-        self.sent_failures = 0
-        self.received_failures = 0
-        self.round_trips = Histogram(ROUND_TRIP_BOUNDS_S)
-        self.follower = FollowerStats()
-        self.snapshot_sends = SnapshotCounters()
-        self.snapshot_receives = SnapshotCounters()
-
-
+@dataclass(slots=True)
 class SnapshotCounters:
     """The counters of snapshot transfers in one direction."""
 
-    __slots__ = ("failures", "in_flight", "seconds", "successes")
+    in_flight: int = 0
+    successes: int = 0
+    failures: int = 0
+    seconds: Histogram = field(default_factory=lambda: Histogram(SNAPSHOT_BOUNDS_S))
 
-    def __init__(self) -> None:
-        self.in_flight = 0
-        self.successes = 0
-        self.failures = 0
-        self.seconds = Histogram(SNAPSHOT_BOUNDS_S)
+
+@dataclass(slots=True)
+class PeerCounters:
+    """The counters of one remote member."""
+
+    known: bool = False
+    active: bool = False
+    disconnected: int = 0
+    sent_bytes: int = 0
+    received_bytes: int = 0
+    sent_failures: int = 0
+    received_failures: int = 0
+    round_trips: Histogram = field(default_factory=lambda: Histogram(ROUND_TRIP_BOUNDS_S))
+    follower: FollowerStats = field(default_factory=FollowerStats)
+    snapshot_sends: SnapshotCounters = field(default_factory=SnapshotCounters)
+    snapshot_receives: SnapshotCounters = field(default_factory=SnapshotCounters)
 
 
 class NetworkCounters:
@@ -67,7 +58,7 @@ class NetworkCounters:
         # Two histograms for received snapshots: the total time to save each snapshot file, and the
         # time to fsync it.
         self.snapshot_saves = Histogram(SNAPSHOT_BOUNDS_S)
-        self.snapshot_syncs = Histogram(SYNC_BOUNDS_S)
+        self.snapshot_syncs = Histogram(LATENCY_BOUNDS_S)
         self._local = format_id(local_id)
         self._peers: dict[int, PeerCounters] = {}
 
@@ -97,117 +88,92 @@ class NetworkCounters:
 
     def samples(self) -> list[Family]:
         """Return all counters as metric families with etcd's names."""
-        return [*self._peer_families(), *self._snapshot_families(), *self._file_families()]
-
-    def _peer_families(self) -> list[Family]:
         known = [(format_id(member_id), counters) for member_id, counters in self._peers.items()]
         pairs = [((self._local, remote), counters) for remote, counters in known]
         singles = [((remote,), counters) for remote, counters in known]
         both, to, sender = ("Local", "Remote"), ("To",), ("From",)
         return [
-            Family(
+            gauge(
                 "etcd_network_active_peers",
                 "The current number of active peer connections.",
-                "gauge",
-                both,
                 [(labels, float(c.active)) for labels, c in pairs],
+                by=both,
             ),
-            Family(
+            gauge(
                 "etcd_network_known_peers",
                 "The current number of known peers.",
-                "gauge",
-                both,
                 [(labels, float(c.known)) for labels, c in pairs],
+                by=both,
             ),
-            Family(
+            counter(
                 "etcd_network_disconnected_peers_total",
                 "The total number of disconnected peers.",
-                "counter",
-                both,
                 [(labels, c.disconnected) for labels, c in pairs],
+                by=both,
             ),
-            Family(
+            counter(
                 "etcd_network_peer_sent_bytes_total",
                 "The total number of bytes sent to peers.",
-                "counter",
-                to,
                 [(labels, c.sent_bytes) for labels, c in singles],
+                by=to,
             ),
-            Family(
+            counter(
                 "etcd_network_peer_received_bytes_total",
                 "The total number of bytes received from peers.",
-                "counter",
-                sender,
                 [(labels, c.received_bytes) for labels, c in singles],
+                by=sender,
             ),
-            Family(
+            counter(
                 "etcd_network_peer_sent_failures_total",
                 "The total number of send failures from peers.",
-                "counter",
-                to,
                 [(labels, c.sent_failures) for labels, c in singles],
+                by=to,
             ),
-            Family(
+            counter(
                 "etcd_network_peer_received_failures_total",
                 "The total number of receive failures from peers.",
-                "counter",
-                sender,
                 [(labels, c.received_failures) for labels, c in singles],
+                by=sender,
             ),
-            Family(
+            histogram(
                 "etcd_network_peer_round_trip_time_seconds",
                 "Round-Trip-Time histogram between peers",
-                "histogram",
-                to,
                 [(labels, c.round_trips) for labels, c in singles],
+                by=to,
             ),
-        ]
-
-    def _file_families(self) -> list[Family]:
-        return [
-            Family(
+            *_snapshot_families("send", to, [(labels, c.snapshot_sends) for labels, c in singles]),
+            *_snapshot_families(
+                "receive", sender, [(labels, c.snapshot_receives) for labels, c in singles]
+            ),
+            histogram(
                 "etcd_snap_db_save_total_duration_seconds",
                 "The total latency distributions of v3 snapshot save",
-                "histogram",
-                (),
-                [((), self.snapshot_saves)],
+                self.snapshot_saves,
             ),
-            Family(
+            histogram(
                 "etcd_snap_db_fsync_duration_seconds",
                 "The latency distributions of fsyncing .snap.db file",
-                "histogram",
-                (),
-                [((), self.snapshot_syncs)],
+                self.snapshot_syncs,
             ),
         ]
 
-    def _snapshot_families(self) -> list[Family]:
-        families = []
-        total = "Total number"
-        for way, label in (("send", "To"), ("receive", "From")):
-            ways = [
-                ((format_id(member_id),), getattr(counters, f"snapshot_{way}s"))
-                for member_id, counters in self._peers.items()
-            ]
-            texts: list[tuple[str, str, str, str]] = [
-                ("success", "counter", "successes", f"{total} of successful snapshot {way}s"),
-                ("inflights_total", "gauge", "in_flight", f"{total} of inflight snapshot {way}s"),
-                ("failures", "counter", "failures", f"{total} of snapshot {way} failures"),
-                (
-                    "total_duration_seconds",
-                    "histogram",
-                    "seconds",
-                    f"Total latency distributions of v3 snapshot {way}s",
-                ),
-            ]
-            families += [
-                Family(
-                    f"etcd_network_snapshot_{way}_{name}",
-                    text,
-                    kind,
-                    (label,),
-                    [(labels, getattr(counters, attribute)) for labels, counters in ways],
-                )
-                for name, kind, attribute, text in texts
-            ]
-        return families
+
+def _snapshot_families(
+    way: str, by: tuple[str], peers: list[tuple[tuple[str], SnapshotCounters]]
+) -> list[Family]:
+    name, what = f"etcd_network_snapshot_{way}", f"snapshot {way}"
+    successes = [(labels, c.successes) for labels, c in peers]
+    in_flight = [(labels, c.in_flight) for labels, c in peers]
+    failures = [(labels, c.failures) for labels, c in peers]
+    seconds = [(labels, c.seconds) for labels, c in peers]
+    return [
+        counter(f"{name}_success", f"Total number of successful {what}s", successes, by=by),
+        gauge(f"{name}_inflights_total", f"Total number of inflight {what}s", in_flight, by=by),
+        counter(f"{name}_failures", f"Total number of {what} failures", failures, by=by),
+        histogram(
+            f"{name}_total_duration_seconds",
+            f"Total latency distributions of v3 {what}s",
+            seconds,
+            by=by,
+        ),
+    ]
